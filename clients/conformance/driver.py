@@ -6,7 +6,7 @@ import subprocess
 import threading
 from concurrent.futures import Future
 
-from servers import PATIENCE_S
+from testkit import TIMEOUT_S
 
 
 class Request(Future):
@@ -18,7 +18,7 @@ class Request(Future):
         self.id = number
 
     def answer(self):
-        return self.result(PATIENCE_S)
+        return self.result(TIMEOUT_S)
 
 
 class Acquire(Request):

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from servers import ROOT
+from testkit import ROOT
 
 JAVA_PROJECT = """\
 <project xmlns="http://maven.apache.org/POM/4.0.0">

@@ -20,11 +20,12 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "tools"))
 from driver import Driver
 from installs import install
 from packages import PACKAGES
 from scenarios import SCENARIOS, key_prefix
-from servers import MODULE, ROOT, Server
+from testkit import MODULE, ROOT, Server
 
 # How many scenarios run side by side. Each spends most of its time waiting.
 AT_ONCE = 4

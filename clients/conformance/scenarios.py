@@ -8,7 +8,7 @@ import socket
 import time
 from concurrent.futures import FIRST_COMPLETED, wait
 
-from servers import PATIENCE_S, Cluster, Sentinel, TlsServer, info, wait_until
+from testkit import TIMEOUT_S, Cluster, Sentinel, TlsServer, info, wait_until
 
 # Twice what the largest pool has by default, that of redis-py.
 CROWD = 200
@@ -64,7 +64,7 @@ def pass_on(requests):
     """Releases each lock as soon as it is granted."""
     waiting = set(requests)
     while waiting:
-        granted, waiting = wait(waiting, PATIENCE_S, FIRST_COMPLETED)
+        granted, waiting = wait(waiting, TIMEOUT_S, FIRST_COMPLETED)
         assert granted, f"{len(waiting)} requests were not granted"
         for request in granted:
             request.token()

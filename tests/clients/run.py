@@ -19,10 +19,10 @@ import tempfile
 from catalogue import CLIENTS
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "clients/conformance"))
-from servers import Cluster, Server  # noqa: E402
+sys.path.append(str(ROOT / "tools"))
+from testkit import Cluster, Server, flavours  # noqa: E402
 
-FLAVOURS = ("redis-8.2.3", "valkey-9.1.2")
+FLAVOURS = (flavours.newest("redis"), flavours.newest("valkey"))
 
 # How long anything may take: far more than it does.
 PATIENCE_S = 300
