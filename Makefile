@@ -7,7 +7,6 @@ SHELL := /bin/bash
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 LIBRARY := libredis_lock.$(if $(filter Darwin,$(shell uname -s)),dylib,so)
-FLOOR := $(subst redis_lock,redis_lock_floor,$(LIBRARY))
 SHA256SUM := $(if $(shell command -v sha256sum),sha256sum,shasum -a 256)
 # The time that all files of a package carry: that of the last commit, and not of the build.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
@@ -54,9 +53,9 @@ lint: ## Check the format, the Rust code, the scripts and the licences, with war
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo fmt --manifest-path tests/mixed_fleets/rslock/Cargo.toml --check
-	cargo fmt --manifest-path benches/libraries/rust/Cargo.toml --check
+	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
 	scripts/fuzz --lint
-	python3 benches/compare.py check
+	python3 benches/run.py --check
 	scripts/repeated-sentences
 	scripts/import-cycles src top/src crates/*/src
 	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/*
@@ -147,29 +146,34 @@ valgrind: servers ## Run the tests of one server under valgrind
 	cargo build --locked --package redis-lock-top
 	REDIS_LOCK_VALGRIND=1 cargo test --locked valkey_9_1 -- --test-threads=2
 
-# UPDATE=1 writes the counts to benches/instructions/counts.json instead of comparing them.
+# UPDATE=1 writes the counts to benches/baselines/instructions.json instead of comparing them.
 instructions: servers ## Compare the instructions of the hot commands with those on file
 	scripts/install-deps --valgrind
 	$(MAKE) --no-print-directory build
-	python3 benches/count_instructions.py $(TARGET)/release/$(LIBRARY) $(if $(UPDATE),update)
+	python3 benches/run.py instruction-counts $(if $(UPDATE),--update)
 
 sharing: servers ## Compare workers that share a connection with a connection for each lock
 	$(MAKE) --no-print-directory build
-	npm ci --silent --ignore-scripts --prefix clients/node
-	npm run --silent build --prefix clients/node
-	node benches/sharing.mjs $(TARGET)/release/$(LIBRARY) .servers/redis-8.10.2/server .servers/valkey-9.1.2/server
+	python3 benches/run.py sharing
 
-# UPDATE=1 writes what is measured to benches/stalls.json.
+# UPDATE=1 writes what is measured to benches/baselines/stalls.json.
 stalls: servers ## Measure for how long the module keeps a server from answering others
 	$(MAKE) --no-print-directory build
-	python3 benches/stalls.py $(TARGET)/release/$(LIBRARY) $(if $(UPDATE),update)
+	python3 benches/run.py stalls $(if $(UPDATE),--update)
 
 # PARTS="handover rivals" measures only these and keeps the other figures.
 bench: servers ## Measure the module beside other locks and write docs/benchmarks
 	scripts/install-deps --valgrind --bench
 	$(MAKE) --no-print-directory build
-	cargo build --release --locked --package redis-lock-floor
-	python3 benches/compare.py run $(TARGET)/release/$(LIBRARY) $(TARGET)/release/$(FLOOR) $(PARTS)
+	python3 benches/run.py $(PARTS)
+
+.PHONY: bench-smoke
+bench-smoke: servers ## Run every benchmark for one tiny round
+	scripts/install-deps --valgrind --bench
+	$(MAKE) --no-print-directory build
+	python3 benches/run.py --smoke $(PARTS)
+
+instructions sharing stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 
 .PHONY: checksums test-package test-oldest test-upgrade sbom lint-package
 
@@ -207,7 +211,7 @@ sbom: ## Write the parts list of the module and redis-lock-top to dist/, in the 
 	.tools/bin/cargo-cyclonedx cyclonedx --format json --spec-version 1.5 --override-filename sbom
 	install -D -m 644 sbom.json dist/redis-lock.cdx.json
 	install -D -m 644 top/sbom.json dist/redis-lock-top.cdx.json
-	rm sbom.json */sbom.json */*/sbom.json
+	rm sbom.json */sbom.json */*/sbom.json benches/server/floor/sbom.json
 
 lint-package: ## Check the files under packaging/ and .github/ with the tools that read them
 	scripts/install-deps --lint

@@ -17,7 +17,10 @@ impl Redlock {
     /// Installs them outside of the sources, by the lock file. None if that cannot be done.
     pub(crate) fn install() -> Vec<Self> {
         let dir = Path::new(concat!(env!("CARGO_TARGET_TMPDIR"), "/rivals"));
-        let sources = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/rivals"));
+        let sources = Path::new(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/benches/quorum/rivals"
+        ));
         fs::create_dir_all(dir).expect("a folder");
         for file in ["package.json", "package-lock.json", "redlock.mjs"] {
             fs::copy(sources.join(file), dir.join(file)).expect("a copy");

@@ -1,4 +1,4 @@
-// Locks of Go libraries, as ../python.py has them: main WAY URL.
+// Locks of Go libraries, as ../python/locks.py has them: main WAY URL.
 package main
 
 import (

@@ -18,7 +18,7 @@
     clippy::print_stdout
 )]
 
-#[path = "../../tests/harness/mod.rs"]
+#[path = "../../../tests/harness/mod.rs"]
 mod harness;
 mod operations;
 mod watchdog;

@@ -1,33 +1,19 @@
 // How often a lock passes from one worker to the next: of a process whose workers share one connection, and of the
 // same process with a connection for each lock.
 //
-// usage: node benches/sharing.mjs MODULE SERVER...
+// usage: node sharing.mjs PORT SERVER-NAME
 //
-// Both take turns on each of the servers. It fails unless the shared connection is at least LEAST times as fast.
+// Both take turns on the server. It fails unless the shared connection is at least LEAST times as fast.
 
-import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { createRequire } from "node:module";
-import { createServer } from "node:net";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
-import { acquire } from "../clients/node/dist/index.js";
+import { Redis } from "ioredis";
+import { acquire } from "redis-lock-client";
 
-const { Redis } = createRequire(new URL("../clients/node/package.json", import.meta.url))("ioredis");
-
+const SMOKE = "REDIS_LOCK_SMOKE" in process.env;
 const WORKERS = 20;
-const ROUNDS = 11;
-const HANDOVERS = 1000;
+const ROUNDS = SMOKE ? 1 : 11;
+const HANDOVERS = SMOKE ? 40 : 1000;
 const LEAST = 3;
 const LEASE_MS = 30_000;
-
-async function freePort() {
-  const probe = createServer().listen(0, "127.0.0.1");
-  await new Promise((done) => probe.once("listening", done));
-  const { port } = probe.address();
-  await new Promise((done) => probe.close(done));
-  return port;
-}
 
 // Has all workers take the lock, one after the other, and gives how often it was in a second.
 async function rate(take) {
@@ -42,14 +28,8 @@ async function rate(take) {
 
 const median = (values) => values.toSorted((one, other) => one - other)[values.length >> 1];
 
-async function compare(module, server) {
-  const port = await freePort();
-  const dir = mkdtempSync(join(tmpdir(), "redis-lock-"));
-  const settings = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", dir];
-  const running = spawn(server, [...settings, "--loadmodule", resolve(module)].map(String));
+async function compare(port, server) {
   const shared = new Redis(port);
-  // It connects again until the server listens.
-  shared.on("error", () => {});
   try {
     const ways = {
       "one connection": async () => {
@@ -77,13 +57,8 @@ async function compare(module, server) {
     return ratio;
   } finally {
     shared.disconnect();
-    running.kill("SIGKILL");
-    await new Promise((done) => running.once("close", done));
-    rmSync(dir, { recursive: true });
   }
 }
 
-const [module, ...servers] = process.argv.slice(2);
-for (const server of servers) {
-  if ((await compare(module, server)) < LEAST) process.exitCode = 1;
-}
+const [port, server] = process.argv.slice(2);
+if ((await compare(Number(port), server)) < LEAST && !SMOKE) process.exitCode = 1;

@@ -14,7 +14,7 @@ import socket
 import struct
 import time
 
-from client import PATIENCE_S, Client, info
+from testkit import TIMEOUT_S, Client, info
 
 LEASE_MS = 6_000_000
 # By how much later each one is taken for gone than the one before, where a rival keeps such times: what
@@ -37,7 +37,7 @@ def connection(path):
     """A socket that blocks in the kernel, for which Python makes no call more than it has to."""
     opened = socket.socket(socket.AF_UNIX)
     opened.connect(str(path))
-    opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", PATIENCE_S, 0))
+    opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", TIMEOUT_S, 0))
     return opened
 
 
@@ -237,7 +237,7 @@ class Rival:
         self.pending += 1
         client["socket"].sendall(self.request(client))
 
-    def step(self, patience=PATIENCE_S):
+    def step(self, patience=TIMEOUT_S):
         """Handles what has arrived; gives who has won the lock by it."""
         won = [
             self.of[number][1](self.of[number][0].recv(4096)) for number, _ in self.events.poll(patience)
@@ -245,7 +245,7 @@ class Rival:
         return next((client for client in won if client), None)
 
     def until_won(self):
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline:
             if winner := self.step():
                 return winner
@@ -342,7 +342,7 @@ class Poll(Rival):
         heapq.heappush(self.due, (client["at"], client["owner"], client))
         return None
 
-    def step(self, patience=PATIENCE_S):
+    def step(self, patience=TIMEOUT_S):
         while self.due and self.due[0][0] <= time.monotonic():
             self.ask(heapq.heappop(self.due)[2])
         if self.due:
@@ -462,7 +462,7 @@ class Load:
         self.receive()
 
     def receive(self):
-        if not self.pipe.poll(PATIENCE_S):
+        if not self.pipe.poll(TIMEOUT_S):
             raise TimeoutError("a load does not answer")
         return self.pipe.recv()
 
@@ -473,7 +473,7 @@ class Load:
     def close(self):
         with contextlib.suppress(BrokenPipeError):
             self.pipe.send(0)
-        self.process.join(PATIENCE_S)
+        self.process.join(TIMEOUT_S)
 
 
 def late(path, count, lease_ms=15):

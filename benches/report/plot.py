@@ -3,7 +3,7 @@
 import math
 from xml.sax.saxutils import escape
 
-from figures import digits
+from report.figures import digits
 
 WIDTH, HEIGHT, NAMES, BAR, GAP = 720, 380, 230, 18, 8
 

@@ -1,31 +1,32 @@
 """Locks of whole client libraries, each in its own language, beside the module by the same client.
 
-Each way is a program of benches/libraries.
+Each way is a program of benches/clients.
 """
 
 import bisect
 import contextlib
+import functools
 import itertools
-import pathlib
 import shutil
 import subprocess
 import time
 
-import stores
-from client import PATIENCE_S, Client, is_one, is_token
-from handover import must, spent
+from clients import stores
+from replies import is_one, is_token
+from scale import sized
+from server.handover import must, spent
+from testkit import ROOT, TIMEOUT_S, Client
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-SOURCES = ROOT / "benches/libraries"
+SOURCES = ROOT / "benches/clients"
 HOME = ROOT / "target/libraries"
 
-PYTHON = [HOME / "python/bin/python", SOURCES / "python.py"]
+PYTHON = [HOME / "python/bin/python", SOURCES / "python/locks.py"]
 NODE = ["node", HOME / "node/node.mjs"]
 GO = [HOME / "go"]
 CLASSES = ["-cp", f"{HOME}/java:{HOME}/java/*:{ROOT}/clients/java/target/classes"]
 # Ten virtual machines share the processors, and none has long to compile what it runs.
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *CLASSES, "Locks"]
-RUST = [HOME / "rust/release/redis-lock-bench-rust"]
+RUST = [HOME / "rust" / sized("release", "debug") / "redis-lock-bench-rust"]
 # By language, what each library is called, its program, and the name of the way there. The first one is the
 # client package.
 WAYS = {
@@ -69,38 +70,50 @@ QUORUM_WAYS = {
     "one server: LOCK.ACQUIRE, LOCK.RELEASE by redis-rs": [*RUST, "module"],
 }
 # In how many processes the clients are that wait for one lock.
-PROCESSES = 10
+PROCESSES = sized(10, 1)
 # How many locks a library takes before it is measured, in all processes together.
-WARM_UP = 3000
+WARM_UP = sized(3000, 1)
 # For how long they take turns before they are watched, and for how long they are watched. Virtual machines are
 # slow for some seconds.
-WARM_UP_S, JAVA_WARM_UP_S, WATCHED_S = 1, 3, 2
+WARM_UP_S, JAVA_WARM_UP_S, WATCHED_S = sized((1, 3, 2), (0, 0, 0.2))
 
 
-def install():
-    """Puts what the programs need under target/, in the versions that the lock files name."""
-    pip = [PYTHON[0], "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-    for folder, names in (("node", ("package.json", "package-lock.json", "node.mjs")), ("java", ("pom.xml",))):
-        (HOME / folder).mkdir(parents=True, exist_ok=True)
-        for name in names:
-            shutil.copy(SOURCES / folder / name, HOME / folder)
-    rust = ["--manifest-path", SOURCES / "rust/Cargo.toml", "--target-dir", HOME / "rust"]
-    maven = ["mvn", "--quiet", "--batch-mode", "--file"]
+def run_all(*commands):
+    for command in commands:
+        subprocess.run(list(map(str, command)), check=True)
+
+
+@functools.cache
+def install_node():
+    shutil.copytree(SOURCES / "node", HOME / "node", dirs_exist_ok=True)
     package = ROOT / "clients/node"
-    for command in (
-        ["python3", "-m", "venv", HOME / "python"],
-        [*pip, "--require-hashes", "--requirement", SOURCES / "requirements.txt"],
-        ["npm", "ci", "--silent", "--ignore-scripts", "--prefix", HOME / "node"],
-        ["npm", "ci", "--silent", "--ignore-scripts", "--prefix", package],
+    run_all(
+        ["npm", "ci", "--silent", "--no-audit", "--ignore-scripts", "--prefix", HOME / "node"],
+        ["npm", "ci", "--silent", "--no-audit", "--ignore-scripts", "--prefix", package],
         ["npm", "run", "build", "--silent", "--prefix", package],
         ["ln", "-s", package, HOME / "node/node_modules/redis-lock-client"],
+    )
+
+
+@functools.cache
+def install():
+    """Puts what the programs need under target/, in the versions that the lock files name."""
+    install_node()
+    (HOME / "java").mkdir(exist_ok=True)
+    shutil.copy(SOURCES / "java/pom.xml", HOME / "java")
+    pip = ["python3", "-m", "pip", "--python", PYTHON[0], "install", "--quiet", "--disable-pip-version-check"]
+    rust = ["--manifest-path", SOURCES / "rust/Cargo.toml", "--target-dir", HOME / "rust"]
+    profile = sized(["--release"], ["--config", "profile.dev.debug=false"])
+    maven = ["mvn", "--quiet", "--batch-mode", "--file"]
+    run_all(
+        ["python3", "-m", "venv", "--without-pip", HOME / "python"],
+        [*pip, "--require-hashes", "--requirement", SOURCES / "python/requirements.txt"],
         ["go", "build", "-C", SOURCES / "go", "-o", *GO, "."],
         [*maven, ROOT / "clients/java/pom.xml", "compile"],
         [*maven, HOME / "java/pom.xml", "dependency:copy-dependencies", f"-DoutputDirectory={HOME}/java"],
         ["javac", *CLASSES, "-d", HOME / "java", SOURCES / "java/Locks.java"],
-        ["cargo", "build", "--quiet", "--release", "--locked", *rust],
-    ):
-        subprocess.run(list(map(str, command)), check=True)
+        ["cargo", "build", "--quiet", "--locked", *profile, *rust],
+    )
 
 
 class Program:
@@ -127,7 +140,7 @@ class Program:
         words = iter(map(int, self.process.stdout.readline().split()))
         for client, moment in zip(words, words):
             moments.setdefault(client, []).append(moment)
-        must(self.process.wait(PATIENCE_S) == 0, "a library", self.process.args)
+        must(self.process.wait(TIMEOUT_S) == 0, "a library", self.process.args)
         return [list(itertools.zip_longest(each[::2], each[1::2])) for each in moments.values()]
 
     def close(self):
@@ -187,9 +200,9 @@ def race(command, path, url, waiters):
     start = time.time() + (JAVA_WARM_UP_S if command[0] == "java" else WARM_UP_S)
     for program in programs:
         program.contend(waiters // processes, start + WATCHED_S)
-    time.sleep(start - time.time())
+    time.sleep(max(0, start - time.time()))
     used, commands = spent(control)
-    time.sleep(start + WATCHED_S - time.time())
+    time.sleep(max(0, start + WATCHED_S - time.time()))
     now_used, now_commands = spent(control)
     requests = [each for program in programs for each in program.requests()]
     handovers, passed_over = passed_on(requests, start * 1e6)
@@ -220,8 +233,11 @@ def passed_on(requests, start):
 def opened(*command):
     """A program, which ends with the block."""
     program = Program(command)
-    yield program
-    program.close()
+    try:
+        yield program
+        program.close()
+    finally:
+        program.process.kill()
 
 
 @contextlib.contextmanager

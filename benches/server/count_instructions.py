@@ -1,36 +1,34 @@
 """Counts the instructions that a server executes for the hot commands of the module.
 
-usage: python3 benches/count_instructions.py MODULE [update]
+usage: python3 benches/run.py instruction-counts [--update]
 
 Each load runs twice on a server under callgrind, and one time it has hardly any turns: the
 difference is what the others cost, without what prepares them. Only what the server does for its
 clients is counted, from the bytes of a request to the answer in its buffer. What it does by the
 clock is not, and so a count does not depend on how busy the machine is. The counts are compared
-with those on file; `update` writes them there instead.
+with those on file; `--update` writes them there instead.
 
 Other compilers generate other code, so the file says which one its counts are of, and a looser
-tolerance holds for any other. The server allocates with the C library and is pinned; what it costs
+tolerance holds for any other. The server is pinned; what it costs
 without the module is counted as well, to tell a change of the module from one of the machine.
 """
 
 import collections
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
-import pathlib
 import platform
 import re
 import subprocess
 import sys
-import tempfile
 
-from client import PATIENCE_S, Client, is_minus_one, is_nil, is_ok, is_one, is_token, wait_for_server, wait_until
+from replies import is_minus_one, is_nil, is_ok, is_one, is_token
+from scale import SMOKE, sized
+from testkit import MODULE, ROOT, Client, SocketServer, flavours, temporary, wait_until
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-COUNTS = ROOT / "benches/instructions/counts.json"
-SERVERS = pathlib.Path(os.environ.get("REDIS_LOCK_SERVERS", ROOT / ".servers"))
-FLAVOUR = "valkey-9.1.2"
+COUNTS = ROOT / "benches/baselines/instructions.json"
 
 # How far a count may be from the one on file, with the compiler of the file and with another. By itself it
 # changes by up to half a percent.
@@ -41,10 +39,6 @@ TOLERANCE_OF_OTHER_COMPILERS = 0.1
 # and it gives their answers to the clients that a module lets go on.
 COUNTED = ("readQueryFromClient", "moduleHandleBlockedClients")
 
-# The C library keeps what is freed in lists by size, short ones at first. What falls out of these is
-# merged at times that depend on the whole heap, which is no business of a command.
-ALLOCATOR = {"GLIBC_TUNABLES": "glibc.malloc.tcache_count=65535"}
-
 # The cache that is simulated where what counts is how much of the memory is not in it: as large as one that
 # a processor has for itself. And how many clients there may be.
 CACHE_BYTES, CACHE_WAYS, CACHE_LINE = 2 << 20, 16, 64
@@ -54,11 +48,16 @@ MAX_CLIENTS = 10_100
 HANDLER = "module_api::command::handle"
 
 # By how many turns the two runs of a load differ.
-TURNS = 5000
+TURNS = sized(5000, 40)
 # How many turns are sent at once: not more than the server reads in one go, which is 16 KB.
 BATCH = 40
 
 OWNER = "3f2c8e5a-95b4-4f0e-9d55-0f2b7a1c6d3e"
+
+
+def flavour():
+    """The server whose instructions are counted."""
+    return flavours.newest("valkey")
 
 
 def each_turn(*commands):
@@ -185,29 +184,12 @@ STATES = {
 def counted(modules, load, turns, options=(), settings=()):
     """Gives the file of what a server executed for its clients in so many turns of a load and around
     them, while the block runs. `options` are callgrind's, and `settings` the server's."""
-    with tempfile.TemporaryDirectory(prefix="redis-lock-") as folder:
-        home = pathlib.Path(folder)
-        command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home / 'counts'}"]
-        command += [f"--toggle-collect={function}" for function in COUNTED] + [*options]
-        command += [SERVERS / FLAVOUR / "server", "--port", "0", "--save", "", "--dir", home]
-        command += ["--unixsocket", home / "socket", "--enable-debug-command", "yes", *settings]
-        for module in modules:
-            command += ["--loadmodule", module]
-        with open(home / "log", "wb") as log:
-            environment = os.environ | ALLOCATOR
-            server = subprocess.Popen(
-                list(map(str, command)), env=environment, stdout=log, stderr=log
-            )
-        try:
-            wait_for_server(server, home)
-            load(home / "socket", turns)
-            Client(home / "socket").send(["SHUTDOWN NOSAVE"])
-            server.wait(PATIENCE_S)
-        finally:
-            if server.poll() is None:
-                server.kill()
-                server.wait()
-        yield home / "counts"
+    callgrind = ["valgrind", "--tool=callgrind", "--callgrind-out-file=counts", *options]
+    callgrind += [f"--toggle-collect={function}" for function in COUNTED]
+    with temporary(SocketServer, *settings, flavour=flavour(), modules=modules, wrapper=callgrind) as server:
+        load(server.socket, turns)
+        server.shut_down(save=False)
+        yield server.home / "counts"
 
 
 def totals(counts):
@@ -260,6 +242,7 @@ def of_a_turn(loads, count=instructions, at_once=os.cpu_count()):
     }
 
 
+@functools.cache
 def measure(module):
     return of_a_turn({name: ([module], load) for name, load in LOADS.items()})
 
@@ -299,11 +282,11 @@ def compiler():
     return version.stdout.split(" (")[0].strip()
 
 
-def main(module, *words):
+def main(update):
     machine, rustc = platform.machine(), compiler()
-    counts = measure(pathlib.Path(module).resolve())
-    if words == ("update",):
-        known = {"server": FLAVOUR, "machine": machine, "compiler": rustc, "counts": counts}
+    counts = measure(MODULE)
+    if update:
+        known = {"server": flavour(), "machine": machine, "compiler": rustc, "counts": counts}
         COUNTS.write_text(json.dumps(known, indent=2) + "\n")
         print(f"{COUNTS.relative_to(ROOT)} is written")
         known = counts
@@ -312,6 +295,8 @@ def main(module, *words):
         known = json.loads(COUNTS.read_text())
         if known["machine"] != machine:
             sys.exit(f"the counts on file are of {known['machine']}, and this is {machine}")
+        if known["server"] != flavour():
+            sys.exit(f"the counts on file are of {known['server']}, and this is {flavour()}")
         tolerance = TOLERANCE if known["compiler"] == rustc else TOLERANCE_OF_OTHER_COMPILERS
         print(f"on file with {known['compiler']}, now with {rustc}: {tolerance:.0%} are allowed")
         known = known["counts"]
@@ -322,7 +307,7 @@ def main(module, *words):
     for name, now in counts.items():
         change = now / known[name] - 1
         print(f"{name:<42}{known[name]:>9}{now:>9}{change:>+9.1%}{now / counts[REFERENCE]:>10.2f}x")
-        if abs(change) > tolerance:
+        if abs(change) > tolerance and not SMOKE:
             far.append(name)
     if REFERENCE in far:
         sys.exit("What does not use the module has changed: the machine counts otherwise.")
@@ -331,7 +316,3 @@ def main(module, *words):
             f"Too far from what is on file: {'; '.join(far)}. "
             "When that is meant, and also when it is better: make instructions UPDATE=1"
         )
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

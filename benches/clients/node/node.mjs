@@ -1,4 +1,4 @@
-// Locks of Node libraries, as ./python.py has them: node.mjs WAY SERVER... The servers are URLs.
+// Locks of Node libraries, as ../python/locks.py has them: node.mjs WAY SERVER... The servers are URLs.
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";

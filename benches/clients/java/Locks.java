@@ -15,7 +15,7 @@ import org.redisson.config.Config;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.integration.redis.util.RedisLockRegistry;
 
-/** Locks of Java libraries, as ../python.py has them: {@code Locks WAY URL}. */
+/** Locks of Java libraries, as ../python/locks.py has them: {@code Locks WAY URL}. */
 final class Locks {
     private static final String KEY = "bench";
 

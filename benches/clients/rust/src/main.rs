@@ -1,4 +1,4 @@
-//! Locks of Rust libraries, as `../python.py` has them: WAY SERVER... The servers are URLs.
+//! Locks of Rust libraries, as `../python/locks.py` has them: WAY SERVER... The servers are URLs.
 
 use std::cell::RefCell;
 use std::error::Error;

@@ -8,37 +8,28 @@ import shutil
 import socket
 import subprocess
 import tempfile
-import time
 
-from client import PATIENCE_S
+from testkit import TIMEOUT_S, Process, free_port, wait_until
 
 JAVA_CLASSES = "/usr/share/java/zookeeper.jar"
 POSTGRES = pathlib.Path("/usr/lib/postgresql")
 
 
-def free_port():
+def listens(port):
     with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 @contextlib.contextmanager
 def running(command, port, folder):
     """A server that ends with the block, from the moment on at which it listens."""
-    with open(folder / "log", "wb") as log:
-        process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log, cwd=folder)
+    process = Process(command, folder)
+    process.wait_until_ready(lambda: listens(port))
     try:
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
-                break
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError((folder / "log").read_text(errors="replace"))
-            time.sleep(0.1)
         yield process
     finally:
         process.terminate()
-        process.wait(PATIENCE_S)
+        process.wait(TIMEOUT_S)
 
 
 @contextlib.contextmanager
@@ -72,13 +63,16 @@ def postgresql(folder):
         shutil.chown(folder, "postgres")
         as_user = ["runuser", "-u", "postgres", "--"]
     data = [*as_user, programs / "initdb", "--pgdata", folder / "data", "--auth", "trust"]
-    subprocess.run(list(map(str, [*data, "--username", "bench"])), check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(list(map(str, [*data, "--username", "bench"])), check=True, cwd=folder, stdout=subprocess.DEVNULL)
     command = [*as_user, programs / "postgres", "-D", folder / "data", "-p", port, "-h", "127.0.0.1"]
     with running([*command, "-k", folder], port, folder):
+        # PostgreSQL listens before it accepts clients.
+        probe = [programs / "pg_isready", "--quiet", "--host", "127.0.0.1", "--port", str(port)]
+        wait_until("PostgreSQL is ready", lambda: subprocess.run(probe).returncode == 0)
         yield port
 
 
-# By the name of the way in libraries/python.py: what it is called, what starts it, whether it is here, and
+# By the name of the way in python/locks.py: what it is called, what starts it, whether it is here, and
 # the command that says which version it is.
 STORES = {
     "etcd": (

@@ -1,4 +1,4 @@
-"""Locks of Python libraries: python.py WAY ADDRESS. The address is the URL of a server, or the port of
+"""Locks of Python libraries: locks.py WAY ADDRESS. The address is the URL of a server, or the port of
 another store.
 
 For a line with a number it takes and releases as many locks, and prints how many nanoseconds that took.
@@ -35,7 +35,7 @@ def module(address):
 def package(address):
     import redis
 
-    sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "clients/python"))
+    sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "clients/python"))
     from redis_lock_client import Lock
 
     client = redis.Redis.from_url(address)

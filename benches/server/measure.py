@@ -6,50 +6,35 @@ The ways of a part take turns, and every answer is checked.
 
 import contextlib
 import functools
-import json
-import os
-import pathlib
 import random
 import statistics
-import subprocess
-import tempfile
 
-import count_instructions
-import handover
-import libraries
-import others
-import stores
-import uncontended
-from client import Client, info, is_ok, is_one, is_token, wait_for_server, wait_until
-
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-SERVERS = pathlib.Path(os.environ.get("REDIS_LOCK_SERVERS", ROOT / ".servers"))
-FLAVOURS = ("redis-8.10.2", "valkey-9.1.2")
+from replies import is_ok, is_one, is_token
+from scale import sized
+from server import count_instructions, handover, others, uncontended
+from testkit import Client, SocketServer, info, temporary, wait_until
 
 # How often everything is measured, and rivals, some of which take long.
-ROUNDS, RIVAL_ROUNDS = 31, 11
+ROUNDS, RIVAL_ROUNDS = sized((31, 11), (1, 1))
 # The turns of a round, and how many of them are sent at once.
-TURNS, BATCH = 2000, 20
+TURNS, BATCH = sized(2000, 200), 20
 # Connections that take and release locks of their own, how many pairs each sends at once (0: one command
 # at a time), and how many pairs there are in a round.
-LOADS, PAIRS = ((1, 0), (32, 0), (1, 8), (32, 8)), 2000
-# How many locks a library takes in a round, and how many clients take one in turns.
-TAKEN, CONTENDERS = 500, (2, 100, 1000)
+LOADS, PAIRS = ((1, 0), (32, 0), (1, 8), (32, 8)), sized(2000, 20)
+# How many locks a library takes in a round.
+TAKEN = sized(500, 2)
 # How many locks are held at once to see what they take and cost, and how many clients wait. How many others
 # have a permit for what is taken beside them.
-LOCKS, WAITERS, PERMITS = 1_000_000, 500, (100, 10_000)
+LOCKS, WAITERS, PERMITS = sized((1_000_000, 500, (100, 10_000)), (100, 5, (100,)))
 # How many clients wait for what is handed over, and how often that is in a turn, if it does not take too
 # long. One loop drives the clients of a rival, and cannot keep up with more who poll.
-CROWDS, HANDOVERS, POLLERS = (2, 100, 1000, 10_000), 300, 1000
+CROWDS, HANDOVERS, POLLERS = sized((2, 100, 1000, 10_000), (2, 10)), sized(300, 5), 1000
 PERCENTILES = (50, 90, 99, 99.9)
 # How many leases end in a round.
-LEASES = 100
+LEASES = sized(100, 3)
 # In how many rounds others are measured, beside how many clients that wait, and how often their
 # instructions are counted.
-OTHER_ROUNDS, OTHER_CROWD, COUNTS = 151, 10_000, 9
-# How many servers keep a lock together, and how long it lasts there at most, as long as benches/libraries
-# ask for. A server does not vote before so much time is over.
-NODES, QUORUM_LEASE_MS = 5, 10_000
+OTHER_ROUNDS, OTHER_CROWD, COUNTS = sized((151, 10_000, 9), (1, 10, 1))
 
 # The load whose instructions are shown by function.
 PROFILED = "ACQUIRE, RELEASE"
@@ -136,20 +121,8 @@ WAYS = {"pair": (PAIR, ""), "twice": (TWICE, ", twice each"), "shared": (SHARED,
 @contextlib.contextmanager
 def server_at(flavour, modules, *settings):
     """A server with these modules that ends with the block; gives the path of its socket."""
-    with tempfile.TemporaryDirectory(prefix="redis-lock-") as folder:
-        home = pathlib.Path(folder)
-        command = [SERVERS / flavour / "server", "--port", "0", "--save", "", "--dir", home]
-        command += ["--unixsocket", home / "socket", *settings]
-        for module in modules:
-            command += ["--loadmodule", module]
-        with open(home / "log", "wb") as log:
-            process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log)
-        try:
-            wait_for_server(process, home)
-            yield home / "socket"
-        finally:
-            process.kill()
-            process.wait()
+    with temporary(SocketServer, *settings, flavour=flavour, modules=modules) as started:
+        yield started.socket
 
 
 @contextlib.contextmanager
@@ -412,118 +385,6 @@ def taken(ready, rounds=ROUNDS):
     }
 
 
-@contextlib.contextmanager
-def server_for_libraries(flavour, modules):
-    """A server that ends with the block; gives its socket and its URL. Not all libraries know sockets."""
-    port = stores.free_port()
-    with server_at(flavour, modules[:1], "--bind", "127.0.0.1", "--port", port) as path:
-        yield path, f"redis://127.0.0.1:{port}"
-
-
-def libraries_by_name():
-    return {
-        f"{language}: {name}": program
-        for language, programs in libraries.WAYS.items()
-        for name, program in programs.items()
-    }
-
-
-def measured_libraries(flavour, modules):
-    """Locks that nobody else wants, each library with a server of its own."""
-    if flavour != FLAVOURS[0]:
-        return None
-    libraries.install()
-    with contextlib.ExitStack() as stack:
-        ready = {}
-        for way, program in libraries_by_name().items():
-            path, url = stack.enter_context(server_for_libraries(flavour, modules))
-            program = stack.enter_context(libraries.opened(*program, url))
-            # A virtual machine compiles what it runs often.
-            program.turn(libraries.WARM_UP)
-            ready[way] = libraries.Watched(program, [path])
-        return taken(ready, RIVAL_ROUNDS)
-
-
-def measured_contention(flavour, modules):
-    """Clients of a library that take one lock in turns. Each is seen once, since that takes seconds."""
-    if flavour != FLAVOURS[0]:
-        return None
-    libraries.install()
-    found = {}
-    for crowd in CONTENDERS:
-        for way, program in libraries_by_name().items():
-            with server_for_libraries(flavour, modules) as (path, url):
-                seen = libraries.race(program, path, url, crowd)
-            names = ("rate", "passed_over", "cpu", "commands")
-            found[f"{way}, {crowd}"] = dict(zip(names, rounded(seen)))
-    return found
-
-
-@contextlib.contextmanager
-def quorum_at(flavour, module):
-    """Servers that keep locks together; gives their sockets and their ports."""
-    coordinator = str(module).replace("redis_lock", "redis_quorum")
-    ports = [stores.free_port() for _ in range(NODES)]
-    nodes = [f"127.0.0.1:{port}" for port in ports]
-    with contextlib.ExitStack() as stack:
-        paths = [
-            stack.enter_context(server_at(flavour, [module, coordinator], "--bind", "127.0.0.1", "--port", port))
-            for port in ports
-        ]
-        for client in map(Client, paths):
-            client.call(f"CONFIG SET lock.quorum-max-ttl {QUORUM_LEASE_MS} quorum.nodes {','.join(nodes)}")
-            # They are new, and have no votes that they could have forgotten.
-            client.call("LOCK.QUIET END")
-        yield paths, ports
-
-
-def measured_quorum(flavour, modules):
-    """Locks over several servers, which all ways share."""
-    libraries.install()
-    with contextlib.ExitStack() as stack:
-        paths, ports = stack.enter_context(quorum_at(flavour, modules[0]))
-        urls = [f"redis://127.0.0.1:{port}" for port in ports]
-        takers = {
-            "LOCK.QACQUIRE, LOCK.QRELEASE": libraries.Plain(ports[0], "LOCK.QACQUIRE", "LOCK.QRELEASE"),
-            **{
-                way: stack.enter_context(libraries.opened(*program, *urls))
-                for way, program in libraries.QUORUM_WAYS.items()
-            },
-            "one server: LOCK.ACQUIRE, LOCK.RELEASE": libraries.Plain(ports[0], "LOCK.ACQUIRE", "LOCK.RELEASE"),
-        }
-        return taken({way: libraries.Watched(taker, paths) for way, taker in takers.items()})
-
-
-def measured_coordinator(flavour, modules):
-    """What benches/quorum finds of clients that wait for a lock over several servers, and of what slows them down."""
-    parts = ["waiting", "distance", "clocks", "stalls", flavour]
-    with tempfile.NamedTemporaryFile() as file:
-        names = {"REDIS_LOCK_RESULTS": file.name, "REDIS_LOCK_MODULE": str(modules[0])}
-        command = ["cargo", "bench", "--locked", "--bench", "quorum", "--", *parts]
-        subprocess.run(command, check=True, cwd=ROOT, env=os.environ | names)
-        return json.load(file)
-
-
-def measured_stores(flavour, modules):
-    """Microseconds of a lock that is taken and released, by store; beside the module with an append only
-    file that is on disk before an answer, as those are."""
-    libraries.install()
-    safe = ("--appendonly", "yes", "--appendfsync", "always")
-    with contextlib.ExitStack() as stack:
-        ready = {}
-        for name, settings in (("the module", ()), ("the module, appendfsync always", safe)):
-            # By TCP, as the others are asked.
-            port = stores.free_port()
-            listens = ("--bind", "127.0.0.1", "--port", port)
-            stack.enter_context(server_at(flavour, modules[:1], *listens, *settings))
-            program = [*libraries.PYTHON, "module", f"redis://127.0.0.1:{port}"]
-            ready[name] = stack.enter_context(libraries.opened(*program))
-        for name, (title, _, is_here, _) in stores.STORES.items():
-            if is_here():
-                ready[title] = stack.enter_context(libraries.store(name))
-        return {name: rounded(rounds) for name, rounds in turned(ready, TAKEN, rounds).items()}
-
-
 def measured_handover(flavour, modules):
     makers = {"LOCK.RELEASE": handover.locks, "LPUSH": handover.lists, FLOOR: handover.floor}
     ways = {
@@ -583,7 +444,7 @@ def measured_others(flavour, modules):
         "clients wait for a list, without the module": ((), key, "BLPOP list 0"),
     }
     rounds = in_turns(states, cost, OTHER_ROUNDS)
-    is_counted = flavour == count_instructions.FLAVOUR
+    is_counted = flavour == count_instructions.flavour()
     return {
         "cpu": {state: rounded(values) for state, values in rounds.items()},
         "instructions": counted_others(modules[0]) if is_counted else {},
@@ -604,7 +465,7 @@ def measured_instructions(flavour, modules):
     """Instructions of a turn, by load, and those of a pair by function; and how much of the memory a
     hand-over needs that is not in the processor's own cache."""
     # The server whose instructions are counted, and no other.
-    if flavour != count_instructions.FLAVOUR:
+    if flavour != count_instructions.flavour():
         return None
     queues = {
         f"{name}, {crowd}": (modules, make, crowd)
@@ -617,20 +478,3 @@ def measured_instructions(flavour, modules):
         "functions": count_instructions.by_function(modules[0], PROFILED),
         "fetched": count_instructions.fetched(queues),
     }
-
-
-PARTS = {
-    "commands": measured_commands,
-    "uncontended": measured_uncontended,
-    "libraries": measured_libraries,
-    "contention": measured_contention,
-    "quorum": measured_quorum,
-    "coordinator": measured_coordinator,
-    "memory": measured_memory,
-    "handover": measured_handover,
-    "rivals": measured_rivals,
-    "expiry": measured_expiry,
-    "others": measured_others,
-    "instructions": measured_instructions,
-    "stores": measured_stores,
-}

@@ -4,8 +4,8 @@ import re
 import select
 import time
 
-from client import is_ok, is_one, is_token
-from handover import connection, encoded, must
+from replies import is_ok, is_one, is_token
+from server.handover import connection, encoded, must
 
 # What an answer looks like that is right.
 ANSWERS = {is_token: rb":\d{7,}\r\n", is_ok: rb"\+OK\r\n", is_one: rb":1\r\n"}

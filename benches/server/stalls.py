@@ -1,43 +1,36 @@
 """Measures for how long the module keeps a server from answering anybody else.
 
-usage: python3 benches/stalls.py MODULE [update]
+usage: python3 benches/run.py stalls [--update]
 
 Each case brings a hundred thousand of something about, and then has all of it change at once. Meanwhile another
 connection sends PING after PING. What the main thread of the server computes between two answers is the stall
 that a client can see, in processor time, so that it does not depend on how busy the machine is. None may be
-longer than LIMIT_MS. `update` writes the longest of each case to benches/stalls.json.
+longer than LIMIT_MS. `--update` writes the longest of each case to benches/baselines/stalls.json.
 """
 
 import contextlib
 import json
-import os
 import pathlib
 import select
-import subprocess
+import socket
 import sys
-import tempfile
 import time
 
-from client import Client, info, is_token, wait_for_server
+from replies import is_token
+from scale import sized
+from testkit import MODULE, ROOT, Client, SocketServer, info, temporary
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-ON_FILE = ROOT / "benches/stalls.json"
-SERVERS = pathlib.Path(os.environ.get("REDIS_LOCK_SERVERS", ROOT / ".servers"))
-FLAVOURS = ("redis-8.10.2", "valkey-9.1.2")
+ON_FILE = ROOT / "benches/baselines/stalls.json"
 
-# These servers allocate with the C library, which puts what was freed in order all at once. Those that people run
-# have an allocator that does not.
-ALLOCATOR = {"GLIBC_TUNABLES": "glibc.malloc.mxfast=0"}
-
-LIMIT_MS = 5
-MANY = 100_000
+LIMIT_MS = sized(5, float("inf"))
+MANY = sized(100_000, 300)
 # A stall that the machine made is not there the next time.
 ATTEMPTS = 3
 # How many commands are sent before their answers are read.
 BATCH = 1_000
 LONG = 86_400_000
 # Longer than it takes to ask for all places.
-KEEP_MS = 10_000
+KEEP_MS = sized(10_000, 500)
 # Has all keys of a database gone, and costs the server itself nothing.
 GONE = "SWAPDB 0 1"
 
@@ -54,21 +47,9 @@ SETTINGS = {
 @contextlib.contextmanager
 def server_at(flavour, module):
     """A server with the module; gives its process and the path of its socket."""
-    with tempfile.TemporaryDirectory(prefix="redis-lock-") as folder:
-        home = pathlib.Path(folder)
-        command = [SERVERS / flavour / "server", "--port", 0, "--save", "", "--dir", home]
-        command += ["--unixsocket", home / "socket", "--loadmodule", module]
-        command += [word for setting in SETTINGS.items() for word in setting]
-        with open(home / "log", "wb") as log:
-            process = subprocess.Popen(
-                list(map(str, command)), stdout=log, stderr=log, env=os.environ | ALLOCATOR
-            )
-        try:
-            wait_for_server(process, home)
-            yield process.pid, home / "socket"
-        finally:
-            process.kill()
-            process.wait()
+    arguments = [word for setting in SETTINGS.items() for word in setting]
+    with temporary(SocketServer, *arguments, flavour=flavour, modules=[module]) as server:
+        yield server.process.pid, server.socket
 
 
 def send_many(client, commands, is_right):
@@ -120,7 +101,7 @@ def many_places_end(client):
 
 def many_shares_expire(client):
     # As the module writes them, with one moment at which all of them end.
-    end = time.time_ns() // 1_000_000 + 3_000
+    end = time.time_ns() // 1_000_000 + sized(3_000, 500)
     client.call("ZADD k 0 lk1s")
     shares = (f"ZADD k {end} o:s{number} -{number + 1} t:s{number}" for number in range(MANY))
     send_many(client, shares, lambda answer: answer == 2)
@@ -133,20 +114,23 @@ def watch_many(client, ttl):
 
 
 def many_leases_are_renewed(client):
-    watch_many(client, 9_000)
+    watch_many(client, sized(9_000, 3_000))
     before = figure(client, "watchdog_renewals")
     return "PING", lambda: figure(client, "watchdog_renewals") >= before + MANY
 
 
 def many_watched_locks_are_lost(client):
-    watch_many(client, 9_000)
+    watch_many(client, sized(9_000, 3_000))
     return GONE, lambda: figure(client, "watchdogs") == 0
 
 
 def the_server_becomes_a_replica(client):
     client.call(f"LOCK.ACQUIRE k o {LONG}")
     places(client, lambda _: "k")
-    return "REPLICAOF 127.0.0.1 1", None
+    # A port that is reserved while the case runs, and refuses connections.
+    client.primary = socket.socket()
+    client.primary.bind(("127.0.0.1", 0))
+    return f"REPLICAOF 127.0.0.1 {client.primary.getsockname()[1]}", None
 
 
 def who_waits_is_shown(client):
@@ -221,17 +205,18 @@ def longest_stall(flavour, module, prepare):
                 if is_over():
                     break
                 next_look, last = time.monotonic() + 0.05, computed_ns(pid)
+        # An error reply would mean that nothing was measured.
+        causing.read()
         return longest / 1e6
 
 
-def main():
-    module, update = pathlib.Path(sys.argv[1]).resolve(), "update" in sys.argv[2:]
+def main(flavours, update):
     found, too_long = {}, []
     for name, prepare in CASES.items():
-        for flavour in FLAVOURS:
+        for flavour in flavours:
             stalls = []
             while not stalls or min(stalls) > LIMIT_MS and len(stalls) < ATTEMPTS:
-                stalls.append(longest_stall(flavour, module, prepare))
+                stalls.append(longest_stall(flavour, MODULE, prepare))
             found.setdefault(name, {})[flavour] = round(min(stalls), 1)
             print(f"{min(stalls):6.1f} ms  {flavour:14} {name}", flush=True)
             if min(stalls) > LIMIT_MS:
@@ -240,7 +225,3 @@ def main():
         ON_FILE.write_text(json.dumps(found, indent=2) + "\n")
     if too_long:
         sys.exit(f"a server stood still for more than {LIMIT_MS} ms")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,11 +1,12 @@
 """What the module costs those who send other commands."""
 
-from client import Client, info, wait_until
-from handover import connection, encoded
+from scale import sized
+from server.handover import connection, encoded
+from testkit import Client, info, wait_until
 
 # How many commands are sent at once, half of which are SET and half GET, how many are measured together,
 # and how often on each server.
-PIPELINE, COMMANDS, TURNS = 500, 10_000, 10
+PIPELINE, COMMANDS, TURNS = 500, 10_000, sized(10, 1)
 VALUE = "value" * 8
 
 

@@ -1,23 +1,19 @@
 """The page that shows what was measured, and its plots: they follow from the results alone."""
 
 import dataclasses
-import json
-import pathlib
 
-import count_instructions
-import others
-import plot
-from figures import Figure, digits
-from measure import (
+from catalogue import PARTS
+from quorum.measure import NODES
+from report import plot
+from report.figures import Figure, digits
+from server import count_instructions, others
+from server.measure import (
     CROWDS,
-    FLAVOURS,
     FLOOR,
     HANDOVERS,
     LEASES,
     LOCKS,
-    NODES,
     OTHER_CROWD,
-    PARTS,
     PERCENTILES,
     PROFILED,
     TAKEN,
@@ -25,9 +21,9 @@ from measure import (
     WAITERS,
     WAYS,
 )
+from testkit import ROOT
 
-FOLDER = pathlib.Path(__file__).resolve().parents[1] / "docs/benchmarks"
-RESULTS = FOLDER / "results.json"
+FOLDER = ROOT / "docs/benchmarks"
 PAGE = FOLDER / "README.md"
 FREE_PLOT = FOLDER / "processor.svg"
 WAITING_PLOT = FOLDER / "waiting.svg"
@@ -198,7 +194,7 @@ def table(results):
         f"the ends of {LEASES} leases, {TAKEN} locks of a library, or the best of {others.TURNS} times {others.COMMANDS:,} commands of others.",
         f"Memory is that of {LOCKS:,} locks and of {WAITERS} clients that wait.",
     ]
-    for flavour in FLAVOURS:
+    for flavour in sorted({flavour for part in results.values() for flavour in part["servers"]}):
         lines += ["", f"### {flavour}", "", "| budget | found | bound | | module API alone |", "|---|---|---|---|---|"]
         lines += [line.row() for line in budget(results, flavour) if line.found]
         here = {part: results[part]["servers"].get(flavour) for part in filter(results.get, PARTS)}
@@ -273,9 +269,8 @@ def table(results):
     return "\n".join(lines)
 
 
-def rendered():
+def rendered(results):
     """The files that follow from the results."""
-    results = json.loads(RESULTS.read_text())
     before, rest = PAGE.read_text().split(BEGIN)
     after = rest.split(END)[1]
     files = {PAGE: f"{before}{BEGIN}\n{table(results)}\n{END}{after}"}
@@ -289,7 +284,7 @@ def rendered():
         files[FREE_PLOT] = plot.bars(title, bars)
     if found := results.get("rivals"):
         ways = {}
-        for way, figures in found["servers"][FLAVOURS[0]].items():
+        for way, figures in next(iter(found["servers"].values())).items():
             name, crowd = way.rsplit(", ", 1)
             ways.setdefault(KNOWN_AS[name], {})[int(crowd)] = Figure.median(figures["took"]).value
         title = "Time from a release to the next holder, µs, by the number of clients that wait"

@@ -1,0 +1,39 @@
+"""Builds and runs the benchmarks that are written in Rust."""
+
+import functools
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from scale import sized
+from testkit import MODULE, ROOT
+
+
+@functools.cache
+def artifact(name: str, kind: str, *selection: str) -> Path:
+    """Builds a target and returns its file. A smoke run shares the debug build of the tests."""
+    options = sized(["--release", *selection], ["--workspace", "--all-targets"])
+    command = ["cargo", "build", "--locked", "--message-format=json-render-diagnostics", *options]
+    for message in map(json.loads, subprocess.check_output(command, cwd=ROOT).splitlines()):
+        target = message.get("target", {})
+        if target.get("name") != name or target["kind"] != [kind]:
+            continue
+        # A library is built a second time as the executable of its unit tests.
+        if kind == "bench" or not message["executable"]:
+            return Path(message["filenames"][0])
+    raise LookupError(f"cargo built no {kind} named {name}")
+
+
+def floor() -> Path:
+    """The module that makes a lock's calls of the module API and decides nothing."""
+    return artifact("redis_lock_floor", "cdylib", "--package", "redis-lock-floor")
+
+
+def bench(name: str, *arguments: str, **environment: str) -> None:
+    subprocess.run(
+        [artifact(name, "bench", "--bench", name), *arguments],
+        check=True,
+        cwd=ROOT,
+        env={**os.environ, "REDIS_LOCK_MODULE": str(MODULE), **environment},
+    )
