@@ -10,8 +10,10 @@ LIBRARY := libredis_lock.$(if $(filter Darwin,$(shell uname -s)),dylib,so)
 SHA256SUM := $(if $(shell command -v sha256sum),sha256sum,shasum -a 256)
 # The time that all files of a package carry: that of the last commit, and not of the build.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+# ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
+on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
-.PHONY: help run quorum build top test test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
+.PHONY: help run quorum build top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
 
 help: ## List what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -33,12 +35,15 @@ top: ## Build redis-lock-top, which shows the locks of a server in a terminal
 	scripts/install-deps
 	cargo build --release --locked --package redis-lock-top
 
-# Cargo builds a cdylib only when asked to build it, not for the tests that load it.
-test: servers ## Run all tests against all servers
-	cargo build --locked
-	cargo build --locked --package redis-lock-top
-	cargo test --locked --package lock --package quorum --package coordinator --package arguments --package module-api --package redis-lock-top
-	cargo test --locked
+check: servers ## Run the unit tests, and the quick tests on one server
+	scripts/test unit server $(call on,default)
+
+test: servers ## Run the quick tests on every server, and the slow tests on three
+	scripts/test unit server docs top $(call on,all)
+	scripts/test system $(call on,full)
+
+test-system: servers ## Run the slow tests on every server
+	scripts/test system $(call on,all)
 
 # CLIENTS="redis-cli hiredis" and PACKAGES="python node" run only these.
 test-clients: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
@@ -52,7 +57,7 @@ lint: ## Check the format, the Rust code, the scripts and the licences, with war
 	scripts/install-deps --lint --fuzz
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo fmt --manifest-path tests/mixed_fleets/rslock/Cargo.toml --check
+	cargo fmt --manifest-path tests/interop/rslock/Cargo.toml --check
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
 	scripts/fuzz --lint
 	python3 benches/run.py --check
@@ -72,25 +77,21 @@ servers: ## Fetch the servers that the tests run against
 	scripts/fetch-servers
 
 # REDIS_LOCK_OPERATIONS says for how long, for all servers and for some ("100000
-# valkey-9.1.2=1000000"), REDIS_LOCK_SEED repeats the choices of a run, and REDIS_LOCK_RESULTS names
+# valkey-9.1=1000000"), REDIS_LOCK_SEED repeats the choices of a run, and REDIS_LOCK_RESULTS names
 # a file that gets a line for each class of faults and each server.
 torture: export REDIS_LOCK_OPERATIONS ?= 100000
 torture: servers ## Run many clients against all servers while faults are made
-	cargo build --release --locked
-	cargo test --release --locked --test servers faults:: -- --test-threads=1 --nocapture
+	scripts/test system -k faults:: $(call on,all) --release --threads 1 --nocapture
 
 # REDIS_LOCK_CONFIG="io-threads 4" is a setting for all servers; the other variables are those of `make torture`.
 histories: export REDIS_LOCK_OPERATIONS ?= 100000
 histories: servers ## Check long random histories of all servers, with lost replies and late requests
-	cargo build --release --locked
-	cargo test --release --locked --test servers mixed_history:: -- --test-threads=2 --nocapture
+	scripts/test system -k history::mixed $(call on,all) --release --threads 2 --nocapture
 
 # RUNS says how often each failure is made. Each run spends most of its time waiting.
 test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
 test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey
-	cargo build --locked
-	cargo test --locked --test servers failover::failures:: -- --test-threads=10 \
-		--skip redis_7_0 --skip redis_8_2 --skip valkey_8_1
+	scripts/test system -k failover::failures:: $(call on,redis-8.8 valkey-9.1) --threads 10
 
 # REDIS_LOCK_FUZZ_SECONDS says for how long each target of fuzz/ runs. The other variables are those of
 # `make torture`; there is a line for each target and each server.
@@ -99,52 +100,31 @@ fuzz: REDIS_LOCK_FUZZ_SECONDS ?= 300
 fuzz: servers ## Fuzz for long: the parts that need no server, and all servers with random commands
 	scripts/install-deps --fuzz
 	scripts/fuzz -max_total_time=$(REDIS_LOCK_FUZZ_SECONDS)
-	cargo build --release --locked
-	cargo test --release --locked --test servers fuzz:: -- --test-threads=2 --nocapture
+	scripts/test system -k random_commands:: $(call on,all) --release --threads 2 --nocapture
 
 # REDIS_LOCK_RESULTS names a file that gets a line for each tenth of the run on each server.
 soak: servers ## Run ten million operations on each server and see that memory is flat
 	cargo build --release --locked
 	cargo bench --locked --bench soak -- operations
 
-# This server takes a replica the fastest. The tests of faults have replicas of their own.
+# The tests of faults and random commands set their servers up themselves.
+WORKLOADS := system -k history:: -k cluster::a_ -k failover::
+
 test-replicas: servers ## Run the tests of one server with a replica beside each server
-	cargo build --locked
-	cargo build --locked --package redis-lock-top
-	REDIS_LOCK_REPLICAS=1 cargo test --locked --test servers redis_8_2 -- --skip faults:: --skip fuzz:: --test-threads=4
+	scripts/test server $(call on,redis-8.8) --mode replicas
+	scripts/test $(WORKLOADS) $(call on,redis-8.8) --mode replicas
 
-# Left out is what has runs of its own, and one test that weighs memory: I/O threads keep some.
-CONFIGURED := --skip faults:: --skip configuration:: --skip fuzz:: --skip documentation:: --skip top:: --skip memory_is_back
-
-# These speak to servers by other means than TLS, or have settings of their own for it.
-PLAIN := $(addprefix --skip ,failover:: quorum_settings:: redis_cli redis_crate)
-
-# These need several databases, `REPLICAOF`, or commands with keys of several slots. A cluster has none of them.
-SCATTERED := $(addprefix --skip ,failover:: several:: guarding:: effects:: deadlock:: history:: waking:: \
-	harness_self_test:: database becomes_a_replica a_bad_command_does_no_harm the_module_stays_while \
-	a_lost_lock_is_never_taken_back a_promise_outlives tokens_rise_however a_command_names_only_so_many \
-	another_module_may_read every_counter_counts every_reply_has_its_shape places_stay_whatever \
-	what_became_of_each_node no_more_places_than a_guard_ each_command_that_writes without_the_mark \
-	whatever_frees_it what_is_no_lock_any_more longest_queue_first no_wake_up_is_lost \
-	a_script_is_refused_a_watch a_watch_outlives a_watched_hold_that_is_gone every_command_that_grants \
-	watched_holds_are_lost)
-
-# Each of these has crashed servers, made others crash them, or hidden locks. Only one server can move its memory about,
-# and only one speaks TLS.
+# Each of these has crashed servers, made others crash them, or hidden locks.
+DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
 test-configurations: servers ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
-	cargo build --locked
-	REDIS_LOCK_NEIGHBOUR=1 REDIS_LOCK_CONFIG="io-threads 4;hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5" \
-		cargo test --locked --test servers redis_8_2 -- $(CONFIGURED)
-	REDIS_LOCK_CONFIG="io-threads 4" cargo test --locked --test servers redis_8_10 -- $(CONFIGURED)
-	REDIS_LOCK_TLS=1 cargo test --locked --test servers redis_7_0 -- $(CONFIGURED) $(PLAIN)
-	REDIS_LOCK_CLUSTER=1 cargo test --locked --test servers valkey_9_1 -- $(CONFIGURED) $(SCATTERED) --test-threads=8
+	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test server $(call on,redis-8.8) --mode io-threads --mode neighbour
+	scripts/test server $(call on,redis-7.0) --mode tls
+	scripts/test server $(call on,valkey-9.1) --mode cluster --threads 16
 
-# This server allocates with libc, so that valgrind sees each allocation for itself.
 valgrind: servers ## Run the tests of one server under valgrind
 	scripts/install-deps --valgrind
-	cargo build --locked
-	cargo build --locked --package redis-lock-top
-	REDIS_LOCK_VALGRIND=1 cargo test --locked valkey_9_1 -- --test-threads=2
+	scripts/fetch-servers valkey-9.1.2
+	scripts/test server system $(call on,valkey-9.1.2) --mode valgrind --threads 2
 
 # UPDATE=1 writes the counts to benches/baselines/instructions.json instead of comparing them.
 instructions: servers ## Compare the instructions of the hot commands with those on file
@@ -201,9 +181,8 @@ test-upgrade: servers ## Upgrade servers under load from the version before, and
 	source=$$(mktemp -d) && git archive $(BEFORE) | tar -x -C "$$source" && \
 	  cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(abspath $(TARGET))/before && \
 	  rm -r "$$source"
-	cargo build --locked
 	REDIS_LOCK_MODULE_BEFORE=$(abspath $(TARGET)/before/debug/$(LIBRARY)) \
-	  cargo test --locked --test servers upgrades_and_roll_backs
+	  scripts/test server -k upgrades_and_roll_backs $(call on,all)
 
 sbom: ## Write the parts list of the module and redis-lock-top to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \

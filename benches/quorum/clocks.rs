@@ -1,8 +1,8 @@
 //! Coordinators whose clocks are apart.
 
-use super::harness::{Flavour, Server, SetClock};
 use super::{Figures, NODES, start_nodes};
 use std::thread;
+use testkit::{Flavour, Server, SetClock};
 
 /// By how many milliseconds the clocks of the coordinators are ahead.
 const AHEAD: [i64; NODES] = [-5, 2, 0, 5, -2];

@@ -1,12 +1,12 @@
 //! One client that takes a lock and releases it over a slow network.
 
-use super::harness::{Flavour, Server};
 use super::redlock::Redlock;
 use super::slow_network::{DELAY, slow_ports};
 use super::{Figures, TTL, configure, configure_all, percentile, ports, ratio};
 use rslock::LockManager;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
+use testkit::{Flavour, Server};
 
 const PAIRS: usize = 300;
 

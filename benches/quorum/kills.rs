@@ -1,12 +1,12 @@
 //! Two clients want a lock while a random node is killed, possibly the one that is asked, and started again.
 
-use super::harness::{Flavour, Server};
 use super::{NODE_TIMEOUT, NODES, configure, ports, start};
 use redis::{Client, Connection, RedisResult, Value, cmd};
 use std::hash::{BuildHasher, RandomState};
 use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
+use testkit::{Flavour, Server};
 
 /// Milliseconds of a lock, and for which a client waits for it.
 const TTL: u64 = 200;

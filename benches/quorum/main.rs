@@ -38,8 +38,6 @@
 
 mod clocks;
 mod distance;
-#[path = "../../tests/harness/mod.rs"]
-mod harness;
 mod kills;
 mod many_clients;
 mod one_client;
@@ -48,9 +46,9 @@ mod slow_network;
 mod stalls;
 mod waiting;
 
-use harness::{Flavour, Reply, Server, ServerBuilder};
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use testkit::{Flavour, Reply, Server, ServerBuilder};
 
 const NODES: usize = 5;
 /// Of the locks that are measured, and the longest of all: a node without an append only file does
@@ -76,10 +74,10 @@ fn main() {
     let is_named = |name: &str| args.iter().any(|arg| arg == name);
     let has_parts = PARTS.into_iter().any(is_named);
     let is_wanted = |part: &str| !has_parts || is_named(part);
-    let mut flavours = Flavour::ALL.to_vec();
+    let mut flavours = Flavour::all();
     flavours.retain(|flavour| is_named(flavour.name()));
     if flavours.is_empty() {
-        flavours.push(Flavour::Valkey91);
+        flavours.push(Flavour::named("valkey-9.1"));
     }
     for flavour in flavours {
         for has_aof in [false, true] {

@@ -1,6 +1,5 @@
 //! Acquires per second of many clients, beside those of the locks that clients make.
 
-use super::harness::Server;
 use super::redlock::Redlock;
 use super::{TTL, ports};
 use redis::{Client, cmd};
@@ -9,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use testkit::Server;
 
 /// Clients at a time.
 const CLIENTS: usize = 64;

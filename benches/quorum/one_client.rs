@@ -1,10 +1,10 @@
 //! Pairs of one client: beside one server, beside the floor, and with a node that is stopped.
 
-use super::harness::{Raw, Reply, Server, wait_until};
 use super::{NODE_TIMEOUT, NODES, TTL, granted, percentile, ratio};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
+use testkit::{Raw, Reply, Server, wait_until};
 
 /// How often one way and the other are measured in turn.
 const ROUNDS: usize = 10;

@@ -1,9 +1,9 @@
 //! What others notice while a coordinator has nodes that do not answer.
 
 use super::Figures;
-use super::harness::{Flavour, Server, SilentResolver};
 use std::fs;
 use std::time::{Duration, Instant};
+use testkit::{Flavour, Server, SilentResolver};
 
 const TIME: Duration = Duration::from_secs(5);
 

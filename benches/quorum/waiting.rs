@@ -1,6 +1,5 @@
 //! Clients that wait for a lock: how soon it is handed over, in which order, and whether all get their turns.
 
-use super::harness::{Server, wait_until};
 use super::slow_network::{DELAY, slow_ports};
 use super::{Figures, TTL, configure_all, granted, percentile, ports};
 use rslock::LockManager;
@@ -8,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
+use testkit::{Server, wait_until};
 
 /// How many clients want the lock.
 const CROWD: usize = 8;

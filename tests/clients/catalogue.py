@@ -1,4 +1,4 @@
-"""The programs of examples/ and tests/mixed_fleets/, and how each is prepared and run."""
+"""The programs of examples/ and tests/interop/, and how each is prepared and run."""
 
 from dataclasses import dataclass
 
@@ -35,7 +35,7 @@ def fleet(library, driver, *preparation):
     """A library whose locks are tested beside those of the module."""
     return Client(
         f"fleet-{library}",
-        "tests/mixed_fleets",
+        "tests/interop",
         (PYTHON, "fleets.py", *driver),
         (*PYTHON_PACKAGES, *preparation),
         protocols=(3,),
@@ -53,7 +53,7 @@ def migration(language, command, *preparation):
     """The code of docs/migrating.md, before and after, at work together."""
     return Client(
         f"migration-{language}",
-        "tests/mixed_fleets",
+        "tests/interop",
         command,
         preparation,
         protocols=(3,),

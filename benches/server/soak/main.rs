@@ -18,15 +18,13 @@
     clippy::print_stdout
 )]
 
-#[path = "../../../tests/harness/mod.rs"]
-mod harness;
 mod operations;
 mod watchdog;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::{Flavour, Raw, Server, wait_until};
+use testkit::{Flavour, Raw, Server, wait_until};
 
 fn main() {
     let args: Vec<String> = std::env::args()
@@ -37,9 +35,9 @@ fn main() {
     let wants = |name: &str, all: &[&str]| {
         !args.iter().any(|arg| all.contains(&arg.as_str())) || args.iter().any(|arg| arg == name)
     };
-    let servers = Flavour::ALL.map(Flavour::name);
+    let servers: Vec<_> = Flavour::all().into_iter().map(Flavour::name).collect();
     let parts = ["operations", "watchdog"];
-    for flavour in Flavour::ALL {
+    for flavour in Flavour::all() {
         if !wants(flavour.name(), &servers) {
             continue;
         }

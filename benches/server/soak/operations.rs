@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Instant;
 
-use crate::harness::{Flavour, Raw, Server, wait_until};
 use crate::{Memory, at_rest, figure, leave, start};
+use testkit::{Flavour, Raw, Server, wait_until};
 
 /// Operations unless told otherwise.
 pub(crate) const OPERATIONS: usize = 10_000_000;

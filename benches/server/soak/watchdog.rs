@@ -7,10 +7,10 @@
 //! - A client that holds a lock with a ttl of 2 s for a minute and then dies: how long the next one
 //!   waits for it.
 
-use crate::harness::{Flavour, Raw, Server, wait_until};
 use crate::{at_rest, figure, leave, start};
 use std::thread;
 use std::time::{Duration, Instant};
+use testkit::{Flavour, Raw, Server, wait_until};
 
 /// Cycles unless told otherwise.
 pub(crate) const CYCLES: usize = 1_000_000;

@@ -1,0 +1,155 @@
+//! A cluster, and moving one of its slots.
+
+use std::thread;
+
+use super::builder::free_port;
+use super::flavour::Flavour;
+use super::server::Server;
+use super::wait::wait_until;
+
+pub const MASTERS: usize = 3;
+
+/// How many slots a master has. The last one has some more.
+const SHARE: usize = 5_461;
+
+/// The servers of a cluster: the first are its masters, and each has its replica, which takes over when it is told
+/// to.
+pub struct Cluster {
+    pub nodes: Vec<Server>,
+    pub ids: Vec<String>,
+}
+
+fn done(server: &Server, command: &str) {
+    assert_eq!(server.call(command), "OK", "{command}");
+}
+
+impl Cluster {
+    pub fn start(flavour: Flavour) -> Self {
+        let starting: Vec<_> = (0..2 * MASTERS)
+            .map(|_| {
+                let bus = free_port().to_string();
+                let builder = Server::build(flavour)
+                    .config("cluster-enabled", "yes")
+                    .config("cluster-port", &bus)
+                    .config("cluster-require-full-coverage", "no")
+                    // A busy machine is no fault. Masters vote for the next replica of another
+                    // only when twice this time has passed.
+                    .config("cluster-node-timeout", "2000")
+                    .config("cluster-replica-no-failover", "yes");
+                thread::spawn(|| (builder.start(), bus))
+            })
+            .collect();
+        let (nodes, buses): (Vec<_>, Vec<_>) = starting
+            .into_iter()
+            .map(|node| node.join().expect("a server"))
+            .unzip();
+        for (epoch, node) in (1..).zip(&nodes) {
+            done(node, &format!("CLUSTER SET-CONFIG-EPOCH {epoch}"));
+        }
+        for (index, node) in nodes.iter().enumerate().take(MASTERS) {
+            let end = if index + 1 == MASTERS {
+                16_384
+            } else {
+                (index + 1) * SHARE
+            };
+            let (first, last) = (index * SHARE, end - 1);
+            done(node, &format!("CLUSTER ADDSLOTSRANGE {first} {last}"));
+        }
+        for (node, bus) in nodes.iter().zip(&buses).skip(1) {
+            let port = node.port();
+            done(&nodes[0], &format!("CLUSTER MEET 127.0.0.1 {port} {bus}"));
+        }
+        wait_until("all servers know the cluster", || {
+            nodes.iter().all(|node| {
+                let info = node.call("CLUSTER INFO");
+                let known = node.call("CLUSTER NODES");
+                info.as_text().contains("cluster_slots_assigned:16384")
+                    && info.as_text().contains("cluster_state:ok")
+                    && known.as_text().lines().count() == 2 * MASTERS
+                    && !known.as_text().contains("handshake")
+            })
+        });
+        let ids: Vec<String> = nodes
+            .iter()
+            .map(|node| node.call("CLUSTER MYID").as_text().to_owned())
+            .collect();
+        for (replica, id) in nodes[MASTERS..].iter().zip(&ids) {
+            done(replica, &format!("CLUSTER REPLICATE {id}"));
+        }
+        let cluster = Self { nodes, ids };
+        cluster.wait_for_replicas();
+        cluster
+    }
+
+    /// Waits until each master has its replica, and until all servers know.
+    pub fn wait_for_replicas(&self) {
+        wait_until("the replicas", || {
+            let know = self.nodes.iter().all(|node| {
+                let known = node.call("CLUSTER NODES").as_text().to_owned();
+                let replicas = self.ids[MASTERS..].iter().zip(&self.ids);
+                replicas.into_iter().all(|(replica, master)| {
+                    let line = known.lines().find(|line| line.starts_with(replica));
+                    line.is_some_and(|line| line.contains(master.as_str()))
+                })
+            });
+            know && self.nodes[MASTERS..].iter().all(Server::is_linked)
+        });
+    }
+
+    /// The slot of a key, and which of the masters had it when the cluster was made.
+    pub fn slot_of(&self, key: &str) -> (i64, usize) {
+        let slot = self.nodes[0].call(("CLUSTER", "KEYSLOT", key)).as_int();
+        let master = usize::try_from(slot).unwrap() / SHARE;
+        (slot, master.min(MASTERS - 1))
+    }
+
+    /// The replica of a master takes over. The master waits until it has everything.
+    pub fn fail_over(&mut self, master: usize) {
+        let (old, new) = (master, MASTERS + master);
+        done(&self.nodes[new], "CLUSTER FAILOVER");
+        let is = |node: &Server, role| node.info("replication")["role"] == role;
+        wait_until("the replica to be a master", || {
+            is(&self.nodes[new], "master") && is(&self.nodes[old], "slave")
+        });
+        self.nodes.swap(old, new);
+        self.ids.swap(old, new);
+    }
+}
+
+impl Server {
+    /// Makes the server a cluster of one. One that was started again has its slots already.
+    pub fn take_all_slots(&self) {
+        let is_up = || {
+            let info = self.call("CLUSTER INFO");
+            info.as_text().contains("cluster_state:ok")
+        };
+        if self.call("CLUSTER SLOTS").items().is_empty() {
+            done(self, "CLUSTER ADDSLOTSRANGE 0 16383");
+        }
+        wait_until("the cluster to be up", is_up);
+    }
+
+    /// Moves a slot from this server to another one in a single step, as Redis can from 8.4 on and
+    /// Valkey from 9.0 on. It has moved when this returns.
+    pub fn move_slot_at_once(&self, slot: i64, target: &Server) {
+        let (asked, state) = if self.flavour().is_redis() {
+            let task = target.call(format!("CLUSTER MIGRATION IMPORT {slot} {slot}"));
+            let state = format!("CLUSTER MIGRATION STATUS ID {}", task.as_text());
+            (target, state)
+        } else {
+            let id = target.call("CLUSTER MYID");
+            let range = format!("SLOTSRANGE {slot} {slot} NODE {}", id.as_text());
+            assert_eq!(self.call(format!("CLUSTER MIGRATESLOTS {range}")), "OK");
+            (self, "CLUSTER GETSLOTMIGRATIONS".to_owned())
+        };
+        wait_until("the slot to have moved", || {
+            let tasks = asked.call(&state);
+            let state = tasks.items()[0].field("state").as_text().to_owned();
+            assert!(
+                state != "failed" && !state.starts_with("cancel"),
+                "{tasks:?}"
+            );
+            state == "success" || state == "completed"
+        });
+    }
+}

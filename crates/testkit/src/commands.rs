@@ -1,0 +1,425 @@
+//! The table of commands, for tests that go through all of them.
+
+use crate::Flavour;
+
+/// All that is to be known of a command.
+pub struct Described {
+    pub name: &'static str,
+    pub summary: &'static str,
+    pub complexity: &'static str,
+    /// The arguments as `redis-cli` shows them.
+    pub syntax: &'static str,
+    /// The arguments as `COMMAND DOCS` describes them: the name, the type and, for an option, the
+    /// word that introduces it.
+    pub args: &'static [(&'static str, &'static str, &'static str)],
+    pub arity: i64,
+    pub flags: &'static str,
+    pub categories: &'static str,
+    pub tips: &'static str,
+    /// What happens to the key, which is the first argument if there is one; or to the keys, of
+    /// which the first argument says how many there are.
+    pub key: &'static str,
+}
+
+const KEY: (&str, &str, &str) = ("key", "key", "");
+const OWNER: (&str, &str, &str) = ("owner", "string", "");
+const TTL: (&str, &str, &str) = ("ttl", "integer", "");
+const BLOCK: (&str, &str, &str) = ("timeout", "integer", "BLOCK");
+const WATCHDOG: (&str, &str, &str) = ("watchdog", "pure-token", "WATCHDOG");
+const MODE: (&str, &str, &str) = ("mode", "oneof", "SHARED LIMIT");
+const NUMKEYS: (&str, &str, &str) = ("numkeys", "integer", "");
+const KEYS: (&str, &str, &str) = ("key", "keys", "");
+const QUEUE: (&str, &str, &str) = ("keep", "integer", "QUEUE");
+const NOTIFY: (&str, &str, &str) = ("channel", "string", "NOTIFY");
+const REQID: (&str, &str, &str) = ("id", "string", "REQID");
+const TOKEN: (&str, &str, &str) = ("token", "integer", "TOKEN");
+const MESSAGE: (&str, &str, &str) = ("message", "string", "");
+const SHARED: (&str, &str, &str) = ("shared", "pure-token", "SHARED");
+const COUNT: (&str, &str, &str) = ("count", "integer", "COUNT");
+
+/// Every command of both modules.
+pub const COMMANDS: &[Described] = &[
+    Described {
+        name: "LOCK.ACQUIRE",
+        summary: "Acquires a lock for an owner if nobody holds it, or waits for it",
+        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
+                 [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
+        args: &[KEY, OWNER, TTL, BLOCK, QUEUE, NOTIFY, MODE, WATCHDOG, REQID],
+        arity: -4,
+        flags: "write denyoom module blocking fast",
+        categories: "@write @fast @blocking @lock",
+        tips: "",
+        key: "RW access insert",
+    },
+    Described {
+        name: "LOCK.RACQUIRE",
+        summary: "Acquires a lock, or adds one hold if the owner has it already",
+        complexity: "O(1)",
+        syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [WATCHDOG] [REQID id]",
+        args: &[KEY, OWNER, TTL, BLOCK, QUEUE, NOTIFY, WATCHDOG, REQID],
+        arity: -4,
+        flags: "write denyoom module blocking fast",
+        categories: "@write @fast @blocking @lock",
+        tips: "",
+        key: "RW access insert",
+    },
+    Described {
+        name: "LOCK.RELEASE",
+        summary: "Ends one hold of an owner; the lock is free after the last one",
+        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        syntax: "key owner [TOKEN token] [REQID id]",
+        args: &[KEY, OWNER, TOKEN, REQID],
+        arity: -3,
+        flags: "write module fast",
+        categories: "@write @fast @lock",
+        tips: "",
+        key: "RW access delete",
+    },
+    Described {
+        name: "LOCK.RENEW",
+        summary: "Replaces what is left of an owner's lease",
+        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        syntax: "key owner ttl [TOKEN token] [WATCHDOG]",
+        args: &[KEY, OWNER, TTL, TOKEN, WATCHDOG],
+        arity: -4,
+        flags: "write module fast",
+        categories: "@write @fast @lock",
+        tips: "",
+        key: "RW access update",
+    },
+    Described {
+        name: "LOCK.MACQUIRE",
+        summary: "Acquires several locks for an owner, all of them or none, or waits for them",
+        complexity: "O(N) where N is the number of keys",
+        syntax: "numkeys key [key ...] owner ttl [BLOCK timeout] [WATCHDOG]",
+        args: &[NUMKEYS, KEYS, OWNER, TTL, BLOCK, WATCHDOG],
+        arity: -5,
+        flags: "write denyoom module blocking movablekeys",
+        categories: "@write @slow @blocking @lock",
+        tips: "",
+        key: "RW access insert",
+    },
+    Described {
+        name: "LOCK.MRELEASE",
+        summary: "Ends one hold of an owner of each of several locks",
+        complexity: "O(N) where N is the number of keys",
+        syntax: "numkeys key [key ...] owner",
+        args: &[NUMKEYS, KEYS, OWNER],
+        arity: -4,
+        flags: "write module movablekeys",
+        categories: "@write @slow @lock",
+        tips: "",
+        key: "RW access delete",
+    },
+    Described {
+        name: "LOCK.MRENEW",
+        summary: "Replaces what is left of an owner's leases of several locks",
+        complexity: "O(N) where N is the number of keys",
+        syntax: "numkeys key [key ...] owner ttl",
+        args: &[NUMKEYS, KEYS, OWNER, TTL],
+        arity: -5,
+        flags: "write module movablekeys",
+        categories: "@write @slow @lock",
+        tips: "",
+        key: "RW access update",
+    },
+    Described {
+        name: "LOCK.GUARD",
+        summary: "Runs a command if a token holds the lock, and refuses it otherwise",
+        complexity: "That of the command",
+        syntax: "key token command [arg [arg ...]]",
+        args: &[
+            KEY,
+            ("token", "integer", ""),
+            ("command", "string", ""),
+            ("arg", "string", "..."),
+        ],
+        arity: -4,
+        flags: "write module",
+        categories: "@write @slow @lock",
+        tips: "",
+        key: "RO access",
+    },
+    Described {
+        name: "LOCK.QACQUIRE",
+        summary: "Acquires a lock over a quorum of independent servers, or tries until it can",
+        complexity: "O(N) where N is the number of nodes",
+        syntax: "key owner ttl [BLOCK timeout] [SHARED]",
+        args: &[KEY, OWNER, TTL, BLOCK, SHARED],
+        arity: -4,
+        flags: "write module blocking",
+        categories: "@write @slow @blocking @lock",
+        tips: "",
+        key: "RW access insert",
+    },
+    Described {
+        name: "LOCK.QRENEW",
+        summary: "Replaces what is left of an owner's lease over a quorum of servers",
+        complexity: "O(N) where N is the number of nodes",
+        syntax: "key owner ttl [TOKEN token]",
+        args: &[KEY, OWNER, TTL, TOKEN],
+        arity: -4,
+        flags: "write module blocking",
+        categories: "@write @slow @blocking @lock",
+        tips: "",
+        key: "RW access update",
+    },
+    Described {
+        name: "LOCK.QRELEASE",
+        summary: "Ends the hold that an owner has over a quorum of servers",
+        complexity: "O(N) where N is the number of nodes",
+        syntax: "key owner [TOKEN token]",
+        args: &[KEY, OWNER, TOKEN],
+        arity: -3,
+        flags: "write module blocking",
+        categories: "@write @slow @blocking @lock",
+        tips: "",
+        key: "RW access delete",
+    },
+    Described {
+        name: "LOCK.QINFO",
+        summary: "Shows who holds a lock over a quorum of servers, and what each of them says",
+        complexity: "O(N) where N is the number of nodes",
+        syntax: "key",
+        args: &[KEY],
+        arity: 2,
+        flags: "readonly module blocking",
+        categories: "@read @slow @blocking @lock",
+        tips: "nondeterministic_output",
+        key: "RO access",
+    },
+    Described {
+        name: "LOCK.NODE",
+        summary: "Carries out a message of a quorum's coordinator",
+        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        syntax: "message key owner [arg [arg ...]]",
+        args: &[MESSAGE, KEY, OWNER, ("arg", "string", "...")],
+        arity: -4,
+        flags: "write module fast",
+        categories: "@write @fast @lock",
+        tips: "",
+        key: "RW access insert",
+    },
+    Described {
+        name: "LOCK.QUIET",
+        summary: "Lets a server grant locks at once that was started or promoted",
+        complexity: "O(1)",
+        syntax: "END",
+        args: &[("end", "pure-token", "END!")],
+        arity: 2,
+        flags: "module admin fast",
+        categories: "@admin @fast @dangerous @lock",
+        tips: "",
+        key: "",
+    },
+    Described {
+        name: "LOCK.INFO",
+        summary: "Shows who holds a lock, how often, for how long, and under which token",
+        complexity: "O(N) where N is the number of holders shown",
+        syntax: "key [COUNT count]",
+        args: &[KEY, COUNT],
+        arity: -2,
+        flags: "readonly module",
+        categories: "@read @slow @lock",
+        tips: "nondeterministic_output",
+        key: "RO access",
+    },
+    Described {
+        name: "LOCK.QUEUE",
+        summary: "Shows who waits for a lock, in the order in which they will be granted",
+        complexity: "O(N) where N is the number of waiters shown",
+        syntax: "key [COUNT count]",
+        args: &[KEY, COUNT],
+        arity: -2,
+        flags: "readonly module",
+        categories: "@read @slow @lock",
+        tips: "nondeterministic_output",
+        key: "RO access",
+    },
+    Described {
+        name: "LOCK.CONTENDED",
+        summary: "Shows the locks of this database that somebody waits for, longest queue first",
+        complexity: "O(N) where N is the number of locks shown",
+        syntax: "[COUNT count]",
+        args: &[COUNT],
+        arity: -1,
+        flags: "readonly module",
+        categories: "@read @slow @lock",
+        tips: "nondeterministic_output request_policy:all_shards response_policy:special",
+        key: "",
+    },
+    Described {
+        name: "LOCK.WATCHED",
+        summary: "Shows the holds of this database whose leases the server renews, by key",
+        complexity: "O(log N + M) where N is the number of watched holds and M of those shown",
+        syntax: "[COUNT count]",
+        args: &[COUNT],
+        arity: -1,
+        flags: "readonly module",
+        categories: "@read @slow @lock",
+        tips: "nondeterministic_output request_policy:all_shards response_policy:special",
+        key: "",
+    },
+    Described {
+        name: "LOCK.DOCTOR",
+        summary: "Says what is wrong with this server for locks, and what to set",
+        complexity: "O(1)",
+        syntax: "",
+        args: &[],
+        arity: 1,
+        flags: "module admin",
+        categories: "@admin @slow @dangerous @lock",
+        tips: "",
+        key: "",
+    },
+    Described {
+        name: "LOCK.HELP",
+        summary: "Shows one line for each lock command",
+        complexity: "O(N) where N is the number of lock commands",
+        syntax: "",
+        args: &[],
+        arity: 1,
+        flags: "readonly module loading stale fast",
+        categories: "@read @fast @lock",
+        tips: "",
+        key: "",
+    },
+    // Exists in debug builds only.
+    #[cfg(debug_assertions)]
+    Described {
+        name: "LOCK.DEBUG",
+        summary: "Panics on purpose, in debug builds",
+        complexity: "O(1)",
+        syntax: "subcommand",
+        args: &[("subcommand", "string", "")],
+        arity: 2,
+        flags: "module admin",
+        categories: "@admin @slow @dangerous @lock",
+        tips: "",
+        key: "",
+    },
+];
+
+impl Described {
+    /// What `COMMAND INFO` has to say.
+    pub fn info(&self, flavour: Flavour) -> String {
+        let Self {
+            name,
+            arity,
+            flags,
+            tips,
+            key,
+            ..
+        } = self;
+        // A module can say so only from 7.2 on.
+        let categories = if flavour.at_least_7_2() {
+            self.categories
+        } else {
+            ""
+        };
+        let (positions, key_specs) = if key.is_empty() {
+            ("0 0 0", String::new())
+        } else {
+            let spec = |index, find: &str| {
+                let search = format!("begin_search (type index spec (index {index}))");
+                format!("(flags ({key}) {search} find_keys (type {find}))")
+            };
+            let first = "range spec (lastkey 0 keystep 1 limit 0)";
+            if self.has_several() {
+                let all = "keynum spec (keynumidx 0 firstkey 1 keystep 1)";
+                ("2 2 1", format!("{} {}", spec(2, first), spec(1, all)))
+            } else if self.args.first() == Some(&MESSAGE) {
+                ("2 2 1", spec(2, first))
+            } else {
+                ("1 1 1", spec(1, first))
+            }
+        };
+        format!("{name} {arity} ({flags}) {positions} ({categories}) ({tips}) ({key_specs}) ()")
+    }
+
+    /// The module that has it.
+    pub fn module(&self) -> &'static str {
+        if self.name.starts_with("LOCK.Q") && self.flags.contains("blocking") {
+            "quorum"
+        } else {
+            "lock"
+        }
+    }
+
+    /// Whether it has as many keys as its first argument says.
+    pub fn has_several(&self) -> bool {
+        self.args.contains(&KEYS)
+    }
+
+    /// What `COMMAND DOCS` has to say.
+    pub fn docs(&self, flavour: Flavour) -> String {
+        let argument = |(name, kind, word): &(&str, &str, &str)| {
+            let shown = if flavour.at_least_7_2() {
+                format!(" display_text {name}")
+            } else {
+                String::new()
+            };
+            let display = |name: &str| {
+                if shown.is_empty() {
+                    String::new()
+                } else {
+                    format!(" display_text {name}")
+                }
+            };
+            match (*kind, *word) {
+                ("oneof", _) => {
+                    let shared = display("shared");
+                    let limit = display("n");
+                    format!(
+                        "(name mode type oneof flags (optional) arguments \
+                         ((name shared type pure-token{shared} token SHARED) \
+                         (name n type integer{limit} token LIMIT)))"
+                    )
+                }
+                ("keys", _) => {
+                    format!("(name {name} type key{shown} key_spec_index 0 flags (multiple))")
+                }
+                ("key", _) => format!("(name {name} type key{shown} key_spec_index 0)"),
+                (_, "") => format!("(name {name} type {kind}{shown})"),
+                (_, "...") => format!("(name {name} type {kind}{shown} flags (optional multiple))"),
+                (_, "END!") => format!("(name {name} type {kind}{shown} token END)"),
+                _ => format!("(name {name} type {kind}{shown} token {word} flags (optional))"),
+            }
+        };
+        let args: Vec<String> = self.args.iter().map(argument).collect();
+        format!(
+            "{} (summary {} since 0.1.0 group module complexity {} module {} arguments ({}))",
+            self.name,
+            self.summary,
+            self.complexity,
+            self.module(),
+            args.join(" ")
+        )
+    }
+
+    /// Whether it may write, by its flags.
+    pub fn writes(&self) -> bool {
+        self.flags.split(' ').any(|flag| flag == "write")
+    }
+
+    /// The command with arguments that are right, on the key `key`.
+    pub fn call(&self, key: &str) -> Vec<String> {
+        let value = |(name, kind, _): &(&str, &str, &str)| match (*name, *kind) {
+            (_, "key" | "keys") => key.to_owned(),
+            ("numkeys", _) => "1".to_owned(),
+            ("command", _) => "LOCK.HELP".to_owned(),
+            ("end" | "message", _) => "END".to_owned(),
+            (_, "integer") => "100000".to_owned(),
+            _ => "o".to_owned(),
+        };
+        let mandatory = self
+            .args
+            .iter()
+            .filter(|(_, _, word)| ["", "END!"].contains(word));
+        [self.name.to_owned()]
+            .into_iter()
+            .chain(mandatory.map(value))
+            .collect()
+    }
+}

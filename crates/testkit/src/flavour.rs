@@ -1,0 +1,165 @@
+//! The servers of `tools/servers.toml`, and how they differ.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use crate::paths::root;
+
+// `LISTED` has the name and the role of each server.
+include!(concat!(env!("OUT_DIR"), "/servers.rs"));
+
+/// The name and the program of the server in `REDIS_LOCK_SERVER`.
+static BY_PATH: LazyLock<Option<(String, PathBuf)>> = LazyLock::new(|| {
+    let program = PathBuf::from(env::var_os("REDIS_LOCK_SERVER")?);
+    let output = Command::new(&program).arg("--version").output();
+    let output = output.expect("the program that REDIS_LOCK_SERVER names");
+    let banner = String::from_utf8_lossy(&output.stdout);
+    let product = if banner.starts_with("Redis") {
+        "redis"
+    } else {
+        "valkey"
+    };
+    let version = banner.split(' ').find_map(|word| word.strip_prefix("v="));
+    let version = version.expect("a version from REDIS_LOCK_SERVER");
+    Some((format!("{product}-{version}"), program))
+});
+
+/// A server that tests run on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Flavour {
+    name: &'static str,
+    is_listed: bool,
+}
+
+impl Flavour {
+    fn listed() -> impl Iterator<Item = (Self, &'static str)> {
+        let is_listed = true;
+        LISTED
+            .iter()
+            .map(move |&(name, role)| (Self { name, is_listed }, role))
+    }
+
+    /// The first server of the list in a series, such as `valkey-9.1`.
+    pub fn named(series: &str) -> Self {
+        let found = Self::listed().find(|(flavour, _)| flavour.is(series));
+        found
+            .unwrap_or_else(|| panic!("tools/servers.toml has no {series}"))
+            .0
+    }
+
+    /// The server that `REDIS_LOCK_SERVER` names.
+    pub fn by_path() -> Option<Self> {
+        let (name, _) = BY_PATH.as_ref()?;
+        Some(Self {
+            name,
+            is_listed: false,
+        })
+    }
+
+    /// The supported servers that are installed, except the optional ones, and the one named by its path.
+    pub fn all() -> Vec<Self> {
+        let by_path = Self::by_path();
+        let all: Vec<Self> = Self::listed()
+            .filter_map(|(flavour, role)| matches!(role, "quick" | "full").then_some(flavour))
+            .filter(|flavour| find_server(&servers(), flavour.name).is_ok())
+            .filter(|flavour| by_path.is_none_or(|other| other.name != flavour.name))
+            .chain(by_path)
+            .collect();
+        assert!(!all.is_empty(), "no server: `make servers` fetches them");
+        all
+    }
+
+    /// The product and its version, such as `redis-8.8.0`.
+    pub fn name(self) -> &'static str {
+        self.name
+    }
+
+    /// Whether it belongs to a series, such as `redis-7` or `redis-7.0`.
+    pub fn is(self, series: &str) -> bool {
+        let rest = self.name.strip_prefix(series);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '.']))
+    }
+
+    /// Whether it is the same product as `oldest`, such as `redis-8.4`, and no older.
+    pub fn at_least(self, oldest: &str) -> bool {
+        let ((product, version), (wanted, oldest)) = (parse(self.name), parse(oldest));
+        product == wanted && version >= oldest
+    }
+
+    /// Whether it is Redis and not Valkey.
+    pub fn is_redis(self) -> bool {
+        self.is("redis")
+    }
+
+    /// Whether its module API is that of Redis 7.2 or newer, as that of every Valkey is.
+    pub fn at_least_7_2(self) -> bool {
+        !self.is_redis() || self.at_least("redis-7.2")
+    }
+
+    /// Whether it leaves a client in the database of an event that a module is told of (valkey#4024).
+    /// There the module is told when a key goes away or is written over, and not of its deadline.
+    pub fn misleads_clients(self) -> bool {
+        self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
+    }
+
+    /// By how many milliseconds its clock may be ahead of the machine's. Valkey 9.1 reads that once in a millisecond, and
+    /// adds what has passed since on the monotonic clock. If it was interrupted between reading the two, it is ahead
+    /// until it reads them again.
+    pub fn clock_ahead_ms(self) -> i64 {
+        i64::from(self.at_least("valkey-9.1"))
+    }
+
+    /// How many requests a test sends to it: `default`, or what `REDIS_LOCK_OPERATIONS` says, which is a number for
+    /// all servers, and those of some by their names, as in `100000 valkey-9.1=1000000`.
+    pub fn operations(self, default: usize) -> usize {
+        let wanted = env::var("REDIS_LOCK_OPERATIONS").unwrap_or_default();
+        let (mut of_all, mut of_this) = (default, None);
+        for word in wanted.split_ascii_whitespace() {
+            let (server, count) = word.split_once('=').unwrap_or(("", word));
+            let count = count.parse().expect("numbers in REDIS_LOCK_OPERATIONS");
+            if server.is_empty() {
+                of_all = count;
+            } else if self.is(server) {
+                of_this = Some(count);
+            }
+        }
+        of_this.unwrap_or(of_all)
+    }
+
+    /// Its executable. A server that was not fetched fails the test; it never skips it.
+    pub fn binary(self) -> PathBuf {
+        if let Some((_, program)) = BY_PATH.as_ref().filter(|_| !self.is_listed) {
+            return program.clone();
+        }
+        find_server(&servers(), self.name()).unwrap_or_else(|missing| panic!("{missing}"))
+    }
+}
+
+/// The executable of the server `name` in the folder `servers`, or a line that says how to get it.
+pub fn find_server(servers: &Path, name: &str) -> Result<PathBuf, String> {
+    let binary = servers.join(name).join("server");
+    if binary.is_file() {
+        Ok(binary)
+    } else {
+        Err(format!(
+            "no server at {}: `make servers` fetches it",
+            binary.display()
+        ))
+    }
+}
+
+/// The folder of the fetched servers.
+fn servers() -> PathBuf {
+    env::var_os("REDIS_LOCK_SERVERS").map_or_else(|| root().join(".servers"), PathBuf::from)
+}
+
+/// Splits `redis-8.4` into the product and the numbers.
+fn parse(name: &str) -> (&str, Vec<u32>) {
+    let (product, version) = name.split_once('-').expect("product-version");
+    let numbers = version
+        .split('.')
+        .map(|part| part.parse().expect("a version"));
+    (product, numbers.collect())
+}

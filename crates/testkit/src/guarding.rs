@@ -1,0 +1,41 @@
+//! Helpers for guarded commands, scripts and ACL users.
+
+use crate::{Flavour, Raw, Reply, Server, ToWord, ToWords, Words};
+
+/// A command under a token of a lock.
+pub fn guard(lock: impl ToWord, token: impl ToWord, command: impl ToWords) -> Words {
+    let mut words = ("LOCK.GUARD", lock, token).to_words();
+    words.0.extend(command.to_words().0);
+    words
+}
+
+/// A script that makes one call. It declares no keys.
+pub fn scripted(call: &str, command: &Words) -> Words {
+    let script = format!(
+        "local reply = redis.{call}(unpack(ARGV)) \
+         if type(reply) == 'table' and reply.err then return reply.err end return reply"
+    );
+    let mut words = ("EVAL", script, 0).to_words();
+    words.0.extend(command.0.iter().cloned());
+    words
+}
+
+/// Makes a user with these rules and no password, and logs in.
+pub fn login(server: &Server, name: &str, rules: &str) -> Raw {
+    let rules = format!("ACL SETUSER {name} reset on nopass -@all {rules}");
+    assert_eq!(server.call(rules), "OK");
+    let mut client = server.raw();
+    assert_eq!(client.call(("AUTH", name, "any")), "OK");
+    client
+}
+
+/// Whether it is the answer to one who has no right. Redis before 7.2 tells modules in its own way.
+pub fn is_denied(flavour: Flavour, reply: &Reply) -> bool {
+    match reply {
+        Reply::Error(text) => {
+            text.starts_with("NOPERM ")
+                || flavour.is("redis-7.0") && text.starts_with("ERR acl verification failed")
+        }
+        _ => false,
+    }
+}

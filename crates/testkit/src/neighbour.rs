@@ -1,0 +1,26 @@
+//! Another module beside this one.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use super::{Server, preload};
+
+static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
+    let dir = &crate::paths::scratch();
+    preload::build(dir, "neighbour", include_str!("neighbour.c"))
+});
+
+/// A module that reads each key that it hears of in an event, and deletes it if its name begins with `prey`.
+pub(super) fn library() -> &'static Path {
+    &LIBRARY
+}
+
+impl Server {
+    /// Loads [`library`], unless every server of the run has it.
+    pub fn load_neighbour(&self) {
+        let path = library().to_str().expect("a path of text");
+        let loaded = self.call(("MODULE", "LOAD", path));
+        assert!(loaded == "OK" || env::var_os("REDIS_LOCK_NEIGHBOUR").is_some());
+    }
+}

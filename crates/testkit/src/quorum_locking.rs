@@ -1,0 +1,63 @@
+//! Helpers for the quorum lock `k`.
+
+use crate::waiters::LONG;
+use crate::{Reply, Server, wait_until};
+
+/// The longest validity that a grant of [`LONG`] can have.
+pub const LONGEST: i64 = LONG - (LONG / 100 + 2);
+
+/// Asks a node for `k`.
+pub fn ask(node: &Server, owner: &str) -> Reply {
+    node.call(("LOCK.QACQUIRE", "k", owner, LONG))
+}
+
+/// Takes `k`, which is free, and returns the token.
+pub fn take(node: &Server, owner: &str) -> i64 {
+    token(&ask(node, owner))
+}
+
+/// The token of a grant.
+pub fn token(grant: &Reply) -> i64 {
+    match grant {
+        Reply::Array(items) if items.len() == 2 && items[1].as_int() > 0 => items[0].as_int(),
+        other => panic!("{other:?} is no grant"),
+    }
+}
+
+/// By which token a node has `k` for this owner.
+pub fn held(node: &Server, owner: &str) -> Option<i64> {
+    let info = node.call("LOCK.INFO k");
+    let mut grants = info.field("grants").items().iter();
+    let grant = grants.find(|grant| *grant.field("owner") == *owner)?;
+    Some(grant.field("token").as_int())
+}
+
+/// Waits until all these nodes have `k` for this owner by this token.
+pub fn wait_held(nodes: &[Server], owner: &str, token: i64) {
+    wait_until("the token on every node", || {
+        nodes.iter().all(|node| held(node, owner) == Some(token))
+    });
+}
+
+/// Waits until a majority of these nodes has `k` for this owner by this token. A node that had not
+/// heard of the release of another owner yet does not have it.
+pub fn wait_held_by_most(nodes: &[Server], owner: &str, token: i64) {
+    wait_until("the token on a majority", || {
+        let has = |node: &&Server| held(node, owner) == Some(token);
+        nodes.iter().filter(has).count() > nodes.len() / 2
+    });
+}
+
+/// Waits until `k` is free on all these nodes.
+pub fn wait_free(nodes: &[Server]) {
+    wait_until("no node to have the lock", || {
+        nodes.iter().all(|node| node.call("EXISTS k") == 0)
+    });
+}
+
+/// Waits until a node has so many requests under way.
+pub fn wait_asking(node: &Server, clients: u64) {
+    wait_until("the requests to be under way", || {
+        node.info_number("quorum", "quorum_waiting") == clients
+    });
+}

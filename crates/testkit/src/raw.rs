@@ -1,0 +1,170 @@
+//! A client that shows every byte of a conversation.
+
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::net::Shutdown;
+use std::time::Duration;
+
+use super::reply::Reply;
+use super::wait::deadline;
+use super::wire::Wire;
+use super::words::{ToWords, Words};
+
+/// A connection. It fails the test when a reply does not come before the deadline, when the server
+/// hangs up, and when what comes is no reply.
+pub struct Raw {
+    stream: BufReader<Wire>,
+    /// What was sent last, for the message of a failure.
+    last: Words,
+}
+
+impl Raw {
+    /// Connects to the server on this port of this machine, in RESP2.
+    pub fn connect(port: u16) -> io::Result<Self> {
+        let connection = Self {
+            stream: BufReader::new(Wire::connect(port)?),
+            last: Words(Vec::new()),
+        };
+        connection.expect_replies_within(deadline())?;
+        Ok(connection)
+    }
+
+    /// How long a reply may take from now on.
+    pub(super) fn expect_replies_within(&self, time: Duration) -> io::Result<()> {
+        let socket = self.stream.get_ref().socket();
+        socket.set_read_timeout(Some(time))
+    }
+
+    /// Sends a command and reads its reply. See [`ToWords`] for what a command can be.
+    pub fn call(&mut self, command: impl ToWords) -> Reply {
+        self.send(command);
+        self.read()
+    }
+
+    /// Sends a command and leaves its reply for later.
+    pub fn send(&mut self, command: impl ToWords) {
+        let sent = self.try_send(&command.to_words());
+        sent.unwrap_or_else(|error| panic!("cannot send {}: {error}", self.last));
+    }
+
+    /// Reads the next reply.
+    pub fn read(&mut self) -> Reply {
+        self.try_read().unwrap_or_else(|error| match error.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                panic!("no reply within {:?}; sent last: {}", deadline(), self.last)
+            }
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+                panic!("the server hung up; sent last: {}", self.last)
+            }
+            _ => panic!("{error}; sent last: {}", self.last),
+        })
+    }
+
+    /// Sends commands in one go and reads all replies.
+    pub fn pipeline<C: ToWords>(&mut self, commands: impl IntoIterator<Item = C>) -> Vec<Reply> {
+        let sent = self.send_all(commands);
+        (0..sent).map(|_| self.read()).collect()
+    }
+
+    /// Sends commands in one go and leaves their replies for later. The server runs them one after
+    /// the other, with nothing in between, up to one that blocks. Returns how many they were.
+    pub fn send_all<C: ToWords>(&mut self, commands: impl IntoIterator<Item = C>) -> usize {
+        self.try_send_all(commands)
+            .unwrap_or_else(|error| panic!("cannot send a pipeline to {}: {error}", self.last))
+    }
+
+    /// As [`Self::send_all`], where the server may have hung up.
+    pub fn try_send_all<C: ToWords>(
+        &mut self,
+        commands: impl IntoIterator<Item = C>,
+    ) -> io::Result<usize> {
+        let mut request = Vec::new();
+        let mut sent = 0;
+        for command in commands {
+            self.last = command.to_words();
+            encode(&self.last, &mut request);
+            sent += 1;
+        }
+        self.try_send_bytes(&request)?;
+        Ok(sent)
+    }
+
+    /// Sends bytes that need not be a command, where the server may have hung up.
+    pub fn try_send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.stream.get_mut().write_all(bytes)
+    }
+
+    /// The server's number for this connection.
+    pub fn id(&mut self) -> i64 {
+        self.call("CLIENT ID").as_int()
+    }
+
+    /// Whether something is there to be read now, be it the end of the connection. When it is not,
+    /// although the server answered a command that another connection sent later, the command that
+    /// was sent here is waiting.
+    pub fn has_reply(&mut self) -> bool {
+        let block = |stream: &BufReader<Wire>, blocks: bool| {
+            stream.get_ref().socket().set_nonblocking(!blocks).unwrap();
+        };
+        block(&self.stream, false);
+        let is_silent =
+            matches!(self.stream.fill_buf(), Err(error) if error.kind() == ErrorKind::WouldBlock);
+        block(&self.stream, true);
+        !is_silent
+    }
+
+    /// Waits until the server has ended this connection, whatever it still sends before that.
+    pub fn wait_until_closed(mut self) {
+        loop {
+            match self.stream.fill_buf().map(<[u8]>::len) {
+                Ok(0) => return,
+                Ok(length) => self.stream.consume(length),
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof
+                    ) =>
+                {
+                    return;
+                }
+                Err(error) => panic!(
+                    "the server did not hang up: {error}; sent last: {}",
+                    self.last
+                ),
+            }
+        }
+    }
+
+    /// Hangs up at once.
+    pub fn close(self) {
+        // The server may have hung up before: then there is nothing left to do.
+        let _ = self.stream.get_ref().socket().shutdown(Shutdown::Both);
+    }
+
+    /// Sends a command, where the server may be gone.
+    pub fn try_send(&mut self, command: &Words) -> io::Result<()> {
+        self.last = command.clone();
+        let mut request = Vec::new();
+        encode(command, &mut request);
+        self.try_send_bytes(&request)
+    }
+
+    /// Reads a reply, where the server may be gone.
+    pub fn try_read(&mut self) -> io::Result<Reply> {
+        Reply::read(&mut self.stream)
+    }
+
+    /// The bytes that come in, for what is no reply.
+    pub(super) fn reader(&mut self) -> &mut impl BufRead {
+        &mut self.stream
+    }
+}
+
+/// Appends a command as the protocol wants it.
+fn encode(command: &Words, request: &mut Vec<u8>) {
+    request.extend(format!("*{}\r\n", command.len()).into_bytes());
+    for word in command.iter() {
+        request.extend(format!("${}\r\n", word.len()).into_bytes());
+        request.extend(word);
+        request.extend(b"\r\n");
+    }
+}

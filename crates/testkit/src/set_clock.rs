@@ -1,0 +1,47 @@
+//! A wall clock of a server that can be set, since a test cannot set that of the machine.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use tempfile::TempDir;
+
+use super::preload;
+
+/// The clock of one server, or of several. It is as far ahead of the machine's as was said last.
+#[derive(Clone)]
+pub struct SetClock {
+    dir: Arc<TempDir>,
+    file: Arc<File>,
+}
+
+impl SetClock {
+    /// A clock that is right. A library is built for it, which the server is started with.
+    pub fn new() -> Self {
+        let dir = TempDir::with_prefix("redis-lock-").expect("a temporary directory");
+        preload::build(dir.path(), "set_clock", include_str!("set_clock.c"));
+        let file = File::create(dir.path().join("ahead")).expect("a file for a clock");
+        let clock = Self {
+            dir: Arc::new(dir),
+            file: Arc::new(file),
+        };
+        clock.set_ahead(0);
+        clock
+    }
+
+    /// Sets it ahead of the machine's by so many milliseconds, or behind it.
+    pub fn set_ahead(&self, ms: i64) {
+        let nanos = ms * 1_000_000;
+        let written = self.file.write_all_at(&nanos.to_ne_bytes(), 0);
+        written.expect("a clock to set");
+    }
+
+    /// Lets a process that is about to start have this clock.
+    pub(super) fn give_to(&self, command: &mut Command) {
+        let path = |name: &str| -> PathBuf { self.dir.path().join(name) };
+        command.env("LD_PRELOAD", path("set_clock.so"));
+        command.env("SET_CLOCK", path("ahead"));
+    }
+}

@@ -1,0 +1,57 @@
+//! Helpers for shared locks and permits.
+
+use std::collections::BTreeMap;
+
+use crate::waiters::LONG;
+use crate::{Reply, Server, ToWord, unix_millis, wait_until};
+
+/// Asks for a share of `k` that expires in no test, and returns its token.
+pub fn share(server: &Server, owner: &str) -> i64 {
+    let request = ("LOCK.ACQUIRE", "k", owner, LONG, "SHARED");
+    server.call(request).as_int()
+}
+
+/// Those who hold a lock, as `LOCK.INFO` says.
+pub fn holders(server: &Server, key: impl ToWord) -> Vec<Vec<u8>> {
+    let info = server.call(("LOCK.INFO", key));
+    let owners = info.field("owners").items().chunks(2);
+    let mut owners: Vec<Vec<u8>> = owners
+        .map(|owner| {
+            assert_eq!(owner[1], 1, "a share is one hold");
+            owner[0].as_bytes().to_vec()
+        })
+        .collect();
+    owners.sort();
+    owners
+}
+
+/// The members of a sorted set with their scores.
+pub fn members(server: &Server, key: impl ToWord) -> BTreeMap<Vec<u8>, i64> {
+    let set = server.call(("ZRANGE", key, 0, -1, "WITHSCORES"));
+    let member = |pair: &[Reply]| {
+        let score = pair[1].as_text().parse().unwrap();
+        (pair[0].as_bytes().to_vec(), score)
+    };
+    set.items().chunks(2).map(member).collect()
+}
+
+/// The deadline of one owner's share.
+pub fn deadline_of(server: &Server, owner: &str) -> i64 {
+    members(server, "k")[format!("o:{owner}").as_bytes()]
+}
+
+/// Makes sure that the TTL of `k` is the latest of all deadlines.
+pub fn assert_expires_with_the_last(server: &Server) {
+    let members = members(server, "k");
+    let deadlines = members
+        .iter()
+        .filter(|(member, _)| member.starts_with(b"o:"));
+    let latest = deadlines.map(|(_, score)| *score).max();
+    assert_eq!(Some(server.deadline("k")), latest, "{members:?}");
+}
+
+/// Lets leases of up to `ttl` milliseconds expire that began before this call.
+pub fn outwait(ttl: i64) {
+    let begun = unix_millis();
+    wait_until("leases to expire", || unix_millis() > begun + ttl);
+}

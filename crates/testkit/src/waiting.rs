@@ -1,0 +1,38 @@
+//! Clients that wait with any request, and assertions about holders and queues.
+
+use crate::{Raw, Reply, Server, ToWord, ToWords, wait_until};
+
+/// A client that has sent a request and waits with it. Requests stand in the queue in the order of
+/// these calls.
+pub fn waiter(server: &Server, request: impl ToWords) -> Raw {
+    waiter_in(server, 0, request)
+}
+
+/// A client that waits for a lock of this database.
+pub fn waiter_in(server: &Server, database: u32, request: impl ToWords) -> Raw {
+    let before = server.blocked_clients();
+    let mut client = server.raw();
+    assert_eq!(client.call(format!("SELECT {database}")), "OK");
+    client.send(request);
+    server.wait_for_blocked(before + 1);
+    client
+}
+
+/// Asserts that nobody waits and nothing is left of those who did: the module can be unloaded,
+/// which a server refuses while a client is blocked or a timer pends.
+pub fn assert_nobody_waits(server: &Server) {
+    server.wait_for_blocked(0);
+    assert_eq!(server.info_number("lock", "lock_waiters"), 0);
+    assert_eq!(server.info_number("lock", "lock_contended_keys"), 0);
+    assert_eq!(server.call("LOCK.CONTENDED"), Reply::Array(Vec::new()));
+    wait_until("the module to be unloaded", || {
+        server.call("MODULE UNLOAD lock") == "OK"
+    });
+}
+
+/// Asserts who holds a lock, and how often.
+pub fn assert_held(server: &Server, key: impl ToWord, owner: impl ToWord, holds: i64) {
+    let owners = vec![Reply::bulk(owner.to_word()), Reply::Int(holds)];
+    let info = server.call(("LOCK.INFO", key));
+    assert_eq!(*info.field("owners"), Reply::Array(owners));
+}

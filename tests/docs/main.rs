@@ -1,0 +1,877 @@
+//! What the pages show is what happens.
+//!
+//! The pages are those in the root, in `docs` and in `examples`, in any language. Every fenced block has a
+//! language that says how it is checked. There is none that is just shown, and one that is not in this list
+//! fails:
+//!
+//! - `redis`: a session, played on every server; see [`play`]. `redis resp3`: by RESP3 clients.
+//!   `redis quorum`: by RESP3 clients of three servers that are the nodes of a quorum.
+//! - `conf`: lines of a configuration that every server starts with.
+//! - `sh`: lines that [`check_shell`] knows.
+//! - `sql`: tables that are created, and writes that must keep out who has a lower token.
+//! - `syntax`: what `LOCK.HELP` says.
+//! - `mermaid`: the messages to a server are commands that it has.
+//! - `tree`: files and folders that exist.
+//! - Programming languages, `yaml` and `dockerfile`: a part of a file that other tests run or check; see
+//!   [`SOURCES`].
+
+// A test says what it expects by panicking when it does not get it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use testkit::commands::COMMANDS;
+use testkit::top::runs_once;
+use testkit::{Flavour, Raw, Reply, Server, Words, address, module_path, on_every_server, root};
+
+/// A page of the documentation.
+struct Page {
+    /// Where it is, seen from the root of the project.
+    path: PathBuf,
+    text: String,
+}
+
+/// A fenced block of a page.
+struct Block {
+    /// For the message of a failure.
+    place: String,
+    language: String,
+    lines: Vec<String>,
+}
+
+/// Languages of code that is part of a file which is run or checked elsewhere.
+const CODE: [&str; 11] = [
+    "c",
+    "dockerfile",
+    "go",
+    "java",
+    "php",
+    "python",
+    "ruby",
+    "rust",
+    "ts",
+    "xml",
+    "yaml",
+];
+
+/// Where these files are. `make test-clients` runs the examples and the mixed fleets, each client package runs its own and the
+/// code of its README, and CI builds and checks what is in `packaging`.
+const SOURCES: [&str; 4] = ["clients", "examples", "packaging", "tests/interop"];
+
+/// All pages, by name.
+fn pages() -> Vec<Page> {
+    let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
+    let names = |folder: &str| -> Vec<PathBuf> {
+        fs::read_dir(root().join(folder))
+            .unwrap()
+            .map(|entry| Path::new(folder).join(entry.unwrap().file_name()))
+            .filter(is_page)
+            .collect()
+    };
+    let mut paths = ["", "docs", "docs/design", "docs/zh-CN", "examples"]
+        .map(names)
+        .concat();
+    paths.sort();
+    paths.into_iter().map(Page::read).collect()
+}
+
+impl Page {
+    fn read(path: impl Into<PathBuf>) -> Self {
+        let path = path.into();
+        let text = fs::read_to_string(root().join(&path)).unwrap();
+        Self { path, text }
+    }
+
+    /// All fenced blocks. A block that is indented, or a fence of another kind, would escape, so
+    /// there must be none.
+    fn blocks(&self) -> Vec<Block> {
+        let mut blocks: Vec<Block> = Vec::new();
+        let mut is_open = false;
+        for (number, line) in (1..).zip(self.text.lines()) {
+            let place = format!("{}:{number}", self.path.display());
+            match line.strip_prefix("```") {
+                Some("") if is_open => is_open = false,
+                Some(language) if !is_open => {
+                    is_open = true;
+                    blocks.push(Block {
+                        place,
+                        language: language.to_owned(),
+                        lines: Vec::new(),
+                    });
+                }
+                None if is_open => blocks.last_mut().unwrap().lines.push(line.to_owned()),
+                None => assert!(
+                    !line.starts_with("    ")
+                        && !line.contains('\t')
+                        && !line.trim_start().starts_with("```")
+                        && !line.trim_start().starts_with("~~~"),
+                    "{place}: a block must be fenced, by three backticks at the start of a line"
+                ),
+                Some(_) => panic!("{place}: a fence inside of a block"),
+            }
+        }
+        assert!(
+            !is_open,
+            "{}: the last block has no end",
+            self.path.display()
+        );
+        blocks
+    }
+}
+
+/// The blocks in this language, over all pages.
+fn blocks_in(language: &str) -> Vec<Block> {
+    let mut blocks: Vec<Block> = pages().iter().flat_map(Page::blocks).collect();
+    blocks.retain(|block| block.language == language);
+    blocks
+}
+
+/// The text of a command in words, as `redis-cli` splits it: `"..."` is one word and may contain
+/// backslashes before quotes.
+fn split(command: &str) -> Words {
+    let mut words: Vec<Vec<u8>> = Vec::new();
+    let mut chars = command.chars().peekable();
+    while let Some(first) = chars.find(|char| *char != ' ') {
+        let mut word = String::new();
+        if first == '"' {
+            while let Some(char) = chars.next().filter(|char| *char != '"') {
+                word.push(if char == '\\' {
+                    chars.next().unwrap()
+                } else {
+                    char
+                });
+            }
+        } else {
+            word.push(first);
+            while let Some(char) = chars.next_if(|char| *char != ' ') {
+                word.push(char);
+            }
+        }
+        words.push(word.into_bytes());
+    }
+    Words(words)
+}
+
+/// A reply as `redis-cli --no-raw` shows it, without spaces at the end of a line.
+fn show(reply: &Reply, indent: &str) -> String {
+    match reply {
+        Reply::Simple(text) => text.clone(),
+        Reply::Error(text) => format!("(error) {text}"),
+        Reply::Int(number) => format!("(integer) {number}"),
+        Reply::Bulk(bytes) => format!("\"{}\"", bytes.escape_ascii()),
+        Reply::NilBulk | Reply::NilArray | Reply::Null => "(nil)".to_owned(),
+        Reply::Array(items) | Reply::Push(items) => {
+            let lines = items.iter().map(|item| (item, None)).collect();
+            show_lines(lines, ")", "(empty array)", indent)
+        }
+        Reply::Map(pairs) => {
+            let lines = pairs.iter().map(|(name, value)| (name, Some(value)));
+            show_lines(lines.collect(), "#", "(empty hash)", indent)
+        }
+        other => panic!("no way to show {other:?}"),
+    }
+}
+
+fn show_lines(
+    items: Vec<(&Reply, Option<&Reply>)>,
+    separator: &str,
+    empty: &str,
+    indent: &str,
+) -> String {
+    if items.is_empty() {
+        return empty.to_owned();
+    }
+    let width = items.len().to_string().len();
+    let inner = format!("{indent}{}", " ".repeat(width + 2));
+    let lines: Vec<String> = (1..)
+        .zip(items)
+        .map(|(number, (item, value))| {
+            let indent = if number == 1 { "" } else { indent };
+            let mut line = format!("{indent}{number:width$}{separator} {}", show(item, &inner));
+            if let Some(value) = value {
+                let value = show(value, &inner);
+                line += " =>";
+                // What is longer than a line begins below its name.
+                if value.contains('\n') {
+                    line.push('\n');
+                    line += &inner;
+                } else {
+                    line.push(' ');
+                }
+                line += &value;
+            }
+            line
+        })
+        .collect();
+    lines.join("\n")
+}
+
+/// What `<name>` stands for in the lines of a session.
+#[derive(Default)]
+struct Names(HashMap<String, String>);
+
+impl Names {
+    /// Splits a line at its first `<name>`.
+    fn first_in(line: &str) -> Option<(&str, &str, &str)> {
+        let (before, rest) = line.split_once('<')?;
+        let (name, after) = rest.split_once('>')?;
+        let is_name = |char: char| char.is_ascii_lowercase() || char == '-';
+        (!name.is_empty() && name.chars().all(is_name)).then_some((before, name, after))
+    }
+
+    /// A line with every name replaced by what it stands for.
+    fn fill_in(&self, line: &str) -> String {
+        match Self::first_in(line) {
+            None => line.to_owned(),
+            Some((before, name, after)) => {
+                let value = self.0.get(name);
+                let value = value.unwrap_or_else(|| panic!("<{name}> stands for nothing yet"));
+                format!("{before}{value}{}", self.fill_in(after))
+            }
+        }
+    }
+
+    /// Whether a line is what was expected. A name that is new stands for what is found there from
+    /// now on: letters, digits and some signs, up to what follows in the expected line.
+    fn accept(&mut self, expected: &str, found: &str) -> bool {
+        let Some((before, name, after)) = Self::first_in(expected) else {
+            return match expected.strip_suffix("...") {
+                Some(start) => found.starts_with(start),
+                None => expected == found,
+            };
+        };
+        let Some(rest) = found.strip_prefix(before) else {
+            return false;
+        };
+        let is_value = |char: char| char.is_ascii_alphanumeric() || "-_.:".contains(char);
+        let length = match self.0.get(name) {
+            Some(value) if rest.starts_with(value.as_str()) => value.len(),
+            Some(_) => return false,
+            None => rest.find(|char| !is_value(char)).unwrap_or(rest.len()),
+        };
+        let (value, rest) = rest.split_at(length);
+        self.0.insert(name.to_owned(), value.to_owned());
+        !value.is_empty() && self.accept(after, rest)
+    }
+}
+
+/// What a line of a session says.
+enum Line<'a> {
+    /// `> COMMAND`, or `alice> COMMAND` for one of several clients.
+    Command(&'a str, &'a str),
+    /// `alice: REPLY`: what a client that waited, or that listens, gets at last.
+    Late(&'a str, &'a str),
+    /// The whole or a part of a reply.
+    Reply(&'a str),
+}
+
+impl<'a> Line<'a> {
+    fn read(line: &'a str) -> Self {
+        let is_client = |name: &str| name.chars().all(|char| char.is_ascii_lowercase());
+        match (line.split_once("> "), line.split_once(": ")) {
+            (Some((client, command)), _) if is_client(client) => Self::Command(client, command),
+            (_, Some((client, reply))) if is_client(client) => Self::Late(client, reply),
+            _ => Self::Reply(line),
+        }
+    }
+}
+
+/// So many servers that are the nodes of a quorum. A busy machine has time to answer.
+fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
+    let start = |_| {
+        let server = Server::build(flavour).aof();
+        let server = server.config("quorum.node-timeout", "3000");
+        server.start().into_new_node()
+    };
+    let servers: Vec<Server> = (0..count).map(start).collect();
+    let addresses: Vec<String> = servers.iter().map(address).collect();
+    let nodes = addresses.join(",");
+    for server in &servers {
+        let reply = server.call(("CONFIG", "SET", "quorum.nodes", nodes.as_str()));
+        assert_eq!(reply, "OK");
+    }
+    servers
+}
+
+/// The servers of a session and who is connected to them.
+struct Scene<'a> {
+    is_resp3: bool,
+    /// `None` for one that was shut down.
+    servers: Vec<Option<Server>>,
+    /// The server of each client: of several, the next for each client that is new.
+    places: HashMap<&'a str, usize>,
+    clients: BTreeMap<&'a str, Raw>,
+}
+
+impl<'a> Scene<'a> {
+    fn new(language: &str, flavour: Flavour) -> Self {
+        let servers = match language {
+            "redis quorum" => quorum_of(3, flavour),
+            _ => vec![Server::start(flavour)],
+        };
+        Self {
+            is_resp3: language != "redis",
+            servers: servers.into_iter().map(Some).collect(),
+            places: HashMap::new(),
+            clients: BTreeMap::new(),
+        }
+    }
+
+    /// The place of a client's server.
+    fn place(&mut self, name: &'a str) -> usize {
+        let next = self.places.len() % self.servers.len();
+        *self.places.entry(name).or_insert(next)
+    }
+
+    fn client(&mut self, name: &'a str) -> &mut Raw {
+        let place = self.place(name);
+        let server = self.servers[place].as_ref();
+        let is_resp3 = self.is_resp3;
+        self.clients.entry(name).or_insert_with(|| {
+            let server = server.expect("a server that is up");
+            if is_resp3 {
+                server.raw_resp3()
+            } else {
+                server.raw()
+            }
+        })
+    }
+}
+
+/// Plays a session on a server of its own, or on three, and compares every reply.
+///
+/// - `> COMMAND` is sent; the lines up to the next command are the reply, as `redis-cli --no-raw`
+///   shows it. With several clients each has a name: `alice> COMMAND`.
+/// - `(waits)` in place of a reply: there is none yet. It stands below, as `alice: REPLY`.
+/// - `alice: (hung up)`: the server ends the connection. As the reply to a command: and itself.
+/// - `<name>` in a reply stands for something that differs each time, and then for the same in all
+///   that follows, commands too.
+/// - `...` at the end of a line stands for the rest of it, where servers word it differently.
+/// - Lines that begin with `# ` are comments.
+///
+/// All replies are shown: when the session ends, none is left.
+fn play(block: &Block, flavour: Flavour) {
+    let mut scene = Scene::new(&block.language, flavour);
+    let mut waiting: Vec<&str> = Vec::new();
+    let mut names = Names::default();
+    let is_text = |line: &&String| !line.is_empty() && !line.starts_with("# ");
+    let mut lines = block
+        .lines
+        .iter()
+        .filter(is_text)
+        .map(|line| Line::read(line))
+        .peekable();
+    while let Some(line) = lines.next() {
+        let (name, command, mut expected) = match line {
+            Line::Command(name, command) => (name, Some(command), Vec::new()),
+            Line::Late(name, reply) => (name, None, vec![reply]),
+            Line::Reply(line) => panic!("{}: {line} answers no command", block.place),
+        };
+        while let Some(Line::Reply(line)) = lines.next_if(|line| matches!(line, Line::Reply(_))) {
+            expected.push(line);
+        }
+        let command = command.map(|command| names.fill_in(command));
+        let place = scene.place(name);
+        let client = scene.client(name);
+        if let Some(command) = &command {
+            client.send(split(command));
+        }
+        if expected == ["(hung up)"] {
+            scene.clients.remove(name).unwrap().wait_until_closed();
+            if command.is_some() {
+                scene.servers[place].take().unwrap().wait_for_end();
+            }
+            continue;
+        }
+        if command.is_some() && expected == ["(waits)"] {
+            waiting.push(name);
+            let here = waiting
+                .iter()
+                .filter(|waiter| scene.places[*waiter] == place);
+            let here = here.count() as u64;
+            scene.servers[place]
+                .as_ref()
+                .unwrap()
+                .wait_for_blocked(here);
+            continue;
+        }
+        let reply = client.read();
+        waiting.retain(|waiter| *waiter != name);
+        let is_info = command
+            .as_deref()
+            .is_some_and(|command| command.starts_with("INFO "));
+        let found = if is_info {
+            reply.as_text().replace('\r', "")
+        } else {
+            show(&reply, "")
+        };
+        let found: Vec<&str> = found
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with("# "))
+            .collect();
+        let is_same = expected.len() == found.len()
+            && expected
+                .iter()
+                .zip(&found)
+                .all(|(expected, found)| names.accept(expected, found));
+        assert!(
+            is_same,
+            "{}: {}\nexpected:\n{}\nfound:\n{}",
+            block.place,
+            command.as_deref().unwrap_or("a late reply"),
+            expected.join("\n"),
+            found.join("\n")
+        );
+    }
+    // Whatever was on its way is there once the servers have answered this.
+    for server in scene.servers.iter().flatten() {
+        server.call("PING");
+    }
+    for (name, client) in &mut scene.clients {
+        assert!(
+            !client.has_reply(),
+            "{}: `{name}` has got a reply that is not shown",
+            block.place
+        );
+    }
+}
+
+/// The commands of both modules, each with its syntax and its summary, without the one that only
+/// builds for tests have.
+fn help(server: &Server) -> Vec<(String, String)> {
+    let lines = server.call("LOCK.HELP");
+    let lines = lines
+        .items()
+        .iter()
+        .map(|line| line.as_text().split_once(": ").unwrap());
+    let own = lines
+        .filter(|(syntax, _)| !syntax.starts_with("LOCK.DEBUG"))
+        .map(|(syntax, summary)| (syntax.to_owned(), summary.to_owned()));
+    let others = COMMANDS.iter().filter(|command| command.module() != "lock");
+    let others = others.map(|command| {
+        let syntax = format!("{} {}", command.name, command.syntax);
+        (syntax, command.summary.to_owned())
+    });
+    own.chain(others).collect()
+}
+
+/// The name of a command, which is its first word.
+fn name_of(command: &str) -> &str {
+    command.split(' ').next().unwrap()
+}
+
+/// Checks a line of a `sh` block, and runs it if it is about a server.
+fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
+    let exists = |is_there: bool, what: &str| {
+        is_there
+            .then_some(())
+            .ok_or_else(|| format!("not there: {what}"))
+    };
+    let words: Vec<&str> = line.split(' ').collect();
+    match words.as_slice() {
+        ["make", "run"] => {
+            let tour = Command::new(root().join("scripts/tour"))
+                .arg(module_path())
+                .arg("--stop")
+                .env("REDIS_SERVER", flavour.binary())
+                .output()
+                .unwrap();
+            let shown = String::from_utf8_lossy(&tour.stdout).into_owned();
+            tour.status.success().then_some(()).ok_or(shown)
+        }
+        ["make", target, ..] => {
+            let makefile = fs::read_to_string(root().join("Makefile")).unwrap();
+            let rule = format!("{target}: ");
+            let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
+            exists(makefile.lines().any(is_rule), target)
+        }
+        ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
+        [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
+        // Whoever runs this test builds and tests like this.
+        ["cargo", "build", "--locked", ..] => Ok(()),
+        ["scripts/test", suite, "-k", filter, ..] => {
+            let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
+            exists(root().join(file).is_file(), filter)
+        }
+        ["scripts/test" | "scripts/fetch-servers", ..] => {
+            let usage = Command::new(root().join(words[0]))
+                .args(&words[1..])
+                .arg("--help")
+                .output()
+                .unwrap();
+            exists(usage.status.success(), line)
+        }
+        // `scripts/test-package` and `tests/server/operations/config.rs` do what these say. Here the files that they
+        // name must be there, and packages must be of this version.
+        [
+            "apk" | "docker" | "helm" | "mvn" | "redis-cli" | "redis_exporter" | "sudo",
+            ..,
+        ] => words.iter().try_for_each(|word| {
+            let is_file = word.starts_with("clients/") || word.starts_with("packaging/");
+            let is_package = word.contains("dist/");
+            exists(!is_file || root().join(word).is_file(), word)?;
+            exists(
+                !is_package || word.contains(env!("CARGO_PKG_VERSION")),
+                word,
+            )
+        }),
+        _ => Err(format!("no line that a test knows: {line}")),
+    }
+}
+
+/// Lines of a configuration, without comments.
+fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a str)> {
+    lines
+        .into_iter()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(|line| {
+            line.split_once(' ')
+                .unwrap_or_else(|| panic!("no value: {line}"))
+        })
+        .collect()
+}
+
+/// Starts a server with these lines and asks it for the settings. The path of the library, the
+/// port and the folder are those of the test.
+fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
+    let mut builder = Server::build(flavour);
+    for (name, value) in lines {
+        match *name {
+            // Every server of the tests has it.
+            "loadmodule" if value.ends_with("/libredis_quorum.so") => {}
+            "loadmodule" => {
+                let mut words = value.split(' ');
+                assert!(words.next().unwrap().ends_with("/libredis_lock.so"));
+                builder = builder.module_args(&words.collect::<Vec<_>>());
+            }
+            "port" | "bind" => {}
+            name => builder = builder.config(name, value.trim_matches('"')),
+        }
+    }
+    let server = builder.start();
+    for (name, value) in lines {
+        if !["loadmodule", "port", "bind", "notify-keyspace-events"].contains(name) {
+            let reply = server.call(("CONFIG", "GET", *name));
+            assert_eq!(*reply.field(name), value.trim_matches('"'), "{name}");
+        }
+    }
+}
+
+on_every_server! {
+    fn sessions_go_as_they_are_shown(flavour) {
+        let mut blocks = blocks_in("redis");
+        blocks.extend(blocks_in("redis resp3"));
+        blocks.extend(blocks_in("redis quorum"));
+        assert!(!blocks.is_empty());
+        for block in blocks {
+            play(&block, flavour);
+        }
+    }
+
+    /// The reference says of each command what the server says of it.
+    fn the_reference_is_complete(flavour) {
+        let server = Server::start(flavour);
+        let help = help(&server);
+        let shown = blocks_in("syntax").into_iter().flat_map(|block| block.lines);
+        let all = help.iter().map(|(syntax, _)| syntax.clone());
+        assert_eq!(shown.collect::<BTreeSet<_>>(), all.collect::<BTreeSet<_>>());
+
+        let text = Page::read("docs/commands.md").text;
+        for (syntax, summary) in help {
+            let name = name_of(&syntax);
+            let (_, section) = text
+                .split_once(&format!("\n## {name}\n"))
+                .unwrap_or_else(|| panic!("no section {name}"));
+            let section = section.split("\n## ").next().unwrap();
+            assert!(section.contains(&format!("{summary}.")), "{name}: {summary}");
+
+            let docs = server.call(("COMMAND", "DOCS", name));
+            let complexity = docs.items()[1].field("complexity").as_text().to_owned();
+            let row = format!("| complexity | {complexity} |");
+            assert!(section.contains(&row), "{name}: {row}");
+
+            let info = server.call(("COMMAND", "INFO", name));
+            let categories: Vec<String> = info.items()[0].items()[6]
+                .items()
+                .iter()
+                .map(|category| format!("`{}`", category.as_text()))
+                .collect();
+            // Redis 7.0 has none for commands of modules.
+            assert_eq!(categories.is_empty(), !flavour.at_least_7_2());
+            let row = format!("| ACL categories | {} |", categories.join(" "));
+            assert!(categories.is_empty() || section.contains(&row), "{name}: {row}");
+        }
+    }
+
+    /// The operating guide says what each setting and each figure is.
+    fn the_operating_guide_is_complete(flavour) {
+        // Other tests have leases renewed more often.
+        let server = Server::build(flavour).config("lock.watchdog-min-ttl", "1000").start();
+        let text = Page::read("docs/operations.md").text;
+
+        let settings = server.call("CONFIG GET lock.* quorum.*");
+        assert!(!settings.items().is_empty());
+        for setting in settings.items().chunks(2) {
+            let default = match setting[1].as_text() {
+                "" => "empty",
+                value => value,
+            };
+            let row = format!("| `{}` | {default} |", setting[0].as_text());
+            assert!(text.contains(&row), "{row}");
+        }
+
+        let figures = server.info("lock").into_iter().chain(server.info("quorum"));
+        for (figure, _) in figures {
+            let (_, name) = figure.split_once('_').unwrap();
+            // The percentiles share a row and the start of their names.
+            let end = name.strip_prefix("wait_ms").filter(|end| *end != "_p50");
+            let name = format!("`{}`", end.unwrap_or(name));
+            assert!(text.contains(&name), "{figure}");
+        }
+    }
+
+    /// What a diagram sends to a server are commands with options that they have.
+    fn diagrams_show_real_commands(flavour) {
+        let help = help(&Server::start(flavour));
+        for block in blocks_in("mermaid") {
+            let commands = block.lines.iter().filter_map(|line| line.split_once(": LOCK."));
+            for (_, command) in commands {
+                let name = format!("LOCK.{}", name_of(command));
+                let syntax = help.iter().find(|(syntax, _)| name_of(syntax) == name);
+                let (syntax, _) = syntax.unwrap_or_else(|| panic!("{}: {name}", block.place));
+                let is_option = |word: &&str| word.chars().all(|char| char.is_ascii_uppercase());
+                for option in command.split(' ').skip(1).filter(is_option) {
+                    assert!(syntax.contains(option), "{}: {option}", block.place);
+                }
+            }
+        }
+    }
+
+    fn configurations_start_a_server(flavour) {
+        for block in blocks_in("conf") {
+            start_with(&settings(block.lines.iter().map(String::as_str)), flavour);
+        }
+    }
+
+    /// With the lines that are commented out: one that costs time, and those of a quorum.
+    fn the_example_configuration_starts_a_server(flavour) {
+        let text = fs::read_to_string(root().join("redis.conf.example")).unwrap();
+        let text = text.replace("# notify-", "notify-").replace("# lock.", "lock.").replace("# quorum.", "quorum.");
+        start_with(&settings(text.lines()), flavour);
+    }
+
+    fn shell_lines_work(flavour) {
+        for block in blocks_in("sh") {
+            for line in &block.lines {
+                let outcome = check_shell(line, flavour);
+                outcome.unwrap_or_else(|problem| panic!("{}: {problem}", block.place));
+            }
+        }
+    }
+}
+
+#[test]
+fn every_block_is_checked() {
+    const KNOWN: [&str; 9] = [
+        "conf",
+        "mermaid",
+        "redis",
+        "redis quorum",
+        "redis resp3",
+        "sh",
+        "sql",
+        "syntax",
+        "tree",
+    ];
+    for block in pages().iter().flat_map(Page::blocks) {
+        assert!(
+            KNOWN
+                .iter()
+                .chain(&CODE)
+                .any(|known| *known == block.language),
+            "{}: nothing is done with `{}`",
+            block.place,
+            block.language
+        );
+    }
+}
+
+/// All files in a folder but those that were built or fetched there.
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(root().join(folder)).unwrap();
+    let paths = entries.map(|entry| folder.join(entry.unwrap().file_name()));
+    let made = ["dist", "node_modules", "target"];
+    paths
+        .filter(|path| !made.iter().any(|name| path.ends_with(name)))
+        .flat_map(|path| {
+            if root().join(&path).is_dir() {
+                files_in(&path)
+            } else {
+                vec![path]
+            }
+        })
+        .collect()
+}
+
+/// See [`SOURCES`].
+#[test]
+fn code_is_part_of_what_is_run() {
+    let pages = pages();
+    let lines =
+        |text: &str| -> Vec<String> { text.lines().map(|line| line.trim().to_owned()).collect() };
+    let sources: Vec<Vec<String>> = SOURCES
+        .iter()
+        .flat_map(|folder| files_in(Path::new(folder)))
+        .filter(|path| pages.iter().all(|page| page.path != *path))
+        .filter_map(|path| fs::read_to_string(root().join(path)).ok())
+        .map(|text| lines(&text))
+        .collect();
+    for block in pages.iter().flat_map(Page::blocks) {
+        let code = lines(&block.lines.join("\n"));
+        let mut parts = sources.iter().flat_map(|source| source.windows(code.len()));
+        assert!(
+            !CODE.contains(&block.language.as_str()) || parts.any(|part| part == code),
+            "{}: no file that is run has this code",
+            block.place
+        );
+    }
+}
+
+/// Times that the front pages name are medians of the benchmarks, as their page shows them.
+#[test]
+fn figures_were_measured() {
+    let measured = Page::read("docs/benchmarks/README.md").text;
+    for name in ["README.md", "README.zh-CN.md"] {
+        let text = Page::read(name).text;
+        let words: Vec<&str> = text.split([' ', '*']).collect();
+        let figures: Vec<&str> = words
+            .windows(2)
+            .filter(|pair| pair[1] == "µs")
+            .map(|pair| pair[0])
+            .collect();
+        assert!(!figures.is_empty(), "{name}");
+        for figure in figures {
+            let is_median = [format!("| {figure} ("), format!("| {figure}.00 (")]
+                .iter()
+                .any(|cell| measured.contains(cell));
+            assert!(is_median, "{name}: {figure} µs");
+        }
+    }
+}
+
+#[test]
+fn trees_show_what_is_there() {
+    for block in blocks_in("tree") {
+        for line in &block.lines {
+            let path = line.split(' ').next().unwrap();
+            assert!(root().join(path).exists(), "{}: {path}", block.place);
+        }
+    }
+}
+
+/// The anchor of a heading, as pages on the web have it.
+fn anchor(heading: &str) -> String {
+    let heading = heading.trim_start_matches(['#', ' ']).to_lowercase();
+    let is_kept = |char: &char| char.is_alphanumeric() || " -_".contains(*char);
+    heading
+        .chars()
+        .filter(is_kept)
+        .collect::<String>()
+        .replace(' ', "-")
+}
+
+/// Links to pages and headings of this project.
+#[test]
+fn links_lead_somewhere() {
+    let anchors = |text: &str| -> Vec<String> {
+        text.lines()
+            .filter(|line| line.starts_with('#'))
+            .map(anchor)
+            .collect()
+    };
+    for page in pages() {
+        let links = page
+            .text
+            .split("](")
+            .skip(1)
+            .map(|rest| rest.split(')').next().unwrap());
+        for link in links.filter(|link| !link.starts_with("https://")) {
+            let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if path.is_empty() {
+                root().join(&page.path)
+            } else {
+                root().join(&page.path).parent().unwrap().join(path)
+            };
+            assert!(target.exists(), "{}: {link}", page.path.display());
+            if !anchor.is_empty() {
+                let text = fs::read_to_string(target).unwrap();
+                assert!(
+                    anchors(&text).contains(&anchor.to_owned()),
+                    "{}: {link}",
+                    page.path.display()
+                );
+            }
+        }
+    }
+}
+
+/// Every statement is run by the database that comes with `python3`. One that writes under a
+/// `:token` is run three times: by a holder, by the one before it, whose write is late, and by the
+/// holder once more.
+#[test]
+fn a_database_that_checks_tokens_keeps_late_writers_out() {
+    const PROGRAM: &str = r#"
+import sqlite3, sys
+sql, database = sys.stdin.read(), sqlite3.connect(":memory:")
+def run(statement, token):
+    return database.execute(statement, {"id": 17, "state": "paid", "token": token}).rowcount
+statement, writes = "", 0
+for line in sql.splitlines():
+    statement += line + "\n"
+    if not sqlite3.complete_statement(statement):
+        continue
+    if ":token" in statement:
+        rows, writes = [run(statement, token) for token in (34, 33, 34)], writes + 1
+        assert rows == [1, 0, 1], f"{statement}{rows}"
+        database.execute("UPDATE orders SET fence = 0")
+    else:
+        database.execute(statement)
+    statement = ""
+assert writes and not statement.strip(), "no write, or half a statement"
+"#;
+    for page in pages() {
+        let blocks = page
+            .blocks()
+            .into_iter()
+            .filter(|block| block.language == "sql");
+        let sql: Vec<String> = blocks.flat_map(|block| block.lines).collect();
+        if sql.is_empty() {
+            continue;
+        }
+        let mut python = Command::new("python3")
+            .args(["-c", PROGRAM])
+            .stdin(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("python3, which also fetches the servers");
+        let mut input = python.stdin.take().unwrap();
+        input.write_all(sql.join("\n").as_bytes()).unwrap();
+        drop(input);
+        let output = python.wait_with_output().unwrap();
+        assert!(
+            output.status.success(),
+            "{}: {}",
+            page.path.display(),
+            String::from_utf8_lossy(&output.stderr)
+        );
+    }
+}

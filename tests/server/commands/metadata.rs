@@ -1,0 +1,262 @@
+//! What the commands say of themselves: to clients, to proxies, to `redis-cli`, and to the ACL.
+
+use std::io::{Read, Write};
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+
+use testkit::commands::COMMANDS;
+use testkit::{Raw, Reply, Server, on_every_server, wait_until};
+
+/// A reply as one line, with brackets around what is inside another.
+fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Int(number) => number.to_string(),
+        Reply::Array(items) => {
+            let words: Vec<String> = items
+                .iter()
+                .map(|item| match item {
+                    Reply::Array(_) => format!("({})", text(item)),
+                    _ => text(item),
+                })
+                .collect();
+            words.join(" ")
+        }
+        other => other.as_text().to_owned(),
+    }
+}
+
+/// Whether the ACL let a command pass; what comes of it does not matter.
+fn is_allowed(client: &mut Raw, command: &[String]) -> bool {
+    client.call(command).error_code() != Some("NOPERM")
+}
+
+/// A connection of a new user with these permissions.
+fn user(server: &Server, rules: &str) -> Raw {
+    let rules = format!("ACL SETUSER worker reset on nopass -@all {rules}");
+    assert_eq!(server.call(rules), "OK");
+    let mut client = server.raw();
+    assert_eq!(client.call("AUTH worker any"), "OK");
+    client
+}
+
+/// `redis-cli` at a terminal.
+struct Cli {
+    process: Child,
+    keyboard: ChildStdin,
+    screen: Receiver<Vec<u8>>,
+    shown: String,
+}
+
+impl Cli {
+    /// Starts it, in a terminal that `script` makes, and waits for its prompt.
+    fn start(server: &Server) -> Self {
+        // Without a width it would ask the terminal, and there is nobody to answer.
+        let command = format!("stty cols 200; exec redis-cli -p {}", server.port());
+        let mut process = Command::new("script")
+            .args(["--quiet", "--return", "--command", &command, "/dev/null"])
+            .env("TERM", "xterm")
+            .env("HOME", server.dir())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the program `script`");
+        let keyboard = process.stdin.take().unwrap();
+        let mut output = process.stdout.take().unwrap();
+        let (sender, screen) = channel();
+        thread::spawn(move || {
+            let mut buffer = [0; 4096];
+            while let Ok(length @ 1..) = output.read(&mut buffer) {
+                if sender.send(buffer[..length].to_vec()).is_err() {
+                    return;
+                }
+            }
+        });
+        let mut cli = Self {
+            process,
+            keyboard,
+            screen,
+            shown: String::new(),
+        };
+        cli.wait_for(&format!("{}> ", server.port()));
+        cli
+    }
+
+    /// Waits until the screen shows this, after what it was looked at for before.
+    fn wait_for(&mut self, wanted: &str) {
+        wait_until(&format!("redis-cli to show {wanted:?}"), || {
+            for bytes in self.screen.try_iter() {
+                self.shown.push_str(&String::from_utf8_lossy(&bytes));
+            }
+            self.shown.contains(wanted)
+        });
+        self.shown.clear();
+    }
+
+    /// Presses keys.
+    fn press(&mut self, keys: &str) {
+        self.keyboard.write_all(keys.as_bytes()).unwrap();
+        self.keyboard.flush().unwrap();
+    }
+}
+
+impl Drop for Cli {
+    fn drop(&mut self) {
+        // The terminal goes with `script`, and `redis-cli` with its terminal.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+on_every_server! {
+    fn every_command_is_described_completely(flavour) {
+        let server = Server::start(flavour);
+        for command in COMMANDS {
+            let reply = server.call(("COMMAND", "INFO", command.name));
+            assert_eq!(text(&reply.items()[0]), command.info(flavour));
+            let reply = server.call(("COMMAND", "DOCS", command.name));
+            assert_eq!(text(&reply), command.docs(flavour));
+        }
+    }
+
+    fn there_are_no_other_commands(flavour) {
+        let server = Server::start(flavour);
+        let bare = Server::build(flavour).without_module().start();
+        let sorted = |reply: &Reply| {
+            let mut names: Vec<String> =
+                reply.items().iter().map(|name| name.as_text().to_uppercase()).collect();
+            names.sort();
+            names
+        };
+        let mut names: Vec<&str> = COMMANDS.iter().map(|command| command.name).collect();
+        names.sort_unstable();
+        for module in ["lock", "quorum"] {
+            let own = COMMANDS.iter().filter(|command| command.module() == module);
+            let mut own: Vec<&str> = own.map(|command| command.name).collect();
+            own.sort_unstable();
+            let listed = server.call(("COMMAND", "LIST", "FILTERBY", "MODULE", module));
+            assert_eq!(sorted(&listed), own);
+        }
+        let count = |server: &Server| server.call("COMMAND COUNT").as_int();
+        let more = i64::try_from(COMMANDS.len()).unwrap();
+        assert_eq!(count(&server), count(&bare) + more);
+        if flavour.at_least_7_2() {
+            assert_eq!(sorted(&server.call("ACL CAT lock")), names);
+        }
+    }
+
+    // python-redis-lock#59, node-redlock#64. Proxies and cluster clients find a key in this way.
+    fn the_key_of_every_command_is_found(flavour) {
+        let server = Server::start(flavour);
+        for command in COMMANDS {
+            let words = command.call("k");
+            let ask = |subcommand: &str| {
+                let mut ask = vec!["COMMAND".to_owned(), subcommand.to_owned()];
+                ask.extend(words.clone());
+                server.call(ask)
+            };
+            let (keys, flags) = (ask("GETKEYS"), ask("GETKEYSANDFLAGS"));
+            if command.key.is_empty() {
+                assert_eq!(keys.error_code(), Some("ERR"), "{words:?}: {keys:?}");
+                assert_eq!(flags.error_code(), Some("ERR"), "{words:?}: {flags:?}");
+            } else {
+                // The first of several is found in two ways.
+                let times = if command.has_several() { 2 } else { 1 };
+                assert_eq!(text(&keys), vec!["k"; times].join(" "), "{words:?}");
+                let key = format!("(k ({}))", command.key);
+                assert_eq!(text(&flags), vec![key; times].join(" "), "{words:?}");
+            }
+        }
+    }
+
+    // python-redis-lock#59, node-redlock#64. This node has no slots, so it knows of every key that
+    // is declared that it is not there.
+    fn a_node_of_a_cluster_serves_no_key_of_a_slot_that_it_has_not(flavour) {
+        let server = Server::build(flavour).config("cluster-enabled", "yes").start();
+        for command in COMMANDS {
+            let reply = server.call(command.call("k"));
+            let is_refused = reply.error_code() == Some("CLUSTERDOWN");
+            assert_eq!(is_refused, !command.key.is_empty(), "{}: {reply:?}", command.name);
+        }
+    }
+
+    fn a_user_of_the_category_can_lock_what_is_his_and_nothing_else(flavour) {
+        let server = Server::start(flavour);
+        let names: Vec<String> =
+            COMMANDS.iter().map(|command| format!("+{}", command.name.to_lowercase())).collect();
+        let by_name = names.join(" ");
+        let rules = if flavour.at_least_7_2() { "+@lock" } else { by_name.as_str() };
+        for rules in [rules, &by_name] {
+            let mut client = user(&server, &format!("~lock:* {rules}"));
+            for command in COMMANDS {
+                let own = command.call("lock:1");
+                assert!(is_allowed(&mut client, &own), "{own:?} with {rules}");
+                if !command.key.is_empty() {
+                    for key in ["other", "lock", "", "LOCK:1"] {
+                        let foreign = command.call(key);
+                        assert!(!is_allowed(&mut client, &foreign), "{foreign:?} with {rules}");
+                    }
+                }
+            }
+            for command in ["GET lock:1", "DEL lock:1", "SET lock:1 v", "KEYS *", "CONFIG GET *"] {
+                assert_eq!(client.call(command).error_code(), Some("NOPERM"), "{command}");
+            }
+            // Nor by way of a script, were that allowed.
+            server.call("ACL SETUSER worker +eval");
+            let script = "return redis.pcall('LOCK.ACQUIRE', 'other', 'o', 1)";
+            let reply = client.call(("EVAL", script, 0));
+            assert!(reply.as_text().contains("access"), "{reply:?}");
+        }
+        assert_eq!(server.dbsize(), 0, "the last of them release what the first acquired");
+    }
+
+    /// Who may only read keys may look at locks; who may only write them can neither look nor
+    /// lock, because each answer tells something of what a key holds.
+    fn a_key_that_may_only_be_read_may_be_looked_at(flavour) {
+        let server = Server::start(flavour);
+        for (rules, may_use) in [
+            ("%R~lock:* +@all", "RO"),
+            ("%W~lock:* +@all", ""),
+            ("%RW~lock:* +@all", "RO RW"),
+        ] {
+            let mut client = user(&server, rules);
+            for command in COMMANDS.iter().filter(|command| !command.key.is_empty()) {
+                let words = command.call("lock:1");
+                let may = may_use.contains(&command.key[..2]);
+                assert_eq!(is_allowed(&mut client, &words), may, "{words:?} with {rules}");
+            }
+        }
+        if flavour.at_least_7_2() {
+            for category in ["write", "read", "fast", "slow", "blocking", "dangerous", "admin"] {
+                let mut client = user(&server, &format!("~* +@{category}"));
+                for command in COMMANDS {
+                    let words = command.call("lock:1");
+                    let may = command.categories.contains(&format!("@{category}"));
+                    assert_eq!(is_allowed(&mut client, &words), may, "{words:?} in {category}");
+                }
+            }
+        }
+    }
+
+    fn redis_cli_shows_the_arguments(flavour) needs(plaintext) {
+        let server = Server::start(flavour);
+        let mut cli = Cli::start(&server);
+        // Hints are grey.
+        let hinted = |typed: &str, hint: &str| format!("> {typed}\x1b[0;90;49m{hint}\x1b[0m");
+        for command in COMMANDS.iter().filter(|command| !command.syntax.is_empty()) {
+            for name in [command.name.to_owned(), command.name.to_lowercase()] {
+                let typed = format!("{name} ");
+                cli.press(&typed);
+                // It sets no spaces around the bars.
+                cli.wait_for(&hinted(&typed, &command.syntax.replace(" | ", "|")));
+                // Ctrl-U empties the line.
+                cli.press("\x15");
+                cli.wait_for("> \r");
+            }
+        }
+        let typed = "LOCK.ACQUIRE lock:1 me ";
+        cli.press(typed);
+        cli.wait_for(&hinted(typed, "ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [SHARED|LIMIT n] [WATCHDOG] [REQID id]"));
+        assert_eq!(server.dbsize(), 0);
+    }
+}

@@ -1,0 +1,8 @@
+//! What each command does and replies.
+
+mod acquire;
+mod arguments;
+mod guard;
+mod metadata;
+mod multi_key;
+mod shared;

@@ -1,0 +1,5 @@
+//! Renewal and expiry.
+
+#[cfg(target_os = "linux")]
+mod timer;
+mod watchdog;

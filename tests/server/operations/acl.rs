@@ -1,0 +1,479 @@
+//! What SECURITY.md promises: what a user can do who may only lock, where a secret shows, and what
+//! one client can take from others.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use testkit::commands::COMMANDS;
+use testkit::guarding::{guard, is_denied, login, scripted};
+use testkit::quorum_locking::{ask, wait_free};
+use testkit::waiters::LONG;
+use testkit::{Flavour, Quorum, Raw, Reply, Server, ToWords, Words, on_every_server, wait_until};
+
+/// The right to all commands of the module: by its category, or one by one where a server has no
+/// categories of modules.
+fn may_lock(flavour: Flavour) -> String {
+    if flavour.at_least_7_2() {
+        return "+@lock".to_owned();
+    }
+    let names = COMMANDS
+        .iter()
+        .map(|command| format!("+{}", command.name.to_lowercase()));
+    names.collect::<Vec<_>>().join(" ")
+}
+
+/// Every command of the server that is not of the module, with as many arguments as it needs. All
+/// of them are `lock:1`, so that no key is in the way.
+fn others(server: &Server) -> Vec<Words> {
+    let list = server.call("COMMAND LIST");
+    let names: Vec<&str> = list.items().iter().map(Reply::as_text).collect();
+    let mut ask = vec!["COMMAND", "INFO"];
+    ask.extend(&names);
+    let described = server.call(ask);
+    let mut commands = Vec::new();
+    for (name, description) in names.iter().zip(described.items()) {
+        let has_subcommands = names.iter().any(|other| {
+            other
+                .strip_prefix(name)
+                .is_some_and(|rest| rest.starts_with('|'))
+        });
+        if has_subcommands || name.to_lowercase().starts_with("lock.") {
+            continue;
+        }
+        let arity = description.items()[1].as_int().unsigned_abs();
+        let mut words: Vec<&str> = name.split('|').collect();
+        words.resize(words.len().max(usize::try_from(arity).unwrap()), "lock:1");
+        commands.push(words.to_words());
+    }
+    assert!(commands.len() > 200, "{commands:?}");
+    commands
+}
+
+/// Every command of the module that has a key, on this one; where it takes several, on two of
+/// which one is of the user's own.
+fn on_key(key: &str) -> Vec<Words> {
+    let mut commands = Vec::new();
+    for command in COMMANDS {
+        let words = command.call(key);
+        let Some(place) = words.iter().skip(1).position(|word| word == key) else {
+            continue;
+        };
+        commands.push(words.to_words());
+        if place == 1 && words[1] == "1" {
+            for keys in [["lock:1", key], [key, "lock:1"]] {
+                let mut several = words.clone();
+                several.splice(1..3, ["2", keys[0], keys[1]].map(str::to_owned));
+                commands.push(several.to_words());
+            }
+        }
+    }
+    commands
+}
+
+/// Whether a guard let nothing run: the user may not, or nobody may under a guard.
+fn is_refused(flavour: Flavour, reply: &Reply) -> bool {
+    is_denied(flavour, reply)
+        || matches!(reply, Reply::Error(text) if text.contains("can't run under LOCK.GUARD"))
+}
+
+/// What a script answered, as an error if it is the text of one.
+fn in_script(client: &mut Raw, command: &Words) -> Reply {
+    match client.call(scripted("pcall", command)) {
+        Reply::Bulk(text) => Reply::Error(String::from_utf8_lossy(&text).into_owned()),
+        other => other,
+    }
+}
+
+/// Whether a script was not let run a command. Servers say it in their own ways.
+fn is_refused_in_script(flavour: Flavour, reply: &Reply) -> bool {
+    is_refused(flavour, reply)
+        || matches!(reply, Reply::Error(text) if text.starts_with("ERR ACL failure in script: ")
+            || text.starts_with("ERR The user executing the script "))
+}
+
+/// Takes `lock:1` and returns the token.
+fn lock(server: &Server) -> i64 {
+    server.call(("LOCK.ACQUIRE", "lock:1", "o", LONG)).as_int()
+}
+
+on_every_server! {
+    fn who_may_lock_may_run_no_other_command(flavour) {
+        let server = Server::start(flavour);
+        let mut client = login(&server, "worker", &format!("~lock:* {}", may_lock(flavour)));
+        // What everybody may do, also before a login.
+        let for_all = ["auth", "hello", "quit", "reset"];
+        let mut witness = server.witness();
+        for command in others(&server) {
+            if for_all.contains(&command.text(0)) {
+                continue;
+            }
+            let reply = client.call(&command);
+            // `EXEC` says that the transaction is discarded before it says why.
+            let is_denied = matches!(&reply, Reply::Error(text) if text.contains("NOPERM "));
+            assert!(is_denied, "{command}: {reply:?}");
+        }
+        witness.saw_nothing("commands without the right to");
+        assert_eq!(server.call("ACL GETUSER worker").field("keys").as_text(), "~lock:*");
+    }
+
+    fn keys_of_others_are_closed_in_transactions_and_scripts_too(flavour) {
+        let server = Server::start(flavour);
+        let rules = format!("~lock:* {} +multi +exec +eval", may_lock(flavour));
+        let mut client = login(&server, "worker", &rules);
+        let mut witness = server.witness();
+        for command in on_key("other") {
+            let reply = client.call(&command);
+            assert_eq!(reply.error_code(), Some("NOPERM"), "{command}: {reply:?}");
+            assert_eq!(client.call("MULTI"), "OK");
+            let reply = client.call(&command);
+            assert_eq!(reply.error_code(), Some("NOPERM"), "{command}: {reply:?}");
+            assert_eq!(client.call("EXEC").error_code(), Some("EXECABORT"), "{command}");
+            let reply = in_script(&mut client, &command);
+            assert!(is_refused_in_script(flavour, &reply), "{command}: {reply:?}");
+        }
+        witness.saw_nothing("locks of others");
+        for command in on_key("lock:1") {
+            let reply = client.call(&command);
+            assert_ne!(reply.error_code(), Some("NOPERM"), "{command}: {reply:?}");
+            let reply = in_script(&mut client, &command);
+            assert!(!is_refused_in_script(flavour, &reply), "{command}: {reply:?}");
+        }
+    }
+
+    fn a_guard_gives_who_may_lock_nothing_more(flavour) needs(cross_slot) {
+        let server = Server::start(flavour);
+        let token = lock(&server);
+        let rules = format!("~lock:* {}", may_lock(flavour));
+        let mut client = login(&server, "worker", &rules);
+        // The same user with the means to call it in other ways.
+        let ways = ["multi", "exec", "eval"];
+        let mut other = login(&server, "caller", &format!("{rules} +multi +exec +eval"));
+        let foreign = on_key("other").into_iter();
+        let commands: Vec<Words> = others(&server).into_iter().chain(foreign).collect();
+        let mut witness = server.witness();
+        for command in &commands {
+            let guarded = guard("lock:1", token, command.clone());
+            let reply = client.call(&guarded);
+            assert!(is_refused(flavour, &reply), "{guarded}: {reply:?}");
+            if ways.contains(&command.text(0)) {
+                continue;
+            }
+            assert_eq!(other.call("MULTI"), "OK");
+            // The server knows the keys of the guarded command when it is queued.
+            if other.call(&guarded) == "QUEUED" {
+                let reply = other.call("EXEC");
+                assert!(is_refused(flavour, &reply.items()[0]), "{guarded}: {reply:?}");
+            } else {
+                assert_eq!(other.call("EXEC").error_code(), Some("EXECABORT"), "{guarded}");
+            }
+            let reply = in_script(&mut other, &guarded);
+            assert!(is_refused_in_script(flavour, &reply), "{guarded}: {reply:?}");
+        }
+        witness.saw_nothing("guarded commands without the right to");
+        for user in ["worker", "caller"] {
+            let keys = server.call(("ACL", "GETUSER", user));
+            assert_eq!(keys.field("keys").as_text(), "~lock:*");
+        }
+        // Nor does it take anything away.
+        let renew = ("LOCK.RENEW", "lock:1", "o", LONG);
+        assert_eq!(client.call(guard("lock:1", token, renew)), 1);
+    }
+}
+
+/// The password of the tests of secrets.
+const SECRET: &str = "open-sesame";
+
+/// The files below a directory, but the configuration, which contain the password.
+fn files_with_secret(dir: &Path) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_with_secret(&path));
+        } else if path.file_name().is_some_and(|name| name != "server.conf") {
+            // A file that is only there for a moment tells nobody anything.
+            let bytes = fs::read(&path).unwrap_or_default();
+            if bytes
+                .windows(SECRET.len())
+                .any(|window| window == SECRET.as_bytes())
+            {
+                found.push(path.display().to_string());
+            }
+        }
+    }
+    found
+}
+
+/// The configuration file of a server.
+fn configuration(server: &Server) -> PathBuf {
+    server.dir().join("server.conf")
+}
+
+/// Who may read and write a file.
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+/// What `MONITOR` has shown a client so far.
+fn monitored(server: &Server, monitor: &mut Raw) -> String {
+    server.call(("ECHO", "the-end"));
+    let mut shown: Vec<String> = Vec::new();
+    while shown.last().is_none_or(|line| !line.contains("the-end")) {
+        shown.push(format!("{:?}", monitor.read()));
+    }
+    shown.join("\n")
+}
+
+/// The logs of slow and of large commands.
+fn slow_commands(server: &Server) -> String {
+    let mut shown = vec![server.call("SLOWLOG GET -1")];
+    for kind in ["slow", "large-request", "large-reply"] {
+        // Servers that have it log slow commands there.
+        shown.push(server.call(("COMMANDLOG", "GET", -1, kind)));
+    }
+    format!("{shown:?}")
+}
+
+on_every_server! {
+    fn the_password_of_the_nodes_shows_to_nobody(flavour) {
+        let build = |_| {
+            Server::build(flavour)
+                .aof()
+                .config("requirepass", "")
+                .config("slowlog-log-slower-than", "0")
+                .config("slowlog-max-len", "100000")
+                .config("quorum.user", "coordinator")
+                .config("quorum.password", SECRET)
+        };
+        let quorum = Quorum::start_all((0..3).map(build));
+        let mut monitors: Vec<Raw> = quorum.iter().map(Server::raw).collect();
+        for monitor in &mut monitors {
+            assert_eq!(monitor.call("MONITOR"), "OK");
+        }
+        // The login fails at first, which is what `ACL LOG` is for.
+        let mut shown = vec![ask(&quorum[0], "o")];
+        assert_eq!(shown[0].error_code(), Some("NOQUORUM"));
+        shown.push(quorum[0].call("LOCK.QINFO k"));
+        for node in quorum.iter() {
+            node.call(("ACL", "SETUSER", "coordinator", "on", format!(">{SECRET}"), "~*", "+@all"));
+        }
+        // A majority is enough for a lock, but every node is to be looked at.
+        wait_until("the logins", || {
+            *quorum[0].call("LOCK.QINFO k").field("reachable") == 3
+        });
+        assert_eq!(ask(&quorum[0], "o").error_code(), None);
+        for node in quorum.iter() {
+            wait_until("the vote", || {
+                slow_commands(node).to_lowercase().contains("lock.node")
+            });
+        }
+        assert_eq!(quorum[0].call("LOCK.QRELEASE k o"), 1);
+        wait_free(&quorum);
+        assert!(!quorum[1].call("ACL LOG").items().is_empty());
+        for (node, monitor) in quorum.iter().zip(&mut monitors) {
+            let said = monitored(node, monitor);
+            assert!(said.contains("LOCK.NODE"), "{said}");
+            assert!(!said.contains(SECRET), "{said}");
+            let said = slow_commands(node).to_lowercase();
+            assert!(said.contains("lock.node") && said.contains("auth"), "{said}");
+            assert!(!said.contains(SECRET), "{said}");
+            node.call("SAVE");
+            assert_eq!(files_with_secret(node.dir()), [""; 0]);
+            shown.extend([
+                node.call("ACL LOG"),
+                node.call("CONFIG GET lock.*"),
+                node.call("CONFIG GET *"),
+                node.call("INFO everything"),
+                node.call("CLIENT LIST"),
+                node.call("MODULE LIST"),
+                node.call("LOCK.HELP"),
+                node.call("LOCK.QINFO k"),
+            ]);
+        }
+        for reply in shown {
+            assert!(!format!("{reply:?}").contains(SECRET), "{reply:?}");
+        }
+    }
+
+    /// A server hides neither from `SLOWLOG` what is set of a module, nor from the file what it is
+    /// told to write there, nor from who asks for just that setting what it is.
+    fn the_password_of_the_nodes_shows_where_the_page_says_so(flavour) {
+        let server = Server::start(flavour);
+        let mut monitor = server.raw();
+        assert_eq!(monitor.call("MONITOR"), "OK");
+        let set = ("CONFIG", "SET", "quorum.password", SECRET);
+        assert_eq!(server.call("CONFIG SET slowlog-log-slower-than -1"), "OK");
+        assert_eq!(server.call(set), "OK");
+        assert_eq!(server.call("CONFIG SET slowlog-log-slower-than 0"), "OK");
+        assert!(!slow_commands(&server).contains(SECRET));
+        let file = configuration(&server);
+        assert!(!fs::read_to_string(&file).unwrap().contains(SECRET));
+        fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+        assert_eq!(server.call(set), "OK");
+        assert!(slow_commands(&server).contains(SECRET));
+        assert_eq!(server.call("CONFIG REWRITE"), "OK");
+        let lines = fs::read_to_string(&file).unwrap();
+        let line = lines.lines().find(|line| line.starts_with("quorum.password "));
+        assert!(line.is_some_and(|line| line.contains(SECRET)), "{lines}");
+        // The file is a new one, which everybody may read unless the umask says otherwise.
+        let other = server.dir().join("other");
+        fs::write(&other, "").unwrap();
+        assert_eq!(mode(&file), mode(&other) & 0o644);
+        let asked = server.call("CONFIG GET quorum.password");
+        assert_eq!(asked.items()[1].as_text(), SECRET);
+        // Nothing of that is anywhere else.
+        assert!(!monitored(&server, &mut monitor).contains(SECRET));
+        assert_eq!(files_with_secret(server.dir()), [""; 0]);
+        let server = server.restart();
+        assert_eq!(files_with_secret(server.dir()), [""; 0]);
+        assert_eq!(server.call("CONFIG GET quorum.password"), asked);
+    }
+
+    /// Whoever may only lock, or look at locks, gets at the password in none of these ways.
+    fn the_password_of_the_nodes_is_closed_to_who_may_lock(flavour) {
+        let server = Server::build(flavour).config("quorum.password", SECRET).start();
+        let token = lock(&server);
+        let mut client = login(&server, "worker", &format!("~lock:* {} +info", may_lock(flavour)));
+        for command in [
+            "CONFIG GET quorum.password",
+            "CONFIG REWRITE",
+            "SLOWLOG GET",
+            "MONITOR",
+            "ACL LOG",
+        ] {
+            let reply = client.call(command);
+            assert_eq!(reply.error_code(), Some("NOPERM"), "{command}: {reply:?}");
+            let reply = client.call(guard("lock:1", token, command));
+            assert!(is_refused(flavour, &reply), "{command}: {reply:?}");
+        }
+        let info = client.call("INFO everything");
+        assert!(info.as_text().contains("lock_grants:1"), "{info:?}");
+        assert!(!info.as_text().contains(SECRET), "{info:?}");
+    }
+}
+
+/// Sends `count` clients of one user to wait for a lock, and returns those that wait.
+fn flood(server: &Server, user: &str, key: &str, count: usize) -> Vec<Raw> {
+    let mut clients = Vec::new();
+    for number in 0..count {
+        let mut client = server.raw();
+        assert_eq!(client.call(("AUTH", user, "any")), "OK");
+        client.send((
+            "LOCK.ACQUIRE",
+            key,
+            format!("{user}-{number}"),
+            LONG,
+            "BLOCK",
+            0,
+        ));
+        let here = clients.len() as u64;
+        wait_until("the client to wait or to be refused", || {
+            client.has_reply() || server.info_number("lock", "lock_waiters") > here
+        });
+        if client.has_reply() {
+            assert_eq!(client.read().error_code(), Some("QUEUEFULL"));
+        } else {
+            clients.push(client);
+        }
+    }
+    clients
+}
+
+on_every_server! {
+    fn a_flood_of_waiters_for_one_lock_leaves_the_other_locks_alone(flavour) {
+        let server = Server::start(flavour);
+        let limits = "CONFIG SET lock.max-waiters 6 lock.max-waiters-per-key 4";
+        assert_eq!(server.call(limits), "OK");
+        for key in ["flood:1", "flood:2", "lock:1"] {
+            assert!(server.call(("LOCK.ACQUIRE", key, "o", LONG)).as_int() > 0);
+        }
+        login(&server, "greedy", &format!("~flood:1 {}", may_lock(flavour)));
+        let mut other = login(&server, "other", &format!("~lock:* {}", may_lock(flavour)));
+        let waiting = flood(&server, "greedy", "flood:1", 20);
+        assert_eq!(waiting.len(), 4);
+        // There is room for others, and nobody is in front of them.
+        other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
+        server.wait_for_blocked(5);
+        assert_eq!(server.call("LOCK.RELEASE lock:1 o"), 1);
+        assert!(other.read().as_int() > 0);
+        assert_eq!(other.call("LOCK.RELEASE lock:1 other"), 1);
+        // More keys are more queues, and the limit of the server is for all users together.
+        drop(waiting);
+        server.wait_for_blocked(0);
+        login(&server, "greedy", &format!("~flood:* {}", may_lock(flavour)));
+        let mut waiting = flood(&server, "greedy", "flood:1", 4);
+        let at_second = ["a", "b"].map(|owner| {
+            let mut client = server.raw();
+            assert_eq!(client.call("AUTH greedy any"), "OK");
+            client.send(("LOCK.ACQUIRE", "flood:2", owner, LONG, "BLOCK", 0));
+            client
+        });
+        waiting.extend(at_second);
+        server.wait_for_blocked(6);
+        assert!(server.call(("LOCK.ACQUIRE", "lock:1", "o", LONG)).as_int() > 0);
+        let refused = other.call(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
+        assert_eq!(refused.error_code(), Some("QUEUEFULL"));
+        // What needs no wait goes on.
+        assert!(other.call(("LOCK.ACQUIRE", "lock:2", "other", LONG, "BLOCK", 0)).as_int() > 0);
+        // The way out: the connections of that user.
+        assert!(server.call("CLIENT KILL USER greedy").as_int() >= 6);
+        server.wait_for_blocked(0);
+        other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
+        server.wait_for_blocked(1);
+        assert_eq!(server.call("LOCK.RELEASE lock:1 o"), 1);
+        assert!(other.read().as_int() > 0);
+    }
+
+    fn a_user_takes_no_more_places_than_one_user_may_have(flavour) needs(cross_slot) {
+        let server = Server::start(flavour);
+        let refusal = Reply::Error(
+            "QUEUEFULL as many clients wait as lock.max-waiters-per-user allows".to_owned(),
+        );
+        assert_eq!(server.call("CONFIG SET lock.max-waiters-per-user 3"), "OK");
+        for key in ["flood:1", "flood:2", "lock:1"] {
+            assert!(server.call(("LOCK.ACQUIRE", key, "o", LONG)).as_int() > 0);
+        }
+        let mut greedy = login(&server, "greedy", &format!("~flood:* {}", may_lock(flavour)));
+        let mut other = login(&server, "other", &format!("~lock:* {}", may_lock(flavour)));
+        let mut waiting = flood(&server, "greedy", "flood:1", 20);
+        assert_eq!(waiting.len(), 3);
+        let snapshot = server.snapshot();
+        for request in [
+            "LOCK.ACQUIRE flood:2 x 50000 BLOCK 0",
+            "LOCK.RACQUIRE flood:2 x 50000 BLOCK 0",
+            "LOCK.ACQUIRE flood:1 x 50000 BLOCK 0 SHARED",
+            "LOCK.MACQUIRE 2 flood:2 flood:3 x 50000 BLOCK 0",
+        ] {
+            assert_eq!(greedy.call(request), refusal, "{request}");
+        }
+        assert_eq!(server.snapshot(), snapshot);
+        assert_eq!(server.info_number("lock", "lock_queue_full"), 17 + 4);
+        // What needs no wait goes on, and others wait.
+        assert!(greedy.call(("LOCK.ACQUIRE", "flood:3", "x", LONG, "BLOCK", 0)).as_int() > 0);
+        other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
+        server.wait_for_blocked(4);
+        // One who is granted the lock makes room, and so does one whose connection ends, and one
+        // whose time is over.
+        assert_eq!(server.call("LOCK.RELEASE flood:1 o"), 1);
+        assert!(waiting.remove(0).read().as_int() > 0);
+        assert!(greedy.call(("LOCK.ACQUIRE", "flood:2", "x", LONG, "BLOCK", 1)).is_nil());
+        waiting.pop();
+        server.wait_for_blocked(2);
+        for owner in ["a", "b"] {
+            let mut client = server.raw();
+            assert_eq!(client.call("AUTH greedy any"), "OK");
+            client.send(("LOCK.ACQUIRE", "flood:2", owner, LONG, "BLOCK", 0));
+            waiting.push(client);
+        }
+        server.wait_for_blocked(4);
+        assert_eq!(greedy.call("LOCK.ACQUIRE flood:2 x 50000 BLOCK 0"), refusal);
+        // A smaller limit sends nobody away.
+        assert_eq!(server.call("CONFIG SET lock.max-waiters-per-user 0"), "OK");
+        server.wait_for_blocked(4);
+        let refused = server.call("LOCK.ACQUIRE lock:1 x 50000 BLOCK 0");
+        assert_eq!(refused, refusal);
+        assert_eq!(server.call("LOCK.RELEASE lock:1 o"), 1);
+        assert!(other.read().as_int() > 0);
+    }
+}

@@ -1,0 +1,315 @@
+//! What operators do as `docs/install.md` says: load the module by a configuration file, upgrade it, and
+//! take it out. Also with which configurations a server does not start any more, and the ways out.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, fs, thread};
+
+use redis::{Cmd, FromRedisValue, cmd};
+
+use testkit::{
+    Flavour, Server, Stopped, deadline, module_path, on_every_server, wait_at_most, wait_for,
+    wait_until,
+};
+
+/// The lines of the configuration file that are about the module.
+fn module_lines(dir: &Path) -> Vec<String> {
+    let file = fs::read_to_string(dir.join("server.conf")).unwrap();
+    file.lines()
+        .filter(|line| line.starts_with("lock.") || line.starts_with("loadmodule "))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// The `loadmodule` line that a server writes.
+fn load_line() -> String {
+    format!("loadmodule {}", module_path().display())
+}
+
+/// Removes the lines with this start from the configuration file.
+fn remove_lines(stopped: &Stopped, start: &str) {
+    let path = stopped.dir().join("server.conf");
+    let file = fs::read_to_string(&path).unwrap();
+    let (removed, kept): (Vec<&str>, Vec<&str>) =
+        file.lines().partition(|line| line.starts_with(start));
+    assert!(!removed.is_empty(), "{file}");
+    fs::write(path, kept.join("\n") + "\n").unwrap();
+}
+
+/// Starts the server with its configuration file and these arguments. It must end by itself, and the
+/// last line of its log comes back.
+fn refusal(flavour: Flavour, stopped: &Stopped, arguments: &[&str]) -> String {
+    let log = stopped.dir().join("refusal.log");
+    let mut process = Command::new(flavour.binary())
+        .arg("server.conf")
+        .args(arguments)
+        .current_dir(stopped.dir())
+        .stdin(Stdio::null())
+        .stdout(fs::File::create(&log).unwrap())
+        .spawn()
+        .unwrap();
+    let status = wait_at_most(deadline(), || process.try_wait().unwrap());
+    if status.is_none() {
+        process.kill().unwrap();
+        process.wait().unwrap();
+    }
+    let log = fs::read_to_string(log).unwrap();
+    assert!(status.is_some_and(|status| !status.success()), "{log}");
+    log.lines().last().unwrap().to_owned()
+}
+
+/// The command of this page that edits a configuration file, with the path of that file taken off.
+fn editing_command() -> String {
+    let page = testkit::root().join("docs/install.md");
+    let page = fs::read_to_string(page).unwrap();
+    let line = page
+        .lines()
+        .find(|line| line.starts_with("sudo sed "))
+        .unwrap();
+    let (command, file) = line.rsplit_once(' ').unwrap();
+    assert!(
+        Path::new(file).extension().is_some_and(|end| end == "conf"),
+        "{line}"
+    );
+    command.strip_prefix("sudo ").unwrap().to_owned()
+}
+
+/// A file of the packaging.
+fn packaged(path: &str) -> String {
+    let folder = testkit::root().join("packaging");
+    fs::read_to_string(folder.join(path)).unwrap()
+}
+
+/// The version that is upgraded, and rolled back to: the one that `make test-upgrade` has built, or
+/// another copy of this one.
+fn version_before() -> PathBuf {
+    env::var_os("REDIS_LOCK_MODULE_BEFORE").map_or_else(module_path, PathBuf::from)
+}
+
+/// Installs a version as packages do: a server that runs keeps the file that it has loaded.
+fn install(version: &Path, library: &Path) {
+    let new = library.with_extension("new");
+    fs::copy(version, &new).unwrap();
+    fs::rename(new, library).unwrap();
+}
+
+/// Sends a command to whichever of two servers is the primary, again if the answer gets lost.
+fn ask<T: FromRedisValue>(ports: [u16; 2], command: &Cmd) -> T {
+    wait_for("an answer of the primary", || {
+        ports.iter().find_map(|port| {
+            let client = redis::Client::open(("127.0.0.1", *port)).unwrap();
+            let mut connection = client.get_connection().ok()?;
+            connection.set_read_timeout(Some(deadline())).ok()?;
+            command.query(&mut connection).ok()
+        })
+    })
+}
+
+/// Takes a lock over and over until told to stop. `last` is the token of whoever holds it.
+fn keep_locking(ports: [u16; 2], owner: &str, last: &Mutex<i64>, stop: &AtomicBool) {
+    for request in 0.. {
+        let mut acquire = cmd("LOCK.ACQUIRE");
+        acquire.arg(&["hot", owner, "60000", "BLOCK", "1000", "REQID"]);
+        acquire.arg(request);
+        let token = wait_for("the lock", || ask::<Option<i64>>(ports, &acquire));
+        let mut last = last.try_lock().expect("one holder at a time");
+        assert!(token > *last, "{token} after {last}");
+        *last = token;
+        let renew = cmd("LOCK.RENEW").arg(&["hot", owner, "60000"]).clone();
+        assert_eq!(ask::<i64>(ports, &renew), 1, "the lock was lost");
+        drop(last);
+        // The second of two, if the first answer got lost, finds nothing to release.
+        ask::<i64>(ports, cmd("LOCK.RELEASE").arg(&["hot", owner]));
+        if stop.load(Ordering::Relaxed) {
+            return;
+        }
+    }
+}
+
+/// Upgrades the replica, lets it take over, and upgrades the other one. The new primary comes first.
+fn upgrade(
+    version: &Path,
+    [primary, replica]: [Server; 2],
+    libraries: &[PathBuf; 2],
+) -> [Server; 2] {
+    install(version, &libraries[1]);
+    let replica = replica.restart();
+    wait_until("the replica to follow", || replica.is_linked());
+    wait_until("the hand-over to begin", || {
+        primary.call("FAILOVER") == "OK"
+    });
+    wait_until("the hand-over", || primary.is_linked());
+    for server in [&primary, &replica] {
+        assert_eq!(server.call("CONFIG REWRITE"), "OK");
+    }
+    install(version, &libraries[0]);
+    let primary = primary.restart();
+    wait_until("the old primary to follow", || primary.is_linked());
+    [replica, primary]
+}
+
+on_every_server! {
+    /// Sentinel has servers write their configuration.
+    fn a_rewritten_configuration_loads_the_module_once(flavour) needs(own_config) {
+        let mut server = Server::build(flavour)
+            .without_coordinator()
+            .module_args(&["max-waiters", "7"])
+            .start();
+        for _ in 0..2 {
+            server.call("CONFIG REWRITE");
+            // Load arguments are no settings to write, so taking out this line takes out the module.
+            let lines = module_lines(server.dir());
+            assert!(lines.len() == 1 && lines[0].contains("max-waiters 7"), "{lines:?}");
+            server = server.restart();
+        }
+        server.call("CONFIG SET lock.max-waiters 8");
+        server.call("CONFIG REWRITE");
+        assert_eq!(module_lines(server.dir())[1..], ["lock.max-waiters 8"]);
+        let server = server.restart();
+        assert_eq!(*server.call("CONFIG GET lock.max-waiters").field("lock.max-waiters"), "8");
+    }
+
+    fn settings_without_the_module_keep_a_server_from_starting(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_coordinator().start();
+        server.call("CONFIG SET lock.max-waiters 8");
+        server.call("CONFIG REWRITE");
+        let stopped = server.shutdown();
+        let both = fs::read(stopped.dir().join("server.conf")).unwrap();
+        remove_lines(&stopped, "loadmodule ");
+        let reason = refusal(flavour, &stopped, &[]);
+        assert!(reason.contains("Module Configuration detected without loadmodule"), "{reason}");
+
+        // The way out takes all lines of the module.
+        fs::write(stopped.dir().join("server.conf"), both).unwrap();
+        let status = Command::new("sh")
+            .args(["-c", &format!("{} server.conf", editing_command())])
+            .current_dir(stopped.dir())
+            .status();
+        assert!(status.unwrap().success());
+        assert_eq!(module_lines(stopped.dir()), [""; 0]);
+        let server = stopped.start();
+        assert_eq!(server.call("LOCK.INFO k").error_code(), Some("ERR"));
+    }
+
+    /// Without a restart the server takes out the lines itself.
+    fn an_unloaded_module_leaves_the_configuration(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_coordinator().start();
+        server.call("CONFIG SET lock.max-waiters 8");
+        server.call("CONFIG REWRITE");
+        assert_eq!(module_lines(server.dir()).len(), 2);
+        assert_eq!(server.call("MODULE UNLOAD lock"), "OK");
+        server.call("CONFIG REWRITE");
+        assert_eq!(module_lines(server.dir()), [""; 0]);
+        server.restart();
+    }
+
+    fn an_argument_loads_the_module_a_second_time_after_a_rewrite(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_module().start();
+        let path = module_path();
+        let path = path.to_str().unwrap();
+        assert_eq!(server.call(("MODULE", "LOAD", path)), "OK");
+        server.call("CONFIG REWRITE");
+        let stopped = server.shutdown();
+        let reason = refusal(flavour, &stopped, &["--loadmodule", path]);
+        assert!(reason.contains("Can't load module"), "{reason}");
+
+        // The way out is to start it without the argument.
+        assert_eq!(module_lines(stopped.dir()), [load_line()]);
+        let server = stopped.start();
+        assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
+    }
+
+    /// A server writes only the file that it was started with.
+    fn an_included_file_loads_the_module_a_second_time_after_a_rewrite(flavour) needs(own_config) {
+        let included = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&included, load_line()).unwrap();
+        let server = Server::build(flavour)
+            .without_module()
+            .config("include", included.path().to_str().unwrap())
+            .start();
+        assert_eq!(server.call("LOCK.RELEASE k o"), -1);
+        server.call("CONFIG REWRITE");
+        let stopped = server.shutdown();
+        let reason = refusal(flavour, &stopped, &[]);
+        assert!(reason.contains("Can't load module"), "{reason}");
+
+        // The way out is to leave the line to the main file.
+        fs::write(&included, "").unwrap();
+        let server = stopped.start();
+        assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
+    }
+
+    /// With clients at work all the time.
+    fn upgrades_and_roll_backs_lose_no_lock(flavour) needs(own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let libraries = ["primary", "replica"].map(|name| dir.path().join(name));
+        for library in &libraries {
+            install(&version_before(), library);
+        }
+        let build = |library: &Path| {
+            Server::build(flavour)
+                .without_module()
+                .without_follower()
+                .config("loadmodule", library.to_str().unwrap())
+        };
+        let primary = build(&libraries[0]).start();
+        let replica = build(&libraries[1]).replica_of(&primary).start();
+        let ports = [primary.port(), replica.port()];
+        let held: Vec<(String, i64)> = (0..100)
+            .map(|number| format!("held:{number}"))
+            .map(|key| (key.clone(), primary.call(("LOCK.ACQUIRE", key, "o", 600_000)).as_int()))
+            .collect();
+
+        let (last, stop) = (Mutex::new(0), AtomicBool::new(false));
+        thread::scope(|scope| {
+            for owner in ["a", "b", "c"] {
+                scope.spawn(|| keep_locking(ports, owner, &last, &stop));
+            }
+            let [primary, replica] = upgrade(&module_path(), [primary, replica], &libraries);
+            let [library, other] = libraries;
+            let [primary, _replica] = upgrade(&version_before(), [primary, replica], &[other, library]);
+            stop.store(true, Ordering::Relaxed);
+            for (key, token) in held {
+                assert_eq!(primary.call(("LOCK.RELEASE", &key, "o", "TOKEN", token)), 1, "{key}");
+            }
+        });
+    }
+
+    /// With the port, the folder and the library of the test.
+    fn the_configuration_of_the_images_starts_a_server(flavour) needs(own_config) {
+        let file = packaged("docker/lock.conf");
+        let settings: Vec<(&str, &str)> = file
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.split_once(' '))
+            .map(|(name, value)| (name, value.trim_matches('"')))
+            .filter(|(name, _)| !["loadmodule", "bind", "dir"].contains(name))
+            .collect();
+        assert!(settings.contains(&("maxmemory-policy", "noeviction")));
+        let server = settings
+            .iter()
+            .fold(Server::build(flavour), |server, (name, value)| server.config(name, value))
+            .start();
+        for (name, value) in settings {
+            assert_eq!(*server.call(("CONFIG", "GET", name)).field(name), *value, "{name}");
+        }
+    }
+
+    fn alerts_are_about_figures_that_exist(flavour) needs(own_config) {
+        let server = Server::start(flavour);
+        let mut figures = server.info("lock");
+        figures.extend(server.info("quorum"));
+        let alerts = packaged("prometheus/alerts.yaml");
+        let named: Vec<&str> = alerts
+            .split("key=\"")
+            .skip(1)
+            .map(|rest| rest.split('"').next().unwrap())
+            .collect();
+        assert!(named.len() > 10);
+        for name in named {
+            assert!(figures.contains_key(name), "{name}");
+        }
+    }
+}

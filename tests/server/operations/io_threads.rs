@@ -1,0 +1,52 @@
+//! Servers that read and parse commands on threads beside the main one.
+
+use std::thread;
+
+use testkit::{Flavour, Server, on_every_server, wait_until};
+
+/// A server with I/O threads, in a cluster if only that makes it look for the keys of a command on them.
+pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
+    let mut builder = Server::build(flavour).config("io-threads", "4");
+    if !flavour.is_redis() {
+        // Even for few connections.
+        builder = builder.config("events-per-io-thread", "0");
+    }
+    if flavour.at_least("redis-8.4") {
+        return builder.start();
+    }
+    let server = builder.config("cluster-enabled", "yes").start();
+    assert_eq!(server.call("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+    wait_until("the cluster is up", || {
+        let info = server.call("CLUSTER INFO");
+        info.as_text().contains("cluster_state:ok")
+    });
+    server
+}
+
+on_every_server! {
+    /// Servers ask a command with the flag `getkeys-api` for its keys on an I/O thread, which is no place
+    /// where a module can be called: they crash within seconds.
+    fn commands_with_several_keys_leave_a_server_with_io_threads_alive(flavour) {
+        let server = with_io_threads(flavour);
+        let token = server.call("LOCK.ACQUIRE {l} o 600000").as_int();
+        let commands = [
+            format!("LOCK.GUARD {{l}} {token} GET {{l}}x"),
+            "SET {l}y v".to_owned(),
+            "LOCK.MACQUIRE 2 {l}a {l}b o 600000".to_owned(),
+            "SET {l}z v".to_owned(),
+            "LOCK.MRELEASE 2 {l}a {l}b o".to_owned(),
+        ];
+        thread::scope(|scope| {
+            for _ in 0..16 {
+                scope.spawn(|| {
+                    let mut client = server.raw();
+                    for _ in 0..300 {
+                        for reply in client.pipeline(&commands) {
+                            assert_eq!(reply.error_code(), None, "{reply:?}");
+                        }
+                    }
+                });
+            }
+        });
+    }
+}

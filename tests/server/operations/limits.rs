@@ -1,0 +1,185 @@
+//! What one client, one user or another module can do to everybody else on the server: no more than the limits
+//! allow.
+
+use testkit::guarding::login;
+use testkit::waiters::LONG;
+use testkit::{Reply, Server, on_every_server, wait_until};
+
+/// The answer of a request over a limit.
+fn full(limit: &str) -> Reply {
+    Reply::Error(format!("QUEUEFULL as many clients wait as {limit} allows"))
+}
+
+on_every_server! {
+    /// Servers replace the value of a key that somebody reads in his event handler. A module that has the key
+    /// open meanwhile goes on with memory that is freed.
+    fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot) {
+        let server = Server::build(flavour).overwriting_freed_memory().start();
+        server.load_neighbour();
+        for options in ["", "SHARED", "LIMIT 3", "REQID r", "WATCHDOG"] {
+            // One that is only looked at works as ever.
+            let token = server.call(format!("LOCK.ACQUIRE k o 50000 {options}")).as_int();
+            assert!(token > 0, "{options}");
+            assert_eq!(server.call("LOCK.RENEW k o 60000"), 1, "{options}");
+            let mut waiter = server.raw();
+            waiter.send(("LOCK.ACQUIRE", "k", "w", LONG, "BLOCK", 0));
+            server.wait_for_blocked(1);
+            assert_eq!(server.call(format!("LOCK.RELEASE k o TOKEN {token}")), 1, "{options}");
+            assert!(waiter.read().as_int() > token, "{options}");
+            assert_eq!(server.call("LOCK.RELEASE k w"), 1, "{options}");
+
+            // One that is deleted at once is granted, and gone: to the next who asks.
+            let mut last = 0;
+            for owner in ["a", "b"] {
+                let token = server.call(format!("LOCK.ACQUIRE prey {owner} 50000 {options}")).as_int();
+                assert!(token > last, "{options}");
+                assert_eq!(server.call("LOCK.INFO prey").field("state"), "free", "{options}");
+                last = token;
+            }
+        }
+        assert!(server.call("LOCK.RACQUIRE prey o 50000").as_int() > 0);
+        assert!(server.call("LOCK.MACQUIRE 3 prey:1 k prey:2 o 50000").as_int() > 0);
+        assert_eq!(server.call("EXISTS prey prey:1 k prey:2"), 1);
+        // What passes a lock on tells of it, too.
+        assert_eq!(server.call("HSET hash o 1"), 1);
+        assert_eq!(server.call("LOCK.RELEASE hash o"), 1);
+        assert_eq!(server.call("PING"), "PONG");
+    }
+
+    fn one_connection_has_only_so_many_places(flavour) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("CONFIG SET lock.max-waiters-per-client 3"), "OK");
+        for key in ["a", "b", "c", "d"] {
+            assert!(server.call(("LOCK.ACQUIRE", key, "o", LONG)).as_int() > 0);
+        }
+        let mut greedy = server.raw();
+        let ask = |key: &str| format!("LOCK.ACQUIRE {key} w {LONG} QUEUE 60000 REQID r");
+        for key in ["a", "b", "c"] {
+            assert_eq!(greedy.call(ask(key)), 0, "{key}");
+        }
+        assert_eq!(greedy.call(ask("d")), full("lock.max-waiters-per-client"));
+        // To ask again is no place more, and others have their own.
+        assert_eq!(greedy.call(ask("a")), 0);
+        assert_eq!(server.call(ask("d")), 0);
+        // A place that is given up leaves room.
+        assert!(greedy.call(format!("LOCK.ACQUIRE b w {LONG} QUEUE 0 REQID r")).is_nil());
+        let again = format!("LOCK.ACQUIRE b x {LONG} QUEUE 60000 REQID s");
+        assert_eq!(greedy.call(&again), 0);
+        assert_eq!(server.info_number("lock", "lock_kept_places"), 4);
+    }
+
+    fn the_watchdog_renews_only_so_many_leases(flavour) {
+        let server = Server::start(flavour);
+        let settings = "CONFIG SET lock.max-watches-per-client 2 lock.max-watches-per-user 3 \
+                        lock.watchdog-min-ttl 1000";
+        assert_eq!(server.call(settings), "OK");
+        let watch = |key: &str, ttl: i64| format!("LOCK.ACQUIRE {key} o {ttl} WATCHDOG");
+        let refused = |limit: &str| {
+            Reply::Error(format!("ERR as many leases are renewed here as {limit} allows"))
+        };
+        let (mut first, mut second) = (server.raw(), server.raw());
+        let short = "ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG";
+        assert_eq!(first.call(watch("a", 999)), Reply::Error(short.to_owned()));
+        for key in ["a", "b"] {
+            assert!(first.call(watch(key, LONG)).as_int() > 0, "{key}");
+        }
+        assert_eq!(first.call(watch("c", LONG)), refused("lock.max-watches-per-client"));
+        // Nobody has what was refused.
+        assert_eq!(server.call("EXISTS c"), 0);
+        assert!(second.call(watch("c", LONG)).as_int() > 0);
+        assert_eq!(second.call(watch("d", LONG)), refused("lock.max-watches-per-user"));
+        // Another user has as many of his own.
+        let mut other = login(&server, "other", "~* +@all");
+        assert!(other.call(watch("d", LONG)).as_int() > 0);
+        first.close();
+        wait_until("the watches to end with their connection", || {
+            server.info_number("lock", "lock_watchdogs") == 2
+        });
+        assert!(second.call(watch("e", LONG)).as_int() > 0);
+    }
+
+    fn a_command_names_only_so_many_locks(flavour) needs(cross_slot) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("CONFIG SET lock.max-keys 2"), "OK");
+        let error = Reply::Error("ERR numkeys is greater than lock.max-keys allows".to_owned());
+        for command in ["LOCK.MACQUIRE 3 a b c o 50000", "LOCK.MRENEW 3 a b c o 50000", "LOCK.MRELEASE 3 a b c o"] {
+            assert_eq!(server.call(command), error, "{command}");
+        }
+        assert_eq!(server.dbsize(), 0);
+        assert!(server.call("LOCK.MACQUIRE 2 a b o 50000").as_int() > 0);
+    }
+
+    /// Whoever releases needs a connection for it.
+    fn those_who_wait_leave_connections_for_those_who_release(flavour) {
+        let server = Server::build(flavour).config("maxclients", "50").start();
+        assert!(server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int() > 0);
+        let mut waiting = Vec::new();
+        let refused = loop {
+            let mut client = server.raw();
+            let id = client.id();
+            client.send(("LOCK.ACQUIRE", "k", format!("w{id}"), LONG, "BLOCK", 0));
+            wait_until("an answer or a wait", || {
+                client.has_reply() || server.blocked_clients() > waiting.len() as u64
+            });
+            if client.has_reply() {
+                break client.read();
+            }
+            waiting.push(client);
+        };
+        assert_eq!(refused, full("maxclients"));
+        assert_eq!(waiting.len(), 45);
+        assert_eq!(server.raw().call("LOCK.RELEASE k o"), 1);
+        assert!(waiting[0].read().as_int() > 0);
+    }
+
+    /// Whoever may only lock could speak in others' names otherwise.
+    fn a_grant_is_published_only_where_its_user_may_publish(flavour) {
+        let server = Server::start(flavour);
+        let mut user = login(&server, "user", "resetchannels &mine:* ~* +@all");
+        let mut listener = server.raw();
+        listener.pipeline(["SUBSCRIBE mine:1", "SUBSCRIBE theirs"]);
+        assert!(server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int() > 0);
+        for (id, channel) in ["theirs", "mine:1"].into_iter().enumerate() {
+            let ask = format!("LOCK.ACQUIRE k w{id} {LONG} QUEUE 60000 REQID {id} NOTIFY {channel}");
+            assert_eq!(user.call(ask), 0, "{channel}");
+        }
+        assert_eq!(server.call("LOCK.RELEASE k o"), 1);
+        assert_eq!(server.call("LOCK.RELEASE k w0"), 1);
+        // Both were granted the lock, and one message came.
+        assert_eq!(listener.read().items()[1..], ["mine:1", "1"].map(Reply::bulk));
+    }
+
+    /// As `BLPOP` does. The lock passes to the next who may have it.
+    fn who_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
+        let server = Server::start(flavour);
+        for change in ["resetkeys ~other:*", "resetkeys"] {
+            let token = server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int();
+            let mut former = login(&server, "former", "~* +@all");
+            former.send(("LOCK.ACQUIRE", "k", "f", LONG, "BLOCK", 0));
+            server.wait_for_blocked(1);
+            let mut next = server.raw();
+            next.send(("LOCK.ACQUIRE", "k", "n", LONG, "BLOCK", 0));
+            server.wait_for_blocked(2);
+            assert_eq!(server.call(format!("ACL SETUSER former {change}")), "OK");
+            assert_eq!(server.call("LOCK.RELEASE k o"), 1);
+            assert!(next.read().as_int() > token, "{change}");
+            assert_eq!(former.read().error_code(), Some("NOPERM"), "{change}");
+            assert_eq!(server.call("LOCK.RELEASE k n"), 1, "{change}");
+        }
+    }
+
+    fn who_may_not_use_one_of_several_locks_any_more_sends_nobody_else_away(flavour) {
+        let server = Server::start(flavour);
+        assert!(server.call(("LOCK.ACQUIRE", "{k}1", "o", LONG)).as_int() > 0);
+        let mut former = login(&server, "former", "~* +@all");
+        former.send(("LOCK.MACQUIRE", 2, "{k}1", "{k}2", "f", LONG, "BLOCK", 0));
+        server.wait_for_blocked(1);
+        let mut next = server.raw();
+        next.send(("LOCK.ACQUIRE", "{k}2", "n", LONG, "BLOCK", 0));
+        server.wait_for_blocked(2);
+        assert_eq!(server.call("ACL SETUSER former resetkeys ~{k}1"), "OK");
+        assert_eq!(server.call("LOCK.RELEASE {k}1 o"), 1);
+        assert_eq!(former.read().error_code(), Some("NOPERM"));
+        assert!(next.read().as_int() > 0);
+    }
+}

@@ -1,0 +1,10 @@
+//! Installing, securing and monitoring the module.
+
+mod acl;
+mod config;
+mod doctor;
+mod io_threads;
+mod lifecycle;
+mod limits;
+mod metrics;
+mod monitoring;

@@ -1,0 +1,64 @@
+//! What is handed to monitoring: a script for an exporter, and a dashboard of what that exports.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::Value;
+
+use testkit::{Server, on_every_server};
+
+/// A file of the packaging.
+fn read(path: &str) -> String {
+    let path = testkit::root().join("packaging").join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// The names of all figures of both modules.
+fn figures(server: &Server) -> BTreeSet<String> {
+    let sections = ["lock", "quorum"].map(|section| server.info(section));
+    assert!(sections.iter().all(|figures| !figures.is_empty()));
+    sections
+        .into_iter()
+        .flatten()
+        .map(|(name, _)| name)
+        .collect()
+}
+
+/// All texts in some JSON.
+fn texts(json: &Value) -> Vec<&str> {
+    match json {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.iter().flat_map(texts).collect(),
+        Value::Object(fields) => fields.values().flat_map(texts).collect(),
+        _ => Vec::new(),
+    }
+}
+
+on_every_server! {
+    /// The exporter wants a list of names and numbers, all of them as text.
+    fn the_script_of_the_exporter_has_every_figure(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE k o 60000");
+        let reply = server.call(("EVAL", read("prometheus/redis-lock.lua"), 0, 0));
+        let pairs: Vec<(&str, u64)> = reply
+            .items()
+            .chunks(2)
+            .map(|pair| (pair[0].as_text(), pair[1].as_text().parse().unwrap()))
+            .collect();
+        let names: BTreeSet<String> = pairs.iter().map(|(name, _)| (*name).to_owned()).collect();
+        assert_eq!(names, figures(&server));
+        assert_eq!(pairs.len(), names.len());
+        assert!(pairs.contains(&("lock_grants", 1)), "{pairs:?}");
+    }
+
+    /// Each figure is in the dashboard, and all that is in the dashboard is a figure.
+    fn the_dashboard_shows_every_figure(flavour) {
+        let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
+        let shown: BTreeSet<String> = texts(&dashboard)
+            .into_iter()
+            .flat_map(|text| text.split("key=\"").skip(1))
+            .map(|rest| rest.split('"').next().unwrap().to_owned())
+            .collect();
+        assert_eq!(shown, figures(&Server::start(flavour)));
+    }
+}

@@ -1,0 +1,185 @@
+//! Places in the queue that are kept without a client that waits: `QUEUE`, `NOTIFY`, and `BLOCK` beside them.
+
+use testkit::waiters::{LONG, nobody_waits, queue, take, waiter};
+use testkit::{Raw, Reply, Server, on_every_server, wait_until};
+
+/// The question for `k`, as one owner asks it whose id is its name.
+fn question(owner: &str, options: &str) -> String {
+    format!("LOCK.ACQUIRE k {owner} {LONG} REQID {owner} {options}")
+}
+
+/// Puts somebody into the queue of `k` for a minute, over a connection that ends at once.
+fn leave_in_queue(server: &Server, owner: &str) {
+    assert_eq!(server.raw().call(question(owner, "QUEUE 60000")), 0);
+}
+
+/// The next message that a client hears.
+fn message(listener: &mut Raw) -> String {
+    listener.read().items()[2].as_text().to_owned()
+}
+
+on_every_server! {
+    fn a_place_outlives_its_connection_and_nobody_overtakes(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        leave_in_queue(&server, "first");
+        let mut second = waiter(&server, "second");
+        leave_in_queue(&server, "third");
+        assert_eq!(queue(&server), ["first", "second", "third"]);
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        // Granted before it asks, by whichever connection.
+        let token = server.raw().call(question("first", "QUEUE 60000")).as_int();
+        assert_eq!(*server.call("LOCK.INFO k").field("token"), token);
+        assert!(!second.has_reply());
+        assert_eq!(server.call("LOCK.RELEASE k first"), 1);
+        let next = second.read().as_int();
+        assert!(next > token);
+        assert_eq!(server.call("LOCK.RELEASE k second"), 1);
+        assert!(server.call(question("third", "")).as_int() > next);
+        assert_eq!(server.call("LOCK.RELEASE k third"), 1);
+        nobody_waits(&server);
+    }
+
+    /// A client that polls has no connection in the queue between two questions.
+    fn who_polls_keeps_the_place_between_two_questions(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        let mut client = server.raw();
+        assert_eq!(client.call(question("p", "BLOCK 1 QUEUE 60000")), 0);
+        let mut newcomer = waiter(&server, "n");
+        assert_eq!(client.call(question("p", "BLOCK 1 QUEUE 60000")), 0);
+        assert_eq!(queue(&server), ["p", "n"]);
+        // This one is answered by the grant.
+        client.send(question("p", "BLOCK 0 QUEUE 60000"));
+        server.wait_for_blocked(2);
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert!(client.read().as_int() > 0);
+        assert!(!newcomer.has_reply());
+        assert_eq!(server.call("LOCK.RELEASE k p"), 1);
+        assert!(newcomer.read().as_int() > 0);
+    }
+
+    fn a_place_that_nobody_asks_for_ends(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        assert_eq!(server.call(question("gone", "QUEUE 20")), 0);
+        leave_in_queue(&server, "next");
+        wait_until("the place to end", || queue(&server) == ["next"]);
+        assert_eq!(server.info_number("lock", "lock_kept_places"), 1);
+        // Whoever comes back stands at the end.
+        leave_in_queue(&server, "gone");
+        assert_eq!(queue(&server), ["next", "gone"]);
+    }
+
+    fn the_last_question_gives_the_place_up(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        leave_in_queue(&server, "b");
+        assert!(server.call(question("b", "QUEUE 0")).is_nil());
+        nobody_waits(&server);
+        // One that arrives late takes neither lock nor place, also when the last one was faster.
+        assert!(server.call(question("c", "QUEUE 0")).is_nil());
+        for owner in ["b", "c"] {
+            for options in ["", "QUEUE 60000", "BLOCK 0"] {
+                let reply = server.call(question(owner, options));
+                assert_eq!(reply.error_code(), Some("ENDED"), "{owner} {options}");
+            }
+        }
+        // Who was granted the lock in between has it.
+        leave_in_queue(&server, "d");
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert!(server.call(question("d", "QUEUE 0")).as_int() > 0);
+        assert_eq!(server.call("LOCK.RELEASE k d"), 1);
+        assert_eq!(server.call(question("d", "QUEUE 60000")).error_code(), Some("ENDED"));
+        assert_eq!(server.dbsize(), 0);
+    }
+
+    fn a_grant_is_published_under_the_id_of_its_request(flavour) {
+        let server = Server::start(flavour);
+        let mut listener = server.raw();
+        listener.call("SUBSCRIBE grants");
+        take(&server);
+        for owner in ["b", "c", "d"] {
+            assert_eq!(server.call(question(owner, "QUEUE 60000 NOTIFY grants")), 0);
+        }
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert_eq!(message(&mut listener), "b");
+        // The reply of a transaction has no message in it.
+        let mut client = server.raw();
+        let replies = client.pipeline(["MULTI", "LOCK.RELEASE k b", "EXEC"]);
+        assert_eq!(replies[2], Reply::Array(vec![Reply::Int(1)]));
+        assert_eq!(message(&mut listener), "c");
+        let script = "return redis.call('LOCK.RELEASE', 'k', 'c')";
+        assert_eq!(server.call(("EVAL", script, 0)), 1);
+        assert_eq!(message(&mut listener), "d");
+    }
+
+    fn places_stay_whatever_happens_to_the_keys_and_the_connection(flavour) needs(databases) {
+        let server = Server::start(flavour);
+        for (round, free) in ["FLUSHALL", "DEL k", "SWAPDB 0 1"].into_iter().enumerate() {
+            take(&server);
+            let mut client = server.raw();
+            for owner in ["first", "second"] {
+                let ask = format!("LOCK.ACQUIRE k {owner} {LONG} REQID {round} QUEUE 60000");
+                assert_eq!(client.call(ask), 0, "{free}");
+            }
+            assert_eq!(client.call("RESET").error_code(), None);
+            assert_eq!(server.call(free).error_code(), None);
+            wait_until("the first to have the lock", || {
+                let info = server.call("LOCK.INFO k");
+                info.field("owners").items().first().is_some_and(|owner| *owner == "first")
+            });
+            assert_eq!(queue(&server), ["second"], "{free}");
+            assert_eq!(server.call("LOCK.RELEASE k first"), 1);
+            assert_eq!(server.call("LOCK.RELEASE k second"), 1);
+            server.call("FLUSHALL");
+        }
+        nobody_waits(&server);
+    }
+
+    fn a_hundred_thousand_places_take_less_than_700_bytes_each(flavour) {
+        const PLACES: u64 = 100_000;
+        let server = Server::build(flavour).without_follower().start();
+        for limit in ["", "-per-key", "-per-user", "-per-client"] {
+            let set = format!("CONFIG SET lock.max-waiters{limit} {}", PLACES + 1);
+            assert_eq!(server.call(set), "OK", "{limit}");
+        }
+        take(&server);
+        let mut client = server.raw();
+        let mut ask = |numbers: std::ops::Range<u64>| {
+            let numbers: Vec<u64> = numbers.collect();
+            for part in numbers.chunks(1_000) {
+                let questions = part.iter().map(|number| {
+                    format!("LOCK.ACQUIRE k owner-{number:026} {LONG} REQID {number:032} QUEUE 60000 NOTIFY redis-lock:{number:032}")
+                });
+                assert!(client.pipeline(questions).iter().all(|reply| *reply == 0));
+            }
+        };
+        // What the first ones cost the server itself is not theirs.
+        ask(0..100);
+        let before = server.info_number("memory", "used_memory");
+        ask(100..PLACES);
+        let each = (server.info_number("memory", "used_memory") - before) / (PLACES - 100);
+        assert!(each < 700, "{each} bytes");
+    }
+
+    fn one_id_is_one_place_for_each_lock(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        assert!(server.call(("LOCK.ACQUIRE", "j", "a", LONG)).as_int() > 0);
+        let mut clients = [server.raw(), server.raw()];
+        for client in &mut clients {
+            client.send(question("b", "BLOCK 0 QUEUE 60000"));
+        }
+        let other = format!("LOCK.ACQUIRE j b {LONG} REQID b QUEUE 60000");
+        assert_eq!(server.call(other), 0);
+        wait_until("both places", || server.info_number("lock", "lock_waiters") == 2);
+        assert_eq!(queue(&server), ["b"]);
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        // The newer question is answered with the token, and the older one with that or that it waits on.
+        let token = server.call(question("b", "")).as_int();
+        let replies = clients.map(|mut client| client.read().as_int());
+        assert!(replies.contains(&token), "{replies:?}");
+        assert!(replies.iter().all(|reply| [0, token].contains(reply)), "{replies:?}");
+    }
+}

@@ -1,0 +1,8 @@
+//! Waiting for a lock.
+
+mod blocking;
+mod deadlock;
+mod disconnects;
+mod kept_places;
+mod shared;
+mod wakeups;

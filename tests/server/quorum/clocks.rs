@@ -1,0 +1,65 @@
+//! Locks over a quorum when the clocks of nodes are set.
+
+use testkit::quorum_locking::{ask, held, take, wait_free, wait_held};
+use testkit::waiters::LONG;
+use testkit::{Quorum, Server, SetClock, on_every_server, unix_micros, wait_until};
+
+on_every_server! {
+    /// Two of three nodes vote for a client, and the message to the third is lost. The clock of one of them is set
+    /// forward by more than the lease, and its key expires. That one and the third would be a majority for
+    /// somebody else.
+    ///
+    /// Report: redis-doc#2106.
+    fn a_clock_that_jumps_lets_nobody_in(flavour) {
+        let clock = SetClock::new();
+        let node = || Server::build(flavour).aof();
+        let quorum = Quorum::start_all([node(), node().clock(&clock), node()]);
+        let token = unix_micros();
+        for node in &quorum[..2] {
+            assert_eq!(node.call(("LOCK.NODE", "VOTE", "k", "o", LONG, token, 7)), token);
+        }
+        clock.set_ahead(LONG + 60_000);
+        wait_until("the key to expire", || quorum[1].call("EXISTS k") == 0);
+        for node in quorum.iter() {
+            assert!(ask(node, "x").is_nil());
+        }
+        assert_eq!(held(&quorum[0], "o"), Some(token));
+        // When the first gives it up, it is free.
+        for node in &quorum[..2] {
+            node.call("LOCK.NODE UNVOTE k o 7");
+        }
+        assert!(take(&quorum[2], "x") > token);
+    }
+
+    /// All nodes have voted for the client. It goes on as ever, and with it the node whose clock was set.
+    fn a_lock_outlasts_a_clock_that_jumps(flavour) {
+        let clock = SetClock::new();
+        let node = || Server::build(flavour).aof();
+        let quorum = Quorum::start_all([node(), node().clock(&clock), node()]);
+        let token = take(&quorum[0], "o");
+        wait_held(&quorum, "o", token);
+        clock.set_ahead(LONG + 60_000);
+        wait_until("the key to expire", || quorum[1].call("EXISTS k") == 0);
+        assert!(quorum[2].call(("LOCK.QRENEW", "k", "o", LONG)).as_int() > 0);
+        wait_held(&quorum, "o", token);
+        assert_eq!(quorum[0].call("LOCK.QRELEASE k o"), 1);
+        wait_free(&quorum);
+        assert!(take(&quorum[2], "x") > token);
+    }
+
+    /// The key is gone by the clock and the lock is not; then somebody takes it away by hand.
+    fn a_lock_that_is_deleted_is_free(flavour) {
+        let clock = SetClock::new();
+        let quorum = Quorum::start_all([Server::build(flavour).aof().clock(&clock)]);
+        let token = take(&quorum[0], "o");
+        clock.set_ahead(LONG + 60_000);
+        wait_until("the key to expire", || quorum[0].call("EXISTS k") == 0);
+        assert!(ask(&quorum[0], "x").is_nil());
+        assert_eq!(held(&quorum[0], "o"), None);
+        // Nobody has it there, so there is nothing to release.
+        assert_eq!(quorum[0].call(("LOCK.QRELEASE", "k", "o", "TOKEN", token)), -1);
+        assert_eq!(quorum[0].call("SET k anything"), "OK");
+        assert_eq!(quorum[0].call("DEL k"), 1);
+        take(&quorum[0], "x");
+    }
+}

@@ -1,0 +1,6 @@
+//! What is stored and replicated.
+
+mod effects;
+mod foreign_keys;
+mod replicas;
+mod shared_effects;

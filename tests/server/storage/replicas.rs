@@ -1,0 +1,388 @@
+//! What replicas get, and what they answer. What they get are plain commands, so a replica without
+//! the module has the same keys as one with it.
+
+use std::collections::BTreeSet;
+
+use testkit::commands::COMMANDS;
+use testkit::{
+    Flavour, Quorum, Raw, ReplicationStream, Reply, Server, Words, on_every_server, unix_micros,
+    unix_millis, wait_for, wait_until,
+};
+
+/// What to do before a command, the command, and what is replicated of the command.
+///
+/// A request that begins with `&` waits, and is granted by the command. Of what is replicated `*`
+/// stands for one word, and several commands are in a transaction. `$token` stands for the token of
+/// `k`, `$next` for one that is higher, `$now` for the time, and `$attempt` for a number that no
+/// other case has.
+type Case = (
+    &'static [&'static str],
+    &'static str,
+    &'static [&'static str],
+);
+
+/// Each command that writes, in each way that it does.
+const WRITES: [Case; 45] = [
+    (&[], "LOCK.ACQUIRE k o 100000", &["SET k * PXAT *"]),
+    (
+        &[],
+        "LOCK.ACQUIRE k * 100000 BLOCK 0 WATCHDOG",
+        &["SET k * PXAT *"],
+    ),
+    (
+        &[],
+        "LOCK.ACQUIRE k o 100000 SHARED",
+        &["ZADD k 0 lk1s * o:o * t:o", "PEXPIREAT k *"],
+    ),
+    (
+        &[SHARE],
+        "LOCK.ACQUIRE k p 100 LIMIT 2",
+        &["ZADD k * o:p * t:p"],
+    ),
+    (&[], "LOCK.RACQUIRE k o 100000", &["SET k * PXAT *"]),
+    (&[HOLD], "LOCK.RACQUIRE k o 200000", &["SET k * PXAT *"]),
+    (&[HOLD], "LOCK.RELEASE k o", &["DEL k"]),
+    (
+        &[HOLD, "LOCK.RACQUIRE k o 1"],
+        "LOCK.RELEASE k o",
+        &["SET k * PXAT *"],
+    ),
+    (&["SET k o"], "LOCK.RELEASE k o TOKEN 5", &[]),
+    (&["SET k o"], "LOCK.RELEASE k o", &["DEL k"]),
+    (&["HSET k o 2"], "LOCK.RELEASE k o", &["HSET k o 1"]),
+    (&[SHARE], "LOCK.RELEASE k o", &["DEL k"]),
+    (&[HOLD, WAIT], "LOCK.RELEASE k o", &["SET k * PXAT *"]),
+    (
+        &[SHARE, WAIT],
+        "LOCK.RELEASE k o",
+        &["DEL k", "SET k * PXAT *"],
+    ),
+    (
+        &[HOLD, "&LOCK.ACQUIRE k w 100000 SHARED BLOCK 0"],
+        "LOCK.RELEASE k o",
+        &["DEL k", "ZADD k 0 lk1s * o:w * t:w", "PEXPIREAT k *"],
+    ),
+    (&[HOLD], "LOCK.RENEW k o 200000", &["PEXPIREAT k *"]),
+    (&["HSET k o 2"], "LOCK.RENEW k o 200000", &["PEXPIREAT k *"]),
+    (
+        &[SHARE],
+        "LOCK.RENEW k o 200000",
+        &["ZADD k * o:o", "PEXPIREAT k *"],
+    ),
+    (&[], "LOCK.MACQUIRE 1 k o 100000", &["SET k * PXAT *"]),
+    (
+        &[],
+        "LOCK.MACQUIRE 2 k l o 100000",
+        &["SET k * PXAT *", "SET l * PXAT *"],
+    ),
+    (
+        &[BOTH],
+        "LOCK.MRENEW 2 k l o 200000",
+        &["PEXPIREAT k *", "PEXPIREAT l *"],
+    ),
+    (&[BOTH], "LOCK.MRELEASE 2 k l o", &["DEL k", "DEL l"]),
+    (
+        &[BOTH, WAIT],
+        "LOCK.MRELEASE 2 k l o",
+        &["SET k * PXAT *", "DEL l"],
+    ),
+    (
+        &[BOTH, "&LOCK.MACQUIRE 2 l k w 100000 BLOCK 0"],
+        "LOCK.MRELEASE 2 k l o",
+        &["DEL k", "SET l * PXAT *", "SET k * PXAT *"],
+    ),
+    (&[HOLD], "LOCK.GUARD k $token SET data v", &["SET data v"]),
+    (&[HOLD], "LOCK.GUARD k $token GET data", &[]),
+    (&[HOLD], "LOCK.GUARD k $token LOCK.RELEASE k o", &["DEL k"]),
+    (&[], "LOCK.QACQUIRE k o 50000", &["SET k * PXAT *"]),
+    (&[QUORUM], "LOCK.QRENEW k o 60000", &["PEXPIREAT k *"]),
+    (&[QUORUM], "LOCK.QRELEASE k o", &["DEL k"]),
+    (
+        &[],
+        "LOCK.NODE VOTE k o 50000 $next $attempt",
+        &["SET k * PXAT *"],
+    ),
+    (
+        &[],
+        "LOCK.NODE VOTE k o 50000 $next $attempt SHARED",
+        &["ZADD k 0 lk1s * o:o * t:o * *", "PEXPIREAT k *"],
+    ),
+    (
+        &[VOTE],
+        "LOCK.NODE SETTLE k o 50000 $attempt $token $next",
+        &["SET k * PXAT *"],
+    ),
+    (&[VOTE], "LOCK.NODE UNVOTE k o $attempt", &["DEL k"]),
+    (
+        &[VOTE, WAIT],
+        "LOCK.NODE UNVOTE k o $attempt",
+        &["SET k * PXAT *"],
+    ),
+    (&[VOTE], "LOCK.NODE EXTEND k o 60000", &["PEXPIREAT k *"]),
+    (&[VOTE], "LOCK.NODE END k o", &["DEL k"]),
+    (&[VOTE, WAIT], "LOCK.NODE END k o", &["SET k * PXAT *"]),
+    (
+        &[],
+        "LOCK.NODE RELOCK k o 50000 $now $attempt 5 9007199254740991",
+        &["SET k * PXAT *"],
+    ),
+    // What becomes of other commands when somebody waits.
+    (&[HOLD, WAIT], "DEL k", &["DEL k", "SET k * PXAT *"]),
+    (&[HOLD, WAIT], "UNLINK k", &["UNLINK k", "SET k * PXAT *"]),
+    (
+        &[HOLD, WAIT],
+        "RENAME k l",
+        &["RENAME k l", "SET k * PXAT *"],
+    ),
+    (&[HOLD, WAIT], "PEXPIRE k 200000", &["PEXPIREAT k *"]),
+    (&[HOLD, WAIT], "FLUSHALL", &["FLUSHALL", "SET k * PXAT *"]),
+    (
+        &[HOLD, WAIT],
+        "EVAL return{redis.call('DEL','k')} 0",
+        &["DEL k", "SET k * PXAT *"],
+    ),
+];
+const HOLD: &str = "LOCK.ACQUIRE k o 100000";
+const SHARE: &str = "LOCK.ACQUIRE k o 100000 SHARED";
+const BOTH: &str = "LOCK.MACQUIRE 2 k l o 100000";
+const QUORUM: &str = "LOCK.QACQUIRE k o 50000";
+const VOTE: &str = "LOCK.NODE VOTE k o 50000 $next $attempt";
+const WAIT: &str = "&LOCK.ACQUIRE k w 100000 BLOCK 0";
+
+/// Puts in what a command says with `$`.
+fn fill(server: &Server, command: &str, case: usize) -> String {
+    let word = |word: &str| match word {
+        "$token" => server
+            .call("LOCK.INFO k")
+            .field("token")
+            .as_int()
+            .to_string(),
+        "$now" => unix_millis().to_string(),
+        // Above all that the server has seen, and less than it takes for a mistake.
+        "$next" => (unix_micros() + 3_600_000_000).to_string(),
+        "$attempt" => (case + 1).to_string(),
+        word => word.to_owned(),
+    };
+    command.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// Does what is to be done before a command. The clients that come back wait.
+fn prepare(server: &Server, steps: &[&str], case: usize) -> Vec<Raw> {
+    let mut waiting = Vec::new();
+    for step in steps {
+        if let Some(request) = step.strip_prefix('&') {
+            let mut client = server.raw();
+            client.send(request);
+            waiting.push(client);
+            server.wait_for_blocked(u64::try_from(waiting.len()).unwrap());
+        } else {
+            let reply = server.call(fill(server, step, case));
+            assert!(
+                !reply.is_nil() && reply.error_code().is_none(),
+                "{step}: {reply:?}"
+            );
+        }
+    }
+    waiting
+}
+
+/// Checks that these commands were replicated: one, or several in one transaction or in two.
+fn check_replicated(seen: &[Words], expected: &[&str], what: &str) {
+    let writes: Vec<&Words> = seen
+        .iter()
+        .filter(|write| !matches!(write.text(0), "MULTI" | "EXEC"))
+        .collect();
+    let is_expected = writes.len() == expected.len()
+        && writes
+            .iter()
+            .zip(expected)
+            .all(|(write, pattern)| write.matches(pattern));
+    assert!(
+        is_expected,
+        "{what} replicated {seen:?} and not {expected:?}"
+    );
+}
+
+/// Checks that what one lock command writes is one step for a replica too.
+fn check_is_one_step(seen: &[Words], what: &str) {
+    let is_one = match seen {
+        [] | [_] => true,
+        [first, inner @ .., last] => {
+            *first == "MULTI"
+                && *last == "EXEC"
+                && !inner
+                    .iter()
+                    .any(|word| matches!(word.text(0), "MULTI" | "EXEC"))
+        }
+    };
+    assert!(is_one, "{what} replicated {seen:?}");
+}
+
+/// Waits until the replicas have what the primary has.
+fn assert_same(primary: &Server, replicas: &[Server], what: &str) {
+    for replica in replicas {
+        replica.wait_in_sync_with(primary);
+        assert_eq!(replica.snapshot(), primary.snapshot(), "{what}");
+    }
+}
+
+/// A primary that is also a quorum of its own, and its replicas: one with the module, one without.
+fn start(flavour: Flavour) -> (Quorum, [Server; 2]) {
+    let quorum = Quorum::start(flavour, 1);
+    let replicas = [
+        Server::build(flavour).replica_of(&quorum[0]).start(),
+        Server::build(flavour)
+            .without_module()
+            .replica_of(&quorum[0])
+            .start(),
+    ];
+    (quorum, replicas)
+}
+
+/// Reads what is replicated until there is something that is no `PING` and no `SELECT`.
+fn next_write(stream: &mut ReplicationStream) -> Words {
+    wait_for("a write", || {
+        Some(stream.read()).filter(|write| !matches!(write.text(0), "PING" | "SELECT" | "MULTI"))
+    })
+}
+
+on_every_server! {
+    /// The server's own answer, to each command that may write, however it comes.
+    fn a_replica_refuses_to_write(flavour) {
+        let (quorum, [replica, _]) = start(flavour);
+        quorum[0].call(HOLD);
+        replica.wait_in_sync_with(&quorum[0]);
+        let before = replica.snapshot();
+        let refusal = replica.call("SET k v");
+        assert_eq!(refusal.error_code(), Some("READONLY"));
+        let mut client = replica.raw();
+        for command in COMMANDS.iter().filter(|command| command.writes()) {
+            for key in ["k", "free"] {
+                let words = command.call(key);
+                assert_eq!(replica.call(&words), refusal, "{words:?}");
+                assert_eq!(client.call("MULTI"), "OK");
+                assert_eq!(client.call(&words), refusal, "{words:?}");
+                assert_eq!(client.call("EXEC").error_code(), Some("EXECABORT"), "{words:?}");
+                let list = words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>();
+                let script = format!("return redis.pcall({})", list.join(","));
+                let reply = replica.call(("EVAL", script, 0));
+                assert!(format!("{reply:?}").contains("READONLY"), "{words:?}: {reply:?}");
+            }
+        }
+        assert_eq!(replica.snapshot(), before);
+        assert_eq!(replica.blocked_clients(), 0);
+        assert_eq!(replica.info_number("lock", "lock_grants"), 0);
+    }
+
+    /// Each command that cannot write answers. Who waits, and which leases are renewed, is known to
+    /// the primary only.
+    fn a_replica_shows_what_there_is(flavour) {
+        let (quorum, [replica, _]) = start(flavour);
+        let primary = &quorum[0];
+        let clients = prepare(primary, &[HOLD, WAIT], 0);
+        primary.call("LOCK.ACQUIRE watched o 100000 WATCHDOG");
+        replica.wait_in_sync_with(primary);
+        let nodes = format!("127.0.0.1:{}", primary.port());
+        assert_eq!(replica.call(("CONFIG", "SET", "quorum.nodes", nodes)), "OK");
+        assert_eq!(replica.call("CONFIG SET quorum.node-timeout 60000"), "OK");
+        let mut shown = BTreeSet::new();
+        for command in COMMANDS.iter().filter(|command| !command.writes()) {
+            // A panic on purpose, in debug builds.
+            if command.name == "LOCK.DEBUG" {
+                continue;
+            }
+            let reply = replica.call(command.call("k"));
+            let there = primary.call(command.call("k"));
+            assert_eq!(there.error_code(), None, "{}: {there:?}", command.name);
+            match command.name {
+                "LOCK.INFO" => {
+                    for field in ["state", "mode", "owners", "token", "layout"] {
+                        assert_eq!(reply.field(field), there.field(field), "{field}");
+                    }
+                    assert_eq!((there.field("waiters").as_int(), reply.field("waiters").as_int()), (1, 0));
+                }
+                "LOCK.QUEUE" | "LOCK.CONTENDED" | "LOCK.WATCHED" => {
+                    assert_eq!(there.items().len(), 1, "{}", command.name);
+                    assert_eq!(reply, Reply::Array(Vec::new()), "{}", command.name);
+                }
+                "LOCK.QINFO" => {
+                    for field in ["state", "token", "reachable"] {
+                        assert_eq!(reply.field(field), there.field(field), "{field}");
+                    }
+                }
+                "LOCK.HELP" | "LOCK.QUIET" => assert_eq!(reply, there),
+                // A replica has none of its own.
+                "LOCK.DOCTOR" => assert!(!reply.items().is_empty()),
+                other => panic!("what {other} answers on a replica is not looked at"),
+            }
+            shown.insert(command.name);
+        }
+        assert_eq!(shown.len(), 8);
+        drop(clients);
+    }
+
+    fn each_command_that_writes_replicates_plain_commands_in_one_step(flavour) needs(cross_slot) {
+        let (quorum, replicas) = start(flavour);
+        let primary = &quorum[0];
+        let mut stream = primary.replication_stream();
+        for (case, (before, command, expected)) in WRITES.into_iter().enumerate() {
+            let clients = prepare(primary, before, case);
+            stream.writes(primary);
+            let filled = fill(primary, command, case);
+            let reply = primary.call(&filled);
+            assert_eq!(reply.error_code(), None, "{filled}: {reply:?}");
+            // A lease that is made longer is waited for.
+            if command.starts_with("PEXPIRE") {
+                drop(clients);
+            } else {
+                for mut client in clients {
+                    assert!(client.read().as_int() > 0, "{filled}");
+                }
+            }
+            let seen = stream.writes(primary);
+            check_replicated(&seen, expected, command);
+            if command.starts_with("LOCK.") {
+                check_is_one_step(&seen, command);
+            }
+            assert_same(primary, &replicas, command);
+            // The next one finds no key and nobody who waits.
+            primary.wait_for_blocked(0);
+            assert_eq!(primary.call("FLUSHALL"), "OK");
+        }
+        let covered: BTreeSet<&str> = WRITES
+            .iter()
+            .filter_map(|(_, command, _)| command.split(' ').next())
+            .filter(|name| name.starts_with("LOCK."))
+            .collect();
+        let writing: BTreeSet<&str> =
+            COMMANDS.iter().filter(|command| command.writes()).map(|command| command.name).collect();
+        assert_eq!(covered, writing, "each command that writes is in the table, and no other");
+    }
+
+    /// The watchdog and the end of a lease, for which no client sends anything.
+    fn what_time_brings_is_replicated_as_plain_commands(flavour) {
+        let (quorum, replicas) = start(flavour);
+        let primary = &quorum[0];
+        let mut stream = primary.replication_stream();
+        let mut holder = primary.raw();
+        assert!(holder.call("LOCK.ACQUIRE k o 300 WATCHDOG").as_int() > 0);
+        assert!(next_write(&mut stream).matches("SET k * PXAT *"));
+        for _ in 0..2 {
+            let renewal = next_write(&mut stream);
+            assert!(renewal.matches("PEXPIREAT k *"), "{renewal}");
+        }
+        let mut next = primary.raw();
+        next.send("LOCK.ACQUIRE k w 100000 BLOCK 0");
+        primary.wait_for_blocked(1);
+        holder.close();
+        let token = next.read().as_int();
+        let deadline = primary.deadline("k");
+        let record = format!("SET k lk1:{token}:1:w PXAT {deadline}");
+        let mut seen = Vec::new();
+        wait_until("the hand-over to be replicated", || {
+            seen.push(stream.read());
+            seen.last().is_some_and(|write| *write == record.as_str())
+        });
+        assert_same(primary, &replicas, "after a lease has expired");
+    }
+}

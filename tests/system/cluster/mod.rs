@@ -1,0 +1,242 @@
+//! Locks in a cluster: a lock lives where its slot does.
+
+use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
+
+/// A server of a cluster, which does not mind that slots are not served.
+fn node(flavour: Flavour) -> Server {
+    Server::build(flavour)
+        .config("cluster-enabled", "yes")
+        .config("cluster-require-full-coverage", "no")
+        .start()
+}
+
+/// A server that is a cluster by itself.
+fn whole_cluster(flavour: Flavour) -> Server {
+    let server = node(flavour);
+    server.take_all_slots();
+    server
+}
+
+/// Two servers of one cluster, of which the first serves all slots.
+fn two_nodes(flavour: Flavour) -> (Server, Server) {
+    let (first, second) = (node(flavour), node(flavour));
+    assert_eq!(first.call("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+    let meet = format!("CLUSTER MEET 127.0.0.1 {}", second.port());
+    assert_eq!(first.call(meet), "OK");
+    for server in [&first, &second] {
+        wait_until("both servers know the cluster", || {
+            let info = server.call("CLUSTER INFO");
+            let nodes = server.call("CLUSTER NODES");
+            info.as_text().contains("cluster_state:ok")
+                && info.as_text().contains("cluster_slots_assigned:16384")
+                && info.as_text().contains("cluster_known_nodes:2")
+                && !nodes.as_text().contains("handshake")
+        });
+    }
+    (first, second)
+}
+
+on_every_server! {
+    /// The key goes away because it moves, not because the lock is free: who waits for it must not
+    /// get it here, while its holder has it there. It is told where, as if it had just asked.
+    fn a_waiter_is_not_granted_a_lock_that_moves_to_another_server(flavour) {
+        let (source, target) = two_nodes(flavour);
+        let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
+        let slot = source.call("CLUSTER KEYSLOT job").as_int();
+
+        let token = source.call("LOCK.ACQUIRE job holder 600000").as_int();
+        let mut waiter = source.raw();
+        waiter.send("LOCK.ACQUIRE job waiter 600000 BLOCK 0");
+        source.wait_for_blocked(1);
+
+        let importing = format!("CLUSTER SETSLOT {slot} IMPORTING {}", source_id.as_text());
+        assert_eq!(target.call(importing), "OK");
+        let migrating = format!("CLUSTER SETSLOT {slot} MIGRATING {}", target_id.as_text());
+        assert_eq!(source.call(migrating), "OK");
+        let migrate = format!("MIGRATE 127.0.0.1 {} job 0 5000", target.port());
+        assert_eq!(source.call(migrate), "OK");
+
+        // Few clients send a command again on their own that was answered otherwise.
+        let told = waiter.read();
+        assert_eq!(told, Reply::Error(format!("ASK {slot} 127.0.0.1:{}", target.port())));
+        source.wait_for_blocked(0);
+        assert_eq!(waiter.call("LOCK.ACQUIRE job waiter 600000 BLOCK 0"), told);
+
+        for server in [&target, &source] {
+            let node = format!("CLUSTER SETSLOT {slot} NODE {}", target_id.as_text());
+            assert_eq!(server.call(node), "OK");
+        }
+        let again = waiter.call("LOCK.ACQUIRE job waiter 600000 BLOCK 0");
+        assert_eq!(again.error_code(), Some("MOVED"));
+        assert_eq!(target.call("LOCK.INFO job").field("token").as_int(), token);
+        assert_eq!(target.call("LOCK.RELEASE job holder"), 1);
+    }
+
+    /// A command does not see the keys of other slots, on newer servers.
+    fn a_deadlock_over_several_slots_is_found(flavour) {
+        let server = whole_cluster(flavour);
+        for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
+            assert!(server.call(("LOCK.ACQUIRE", lock, owner, 600_000)).as_int() > 0);
+        }
+        let _waiting = [("y", "a"), ("z", "b")].map(|(lock, owner)| {
+            let mut client = server.raw();
+            client.send(("LOCK.ACQUIRE", lock, owner, 600_000, "BLOCK", 0));
+            client
+        });
+        server.wait_for_blocked(2);
+        let refused = server.call("LOCK.ACQUIRE x c 600000 BLOCK 0");
+        assert_eq!(refused.error_code(), Some("DEADLOCK"));
+    }
+
+    /// Nor does it see a lock whose new holder is gone, and that is to be passed on.
+    fn a_grant_that_reaches_nobody_is_passed_on_whatever_command_comes_next(flavour) {
+        let server = whole_cluster(flavour);
+        let mut other = server.raw();
+        other.call("PING");
+        for _ in 0..3 {
+            assert!(server.call("LOCK.ACQUIRE x a 600000").as_int() > 0);
+            let mut gone = server.raw();
+            let id = gone.id();
+            gone.send("LOCK.ACQUIRE x b 600000 BLOCK 0");
+            server.wait_for_blocked(1);
+            let kill = format!("CLIENT KILL ID {id}");
+            let mut client = server.raw();
+            client.send_all(["LOCK.RELEASE x a", &kill, "DEBUG SLEEP 0.1"]);
+            gone.wait_until_closed();
+            // The server sleeps, and reads this in the next turn of its event loop, before the timer.
+            assert_eq!(other.call("LOCK.RENEW y c 600000"), -1);
+            wait_until("the lock to be free", || server.call("EXISTS x") == 0);
+        }
+    }
+
+    /// A slot that stays changes nothing.
+    fn a_waiter_is_granted_a_lock_whose_key_is_deleted_in_a_cluster(flavour) {
+        let server = whole_cluster(flavour);
+        let first = server.call("LOCK.ACQUIRE job holder 600000").as_int();
+        let mut waiter = server.raw();
+        waiter.send("LOCK.ACQUIRE job waiter 600000 BLOCK 0");
+        server.wait_for_blocked(1);
+        assert_eq!(server.call("DEL job"), 1);
+        assert!(waiter.read().as_int() > first);
+    }
+
+    /// The other servers may have made a replica of this one a master, and that one grants.
+    fn nothing_is_granted_while_the_cluster_is_down(flavour) {
+        for settings in ["cluster-allow-reads-when-down no", "cluster-allow-reads-when-down yes"] {
+            let server = node(flavour);
+            assert_eq!(server.call("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+            let is = |state: &str| server.call("CLUSTER INFO").as_text().contains(state);
+            wait_until("the cluster is up", || is("cluster_state:ok"));
+            assert_eq!(server.call(format!("CONFIG SET {settings}")), "OK");
+
+            assert!(server.call("LOCK.ACQUIRE job holder 100000").as_int() > 0);
+            assert!(server.call("LOCK.ACQUIRE shared holder 100000 SHARED").as_int() > 0);
+            assert!(server.call("LOCK.ACQUIRE other holder 100000").as_int() > 0);
+            let waiters = ["job waiter 600000", "shared waiter 600000", "other alarm 600000"];
+            let mut waiters = waiters.map(|wait| {
+                let mut client = server.raw();
+                let timeout = if wait.contains("alarm") { 500 } else { 0 };
+                client.send(format!("LOCK.ACQUIRE {wait} BLOCK {timeout}"));
+                client
+            });
+            server.wait_for_blocked(3);
+            let unserved = server.call("CLUSTER KEYSLOT unserved").as_int();
+            let down = [
+                "PEXPIRE job 200",
+                "PEXPIRE shared 200",
+                "CONFIG SET cluster-require-full-coverage yes",
+                &format!("CLUSTER DELSLOTS {unserved}"),
+            ];
+            server.raw().pipeline(down);
+            wait_until("the cluster is down", || is("cluster_state:fail"));
+
+            // Some servers send away whoever is blocked then. Where they do not, the time-out of the
+            // last one shows that the alarm went off after the others could have been granted.
+            let reply = waiters[2].read();
+            assert!(reply.is_nil() || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
+            assert_eq!(server.info_number("lock", "lock_handovers"), 0, "{settings}");
+
+            assert_eq!(server.call(format!("CLUSTER ADDSLOTS {unserved}")), "OK");
+            for waiter in &mut waiters[..2] {
+                let reply = waiter.read();
+                let is_granted = matches!(reply, Reply::Int(token) if token > 0);
+                assert!(is_granted || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
+            }
+        }
+    }
+
+    /// One of the locks is elsewhere, so the request is, too. What is left here goes on.
+    fn who_waits_for_several_is_sent_on_when_one_of_them_moves(flavour) {
+        let (source, target) = two_nodes(flavour);
+        let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
+        let slot = source.call("CLUSTER KEYSLOT {t}").as_int();
+        let importing = format!("CLUSTER SETSLOT {slot} IMPORTING {}", source_id.as_text());
+        assert_eq!(target.call(importing), "OK");
+        let migrating = format!("CLUSTER SETSLOT {slot} MIGRATING {}", target_id.as_text());
+
+        assert!(source.call("LOCK.MACQUIRE 3 {t}x {t}y {t}z holder 600000").as_int() > 0);
+        let mut several = source.raw();
+        several.send("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
+        source.wait_for_blocked(1);
+        let mut single = source.raw();
+        single.send("LOCK.ACQUIRE {t}y other 600000 BLOCK 0");
+        source.wait_for_blocked(2);
+        // In one turn, so that it is the release that finds the other lock gone.
+        let migrate = format!("MIGRATE 127.0.0.1 {} {{t}}x 0 5000", target.port());
+        let release = "LOCK.RELEASE {t}y holder";
+        let replies = source.raw().pipeline([&migrating, &migrate, release]);
+        assert_eq!(replies[..2], ["OK", "OK"].map(|ok| Reply::Simple(ok.to_owned())));
+        assert_eq!(replies[2], 1);
+        assert_eq!(several.read().error_code(), Some("TRYAGAIN"));
+        assert!(single.read().as_int() > 0);
+        // Some servers look at the first key alone, and send the request to where that is.
+        let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
+        assert!(matches!(again.error_code(), Some("ASK" | "TRYAGAIN")), "{again:?}");
+        assert_eq!(source.call("LOCK.INFO {t}y").field("owners").items()[0], "other");
+
+        for key in ["{t}y", "{t}z"] {
+            let migrate = format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port());
+            assert_eq!(source.call(migrate), "OK");
+        }
+        for server in [&target, &source] {
+            let node = format!("CLUSTER SETSLOT {slot} NODE {}", target_id.as_text());
+            assert_eq!(server.call(node), "OK");
+        }
+        let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
+        assert_eq!(again.error_code(), Some("MOVED"));
+        assert_eq!(source.info_number("lock", "lock_waiters"), 0);
+        assert_eq!(target.call("LOCK.MRELEASE 2 {t}x {t}z holder").items(), [1, 1].map(Reply::Int));
+    }
+}
+
+/// A slot that moves in one step takes its locks along, and who waits there hears of it.
+fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
+    let (source, target) = two_nodes(flavour);
+    let slot = source.call("CLUSTER KEYSLOT job").as_int();
+    let token = source.call("LOCK.ACQUIRE job holder 600000").as_int();
+    let mut waiter = source.raw();
+    waiter.send("LOCK.ACQUIRE job waiter 600000 BLOCK 0");
+    source.wait_for_blocked(1);
+
+    source.move_slot_at_once(slot, &target);
+    let told = waiter.read();
+    assert_eq!(
+        told,
+        Reply::Error(format!("MOVED {slot} 127.0.0.1:{}", target.port()))
+    );
+    source.wait_for_blocked(0);
+    assert_eq!(waiter.call("LOCK.ACQUIRE job waiter 600000 BLOCK 0"), told);
+    assert_eq!(target.call("LOCK.INFO job").field("token").as_int(), token);
+    assert_eq!(target.call("LOCK.RELEASE job holder"), 1);
+    assert!(target.call("LOCK.ACQUIRE job waiter 600000").as_int() > token);
+}
+
+testkit::on_servers! {
+    [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
+
+    /// The event of Redis tells of the slot, and those of Valkey tell of the keys. Valkey would refuse if the module
+    /// did not say that it can handle that.
+    fn a_slot_that_moves_at_once(flavour) {
+        a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
+    }
+}

@@ -1,0 +1,73 @@
+//! Replicas that take over in a cluster whose servers have `lock.max-ttl`.
+
+use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server, wait_until};
+
+const TAKE: &str = "LOCK.ACQUIRE k a 100000";
+const OTHER: &str = "LOCK.ACQUIRE {k}other b 100000";
+
+/// A cluster, and which of its masters has `k`.
+fn start(flavour: Flavour) -> (Cluster, usize) {
+    let cluster = Cluster::start(flavour);
+    for node in &cluster.nodes {
+        assert_eq!(node.call("CONFIG SET lock.max-ttl 100000"), "OK");
+    }
+    let master = cluster.slot_of("k").1;
+    assert!(cluster.nodes[master].call(TAKE).as_int() > 0);
+    (cluster, master)
+}
+
+fn is_quiet(server: &Server) -> bool {
+    server.call(OTHER).error_code() == Some("QUIET")
+}
+
+on_every_server! {
+    /// The master waits until its replica has everything, so the quiet time may be ended.
+    fn a_replica_takes_over_as_planned(flavour) needs(replicaof, plaintext) {
+        let (mut cluster, master) = start(flavour);
+        cluster.fail_over(master);
+        let next = &cluster.nodes[master];
+        assert_eq!(next.call("LOCK.RENEW k a 100000"), 1);
+        assert!(is_quiet(next));
+        assert_eq!(next.call("LOCK.QUIET END"), "OK");
+        assert!(next.call(OTHER).as_int() > 0);
+    }
+
+    fn a_replica_takes_over_from_a_master_that_dies(flavour) needs(replicaof, plaintext) {
+        let (mut cluster, master) = start(flavour);
+        let (old, replica) = (&cluster.nodes[master], &cluster.nodes[MASTERS + master]);
+        replica.wait_in_sync_with(old);
+        // The replica is sent away, and gets nothing more.
+        assert_eq!(old.call("CONFIG SET requirepass secret"), "OK");
+        assert_eq!(old.call("CLIENT KILL TYPE replica"), 1);
+        assert!(old.call("LOCK.ACQUIRE {k}lost a 100000").as_int() > 0);
+        assert_eq!(replica.call("CONFIG SET cluster-replica-no-failover no"), "OK");
+        let next = cluster.nodes.remove(MASTERS + master);
+        cluster.nodes.remove(master).kill();
+        wait_until("the replica to be a master", || next.info("replication")["role"] == "master");
+        wait_until("the cluster to go on", || {
+            next.call("CLUSTER INFO").as_text().contains("cluster_state:ok")
+        });
+        assert_eq!(next.call("LOCK.RENEW k a 100000"), 1);
+        assert_eq!(next.call("LOCK.RENEW {k}lost a 100000"), -1);
+        assert_eq!(next.call("LOCK.ACQUIRE {k}lost b 100000").error_code(), Some("QUIET"));
+    }
+
+    /// So slots are not to be moved before the quiet time is over.
+    fn a_slot_is_not_quiet_at_its_new_owner(flavour) needs(replicaof, plaintext) {
+        let (mut cluster, master) = start(flavour);
+        cluster.fail_over(master);
+        assert!(is_quiet(&cluster.nodes[master]));
+        assert_eq!(cluster.nodes[master].call("LOCK.RELEASE k a"), 1);
+        let target = (master + 1) % MASTERS;
+        let slot = cluster.slot_of("k").0;
+        let importing = format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.ids[master]);
+        wait_until("the others to know of the new master", || {
+            cluster.nodes[target].call(importing.as_str()) == "OK"
+        });
+        for master in [target, master] {
+            let node = format!("CLUSTER SETSLOT {slot} NODE {}", cluster.ids[target]);
+            assert_eq!(cluster.nodes[master].call(node), "OK");
+        }
+        assert!(cluster.nodes[target].call(OTHER).as_int() > 0);
+    }
+}

@@ -1,0 +1,345 @@
+//! Each failure is made twice. With the settings that servers have by themselves the lock has two holders
+//! afterwards. With those of `docs/failures.md` nobody else is granted it before the first lease is over.
+
+use std::env;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::site::{Member, Site, ask};
+use testkit::waiters::LONG;
+use testkit::{
+    Flavour, Reply, Server, ToWords, on_every_server, on_servers, wait_at_most, wait_for,
+    wait_until,
+};
+
+/// The longest lease where somebody waits for its end, in milliseconds: more than a failover takes.
+const WAITED_FOR: i64 = 10_000;
+
+/// How many runs of a test there are at a time. They wait most of the time.
+const AT_ONCE: usize = 2;
+
+/// What a failure leaves behind.
+struct Aftermath {
+    /// Who serves the clients now.
+    next: Member,
+    _others: Vec<Member>,
+    /// A lock that `a` was granted, and until when he counts on having it.
+    key: String,
+    held_until: Instant,
+}
+
+/// A site in which a failure is to be made.
+struct Scene {
+    site: Site,
+    /// In milliseconds.
+    lease: i64,
+    is_safe: bool,
+}
+
+impl Scene {
+    fn start(flavour: Flavour, lease: i64, is_safe: bool) -> Self {
+        let settings = [
+            ("lock.max-ttl", lease.to_string()),
+            ("min-replicas-to-write", "1".to_owned()),
+            ("min-replicas-max-lag", "2".to_owned()),
+        ];
+        let settings = if is_safe { &settings[..] } else { &[] };
+        Self {
+            site: Site::start(flavour, settings),
+            lease,
+            is_safe,
+        }
+    }
+
+    /// Takes a lock for `a` on the primary, and returns when the lease is over.
+    fn take(&self) -> Instant {
+        let request = format!("LOCK.ACQUIRE k a {}", self.lease);
+        assert!(self.site.primary.server.call(request).as_int() > 0);
+        self.lease_from_now()
+    }
+
+    fn lease_from_now(&self) -> Instant {
+        Instant::now() + ms(self.lease)
+    }
+
+    fn all_replicas_have(&self, keys: i64) {
+        for replica in &self.site.replicas {
+            wait_until("the replicas to have it", || {
+                replica.server.dbsize() == keys
+            });
+        }
+    }
+
+    /// The primary is killed, and the first replica takes over.
+    fn crash(self, held_until: Instant) -> Aftermath {
+        let Site {
+            sentinels,
+            primary,
+            replicas: [next, other],
+        } = self.site;
+        let port = primary.port();
+        primary.server.kill();
+        assert_eq!(sentinels.replace(port), next.port());
+        Aftermath {
+            next,
+            _others: vec![other],
+            key: "k".to_owned(),
+            held_until,
+        }
+    }
+}
+
+/// No replica has the last grant.
+fn lose_the_last_grant(scene: Scene) -> Aftermath {
+    for replica in &scene.site.replicas {
+        scene.site.primary.network.hold_back_from(replica.port());
+    }
+    let held_until = scene.take();
+    scene.crash(held_until)
+}
+
+/// One replica has the last grant, and the other one is promoted.
+fn promote_the_wrong_replica(scene: Scene) -> Aftermath {
+    let [next, other] = &scene.site.replicas;
+    scene.site.primary.network.hold_back_from(next.port());
+    let held_until = scene.take();
+    wait_until("the other replica to have it", || {
+        other.server.dbsize() == 1
+    });
+    scene.crash(held_until)
+}
+
+/// A primary without files comes back empty before the sentinels notice that it was gone, and its replicas copy
+/// that.
+fn restart_empty(mut scene: Scene) -> Aftermath {
+    let held_until = scene.take();
+    scene.all_replicas_have(1);
+    let Member { network, server } = scene.site.primary;
+    let server = server.kill().start();
+    scene.site.primary = Member { network, server };
+    scene.all_replicas_have(0);
+    Aftermath {
+        next: scene.site.primary,
+        _others: scene.site.replicas.into(),
+        key: "k".to_owned(),
+        held_until,
+    }
+}
+
+/// The holder is on the primary's side of a cut, and renews for as long as it may.
+fn cut_the_primary_off(scene: Scene) -> Aftermath {
+    let primary = &scene.site.primary;
+    let renew = format!("LOCK.RENEW k a {}", scene.lease);
+    // What the replicas know of the lease is over soon. On a slow machine it can be before the renewal.
+    let mut held_until = wait_for("a renewal that the replicas lack", || {
+        primary.network.heal();
+        assert!(ask(&primary.server, "LOCK.ACQUIRE k a 1000").as_int() > 0);
+        for replica in &scene.site.replicas {
+            replica.server.wait_in_sync_with(&primary.server);
+        }
+        primary.network.cut_off_from_all_but(&[]);
+        (primary.server.call(&renew) == 1).then(|| scene.lease_from_now())
+    });
+    if scene.is_safe {
+        wait_until("the primary to refuse writes", || {
+            let reply = primary.server.call(&renew);
+            if reply == 1 {
+                held_until = scene.lease_from_now();
+            }
+            reply.error_code() == Some("NOREPLICAS")
+        });
+    }
+    let next = scene.site.sentinels.replace(primary.port());
+    let Site {
+        primary,
+        replicas: [first, other],
+        ..
+    } = scene.site;
+    assert_eq!(next, first.port());
+    Aftermath {
+        next: first,
+        _others: vec![primary, other],
+        key: "k".to_owned(),
+        held_until,
+    }
+}
+
+/// `SENTINEL FAILOVER` promotes a replica, and tells the old primary seconds later. That grants locks until then, or
+/// until it misses its replicas.
+fn plan_a_failover(scene: Scene) -> Aftermath {
+    let Site {
+        sentinels,
+        primary,
+        replicas: [next, other],
+    } = scene.site;
+    let (locks, last) = take_meanwhile(&primary.server, scene.lease, || {
+        assert_eq!(sentinels.fail_over(primary.port()), next.port());
+    });
+    Aftermath {
+        next,
+        _others: vec![primary, other],
+        key: format!("k{}", locks - 1),
+        held_until: last + ms(scene.lease),
+    }
+}
+
+/// Takes `k0`, `k1` and so on for `a` while a server is replaced, until that is no primary any more. Returns how many
+/// locks he got, and when he got the last.
+fn take_meanwhile(primary: &Server, lease: i64, replace: impl FnOnce() + Send) -> (i64, Instant) {
+    let mut holder = primary.raw();
+    let mut take = |number| {
+        let request = format!("LOCK.ACQUIRE k{number} a {lease}");
+        holder.try_send(&request.to_words()).ok()?;
+        matches!(holder.try_read(), Ok(Reply::Int(_))).then(Instant::now)
+    };
+    let mut last = take(0).expect("a lock");
+    let mut locks = 1;
+    thread::scope(|scope| {
+        scope.spawn(replace);
+        let told = wait_at_most(Duration::from_secs(60), || match take(locks) {
+            Some(taken) => {
+                (last, locks) = (taken, locks + 1);
+                None
+            }
+            None => Some(()),
+        });
+        assert!(told.is_some(), "the old primary goes on granting");
+    });
+    (locks, last)
+}
+
+/// Replaces a primary that is well, in a way by which the new one gets all locks.
+fn fail_over_without_loss(flavour: Flavour, replace: impl FnOnce(&Site) + Send) {
+    let site = Site::start(flavour, &[]);
+    let (locks, _) = take_meanwhile(&site.primary.server, LONG, || replace(&site));
+    assert_eq!(ask(&site.replicas[0].server, "DBSIZE"), locks);
+}
+
+/// With the settings that a server has by itself.
+fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
+    let after = fail(Scene::start(flavour, LONG, false));
+    let request = format!("LOCK.ACQUIRE {} b {LONG}", after.key);
+    wait_until("a grant", || match ask(&after.next.server, &request) {
+        Reply::Int(_) => true,
+        // What the server knows of the first lease is not over.
+        reply if reply.is_nil() => false,
+        reply => panic!("{reply:?}"),
+    });
+    assert!(Instant::now() < after.held_until);
+}
+
+/// With those of `docs/failures.md`. Whether the quiet time is long enough is seen by its length, or when it is over.
+fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: bool) {
+    let lease = if waits { WAITED_FOR } else { LONG };
+    let after = fail(Scene::start(flavour, lease, true));
+    let server = &after.next.server;
+    let request = format!("LOCK.ACQUIRE {} b {lease}", after.key);
+    let reply = ask(server, &request);
+    assert!(
+        reply.is_nil() || reply.error_code() == Some("QUIET"),
+        "{reply:?}"
+    );
+    if waits {
+        // A client does not wait for an answer for so long.
+        while !matches!(ask(server, &format!("{request} BLOCK 5000")), Reply::Int(_)) {}
+        assert!(
+            Instant::now() > after.held_until,
+            "`a` and `b` hold the lock"
+        );
+    } else {
+        let now = Instant::now();
+        let info = ask(server, "INFO lock");
+        let quiet = info
+            .as_text()
+            .split_once("lock_quiet_ms:")
+            .expect("a figure")
+            .1;
+        let left = quiet.lines().next().unwrap().parse().unwrap();
+        assert!(now + ms(left) > after.held_until, "{left} ms are too few");
+    }
+}
+
+fn ms(ms: i64) -> Duration {
+    Duration::from_millis(ms.unsigned_abs())
+}
+
+/// Makes a failure with both settings, side by side: once, or as often as it is wanted.
+fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
+    let wanted = env::var("REDIS_LOCK_FAILOVERS");
+    let waits = wanted.is_ok();
+    let mut left = wanted.map_or(1, |runs| runs.parse().expect("a number"));
+    while left > 0 {
+        let runs = AT_ONCE.min(left);
+        left -= runs;
+        thread::scope(|scope| {
+            for _ in 0..runs {
+                scope.spawn(|| two_hold_the_lock(flavour, fail));
+                scope.spawn(|| one_holds_the_lock(flavour, fail, waits));
+            }
+        });
+    }
+}
+
+on_every_server! {
+    fn the_last_grant_is_on_no_replica(flavour) needs(replicaof, plaintext) {
+        check(flavour, lose_the_last_grant);
+    }
+
+    fn the_last_grant_is_on_the_replica_that_is_not_promoted(flavour) needs(replicaof, plaintext) {
+        check(flavour, promote_the_wrong_replica);
+    }
+
+    fn a_primary_comes_back_empty(flavour) needs(replicaof, plaintext) {
+        check(flavour, restart_empty);
+    }
+
+    fn a_primary_is_cut_off_while_its_holder_renews(flavour) needs(replicaof, plaintext) {
+        check(flavour, cut_the_primary_off);
+    }
+
+    fn a_failover_is_planned(flavour) needs(replicaof, plaintext) {
+        check(flavour, plan_a_failover);
+    }
+}
+
+on_servers! {
+    [redis_8_8, redis_8_10]
+
+    /// `CLIENT PAUSE` is the same on all servers.
+    fn nothing_is_lost_if_writes_are_stopped_before(flavour) needs(replicaof, plaintext) {
+        fail_over_without_loss(flavour, |site| {
+            let paused = site.primary.server.call("CLIENT PAUSE 15000 WRITE");
+            assert_eq!(paused, "OK");
+            site.sentinels.fail_over(site.primary.port());
+        });
+    }
+}
+
+on_servers! {
+    [redis_8_8, redis_8_10, valkey_9_1]
+
+    /// The lease starts anew, and that is a write to wait for.
+    fn wait_also_waits_for_a_request_that_is_repeated(flavour) needs(replicaof, plaintext) {
+        let site: Site = Site::start(flavour, &[]);
+        let Member { network, server } = &site.primary;
+        for replica in &site.replicas {
+            network.hold_back_from(replica.port());
+        }
+        let mut connections = [(); 2].map(|()| server.raw());
+        let confirmed = connections.each_mut().map(|connection| {
+            assert!(connection.call("LOCK.ACQUIRE k a 100000 REQID r").as_int() > 0);
+            connection.call("WAIT 1 100").as_int()
+        });
+        assert_eq!(confirmed, [0, 0]);
+    }
+}
+
+on_servers! {
+    [valkey_9_1]
+
+    fn nothing_is_lost_if_the_sentinels_coordinate(flavour) needs(replicaof, plaintext) {
+        fail_over_without_loss(flavour, |site| {
+            site.sentinels.fail_over_coordinated(site.primary.port());
+        });
+    }
+}

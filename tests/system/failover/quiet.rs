@@ -1,0 +1,166 @@
+//! What a server answers in its quiet time, and when there is one.
+
+use std::time::{Duration, Instant};
+
+use testkit::waiters::LONG;
+use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
+
+fn start(flavour: Flavour, max_ttl: i64) -> Server {
+    let server = Server::build(flavour)
+        .without_follower()
+        .config("lock.max-ttl", &max_ttl.to_string())
+        .start();
+    server.into_new_node()
+}
+
+fn start_replica(primary: &Server, max_ttl: i64) -> Server {
+    Server::build(primary.flavour())
+        .config("lock.max-ttl", &max_ttl.to_string())
+        .replica_of(primary)
+        .start()
+}
+
+fn promote(replica: &Server) {
+    assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+}
+
+on_every_server! {
+    /// Holders go on, whoever waits goes on waiting, and the end of the quiet time is the grant to the first.
+    fn who_waits_is_granted_when_the_quiet_time_ends(flavour) needs(replicaof, plaintext) {
+        let primary = start(flavour, 0);
+        let replica = Server::build(flavour)
+            .config("min-replicas-max-lag", "0")
+            .config("lock.max-ttl", "1000")
+            .replica_of(&primary)
+            .start();
+        for key in ["renewed", "released"] {
+            assert!(primary.call(("LOCK.RACQUIRE", key, "a", LONG)).as_int() > 0);
+        }
+        replica.wait_in_sync_with(&primary);
+        promote(&replica);
+        assert_eq!(replica.call("SET other-software v NX"), "OK");
+        assert_eq!(replica.call("LOCK.RENEW renewed a 1000"), 1);
+        assert!(replica.call("LOCK.RACQUIRE renewed a 1000").as_int() > 0);
+        assert!(replica.call("LOCK.ACQUIRE renewed b 1000").is_nil());
+        assert_eq!(replica.call("LOCK.RENEW unknown a 1000"), -1);
+        assert_eq!(replica.call("LOCK.RELEASE released a"), 1);
+        for request in [
+            "LOCK.ACQUIRE released b 1000",
+            "LOCK.ACQUIRE released b 1000 SHARED REQID r",
+            "LOCK.MACQUIRE 2 released other b 1000",
+            "EVAL return{redis.pcall('LOCK.ACQUIRE','released','b',1000,'BLOCK',0)} 0",
+        ] {
+            let refused = format!("{:?}", replica.call(request));
+            assert!(refused.contains("QUIET"), "{request}: {refused}");
+        }
+        let mut waiting: Vec<_> = ["b", "c"].map(|owner| {
+            let mut client = replica.raw();
+            client.send(("LOCK.ACQUIRE", "released", owner, 1_000, "BLOCK", 0));
+            wait_until("the client to wait", || {
+                replica.call("LOCK.QUEUE released").items().iter().any(|waiter| *waiter.field("owner") == *owner)
+            });
+            client
+        }).into();
+        let kept = "LOCK.ACQUIRE released d 1000 QUEUE 60000 REQID r";
+        assert_eq!(replica.call(kept), 0);
+        let now = Instant::now();
+        let left = replica.info_number("lock", "lock_quiet_ms");
+        assert!(left > 0, "the machine took longer than the quiet time");
+        assert!(waiting[0].read().as_int() > 0);
+        assert!(now.elapsed() >= Duration::from_millis(left - 1));
+        assert_eq!(replica.call("LOCK.RELEASE released b"), 1);
+        assert!(waiting[1].read().as_int() > 0);
+        assert_eq!(replica.call(kept), 0);
+        assert_eq!(replica.call("LOCK.RELEASE released c"), 1);
+        assert!(replica.call(kept).as_int() > 0);
+        assert_eq!(replica.info_number("lock", "lock_quiet_ms"), 0);
+        wait_until("two lines in the log", || {
+            let log = replica.log();
+            log.contains("redis-lock: grants no locks for") && log.contains("redis-lock: grants locks again")
+        });
+    }
+
+    /// It needs no replicas, so it has nobody to look for after a slow command.
+    fn a_server_alone_grants_locks_after_it_stood_still(flavour) needs(replicaof, plaintext) {
+        let server = start(flavour, LONG);
+        wait_until("the server to have run for a while", || {
+            server.info_number("server", "uptime_in_seconds") > 1
+        });
+        let replies = server.raw().pipeline(["DEBUG SLEEP 2.1", "LOCK.ACQUIRE k a 1000"]);
+        assert!(replies[1].as_int() > 0);
+    }
+
+    fn the_quiet_time_is_as_long_as_documented(flavour) needs(replicaof, plaintext) {
+        for (max_ttl, expected) in [("60000", 64_642), ("10000", 14_142)] {
+            let start = Instant::now();
+            let server = Server::build(flavour)
+                .config("lock.max-ttl", max_ttl)
+                .config("min-replicas-max-lag", "2")
+                .start();
+            let left = server.info_number("lock", "lock_quiet_ms");
+            let passed = u64::try_from(start.elapsed().as_millis()).unwrap();
+            assert!(left <= expected && left + passed + 1 >= expected, "{left} after {passed}");
+        }
+    }
+
+    /// The server looks at its settings while it starts, and they may not be those of before.
+    fn a_file_that_lacks_locks_is_not_noticed(flavour) needs(replicaof, plaintext) {
+        let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
+        assert_eq!(server.call("SET other v"), "OK");
+        assert_eq!(server.call("CONFIG SET appendfsync no"), "OK");
+        let server = server.kill().start();
+        assert!(server.call("LOCK.ACQUIRE k b 1000").as_int() > 0);
+    }
+
+    /// For a failover that lost nothing.
+    fn the_quiet_time_can_be_ended(flavour) needs(replicaof, plaintext) {
+        let server = Server::build(flavour).config("lock.max-ttl", "100000").start();
+        let mut waiting = server.raw();
+        waiting.send(("LOCK.ACQUIRE", "k", "a", LONG, "BLOCK", 0));
+        server.wait_for_blocked(1);
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        assert!(waiting.read().as_int() > 0);
+        assert!(server.call("LOCK.ACQUIRE other b 1000").as_int() > 0);
+    }
+
+    /// It has every grant on its disk.
+    fn a_server_with_a_safe_file_is_not_quiet(flavour) needs(replicaof, plaintext) {
+        let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
+        assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
+        let server = server.kill().start();
+        assert!(server.call("LOCK.ACQUIRE k b 1000").is_nil());
+        assert!(server.call("LOCK.ACQUIRE other b 1000").as_int() > 0);
+    }
+
+    fn a_ttl_over_the_limit_is_refused(flavour) needs(replicaof, plaintext) {
+        let server = start(flavour, 1_000);
+        assert!(server.call("LOCK.ACQUIRE k a 1000").as_int() > 0);
+        let mut witness = server.witness();
+        for request in [
+            "LOCK.ACQUIRE k a 1001",
+            "LOCK.ACQUIRE free a 1001 SHARED BLOCK 0",
+            "LOCK.RACQUIRE k a 1001",
+            "LOCK.MACQUIRE 1 free a 1001",
+            "LOCK.RENEW k a 1001",
+            "LOCK.MRENEW 1 k a 1001",
+        ] {
+            let error = "ERR ttl is longer than lock.max-ttl allows";
+            assert_eq!(server.call(request), Reply::Error(error.to_owned()), "{request}");
+        }
+        witness.saw_nothing("a ttl that is too long");
+    }
+
+    /// Without replicas that it needs, a primary that is cut off grants for ever.
+    fn a_setting_that_protects_nobody_is_warned_of(flavour) needs(replicaof, plaintext) {
+        const WARNING: &str = "min-replicas-to-write is 0";
+        let primary = start(flavour, LONG);
+        assert_eq!(primary.call("CONFIG SET maxclients 1000"), "OK");
+        assert!(!primary.log().contains(WARNING));
+        let _replica = start_replica(&primary, LONG);
+        wait_until("a warning", || primary.log().contains(WARNING));
+        for value in ["1", "0"] {
+            assert_eq!(primary.call(("CONFIG", "SET", "min-replicas-to-write", value)), "OK");
+        }
+        assert_eq!(primary.log().matches(WARNING).count(), 2);
+    }
+}

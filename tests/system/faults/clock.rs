@@ -1,0 +1,71 @@
+//! The clock of a server is set, ahead and back.
+
+use super::run::run;
+use super::server::STRICT;
+use super::stage::Stage;
+use testkit::waiters::nobody_waits;
+use testkit::{Flavour, Server, SetClock, on_every_server, unix_micros, wait_until};
+
+/// By how many milliseconds it is set. A lease of a test is longer, unless it is to expire.
+const STEP: i64 = 3_000;
+
+/// A server with a clock that can be set.
+fn server(flavour: Flavour) -> (Server, SetClock) {
+    let clock = SetClock::new();
+    let server = Server::build(flavour).clock(&clock).start();
+    (server, clock)
+}
+
+fn seconds(server: &Server) -> i64 {
+    let time = server.call("TIME");
+    time.items()[0].as_text().parse().expect("a time")
+}
+
+on_every_server! {
+    /// Both the server and the module go by the clock that is set, or else nothing would be tested.
+    fn the_clock_of_a_server_can_be_set(flavour) {
+        let (server, clock) = server(flavour);
+        clock.set_ahead(3_600_000);
+        let now = unix_micros();
+        wait_until("the server to see it", || seconds(&server) >= now / 1_000_000 + 3_599);
+        let token = server.call("LOCK.ACQUIRE k ahead 100000").as_int();
+        assert!(token >= now + 3_599_000_000, "{token}");
+        // The lease is over by this clock only.
+        clock.set_ahead(3_600_000 + 200_000);
+        wait_until("the lease to expire", || server.call("EXISTS k") == 0);
+        let next = server.call("LOCK.ACQUIRE k next 100000").as_int();
+        clock.set_ahead(0);
+        assert_eq!(server.call("LOCK.RELEASE k next"), 1);
+        assert!(server.call("LOCK.ACQUIRE k back 100000").as_int() > next);
+    }
+
+    /// A server that has not seen yet that its clock was set would take the lease for one that is over.
+    fn a_lease_begins_right_after_the_clock_was_set_back(flavour) {
+        let (server, clock) = server(flavour);
+        for _ in 0..20 {
+            clock.set_ahead(STEP);
+            let ahead = unix_micros() / 1_000_000 + STEP / 1_000 - 1;
+            wait_until("the server to see it", || seconds(&server) >= ahead);
+            clock.set_ahead(0);
+            let replies = server.raw().pipeline(["LOCK.ACQUIRE k o 1000", "LOCK.RELEASE k o"]);
+            assert_eq!(replies[1], 1, "{replies:?}");
+        }
+    }
+
+    /// Leases end earlier by a step ahead and later by a step back; tokens rise all the same, and no
+    /// wait is longer or shorter.
+    fn the_clock_is_set(flavour) {
+        let (server, clock) = server(flavour);
+        let stage = Stage::new(&server);
+        let mut is_ahead = false;
+        run("the clock is set", flavour, &stage, STRICT, |stage| {
+            is_ahead = !is_ahead;
+            if is_ahead {
+                stage.set_clock_ahead(STEP.unsigned_abs(), || clock.set_ahead(STEP));
+            } else {
+                clock.set_ahead(0);
+            }
+        });
+        nobody_waits(&server);
+    }
+}

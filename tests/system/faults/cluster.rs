@@ -1,0 +1,160 @@
+//! Faults of a cluster of three masters and three replicas: slots of locks that are waited for move
+//! there and back, and replicas take over.
+
+use super::driver::Manners;
+use super::run::run;
+use super::stage::{LOCKS, Stage};
+use testkit::waiters::nobody_waits;
+use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server};
+
+/// Servers that send a client on to another, and those away who wait for what has moved.
+const CLUSTER: Manners = Manners {
+    errors: &["MOVED", "ASK", "TRYAGAIN", "UNBLOCKED", "CLUSTERDOWN"],
+    is_cluster: true,
+};
+
+/// A cluster, and where its locks are.
+struct Locks {
+    cluster: Cluster,
+    /// The slot of each lock, and which of the masters serves it.
+    at: Vec<(i64, usize)>,
+}
+
+fn done(server: &Server, command: &str) {
+    assert_eq!(server.call(command), "OK", "{command}");
+}
+
+impl Locks {
+    fn start(flavour: Flavour) -> Self {
+        let cluster = Cluster::start(flavour);
+        let at = (0..LOCKS).map(|key| cluster.slot_of(&format!("k{key}")));
+        Self {
+            at: at.collect(),
+            cluster,
+        }
+    }
+
+    /// Tells clients where each lock is.
+    fn stage(&self) -> Stage {
+        let stage = Stage::new(&self.cluster.nodes[0]);
+        for (key, (_, master)) in self.at.iter().enumerate() {
+            stage.send_to(key, self.cluster.nodes[*master].port());
+        }
+        stage
+    }
+
+    /// Moves the slot of a lock to another master, a key at a time, and lets clients work when the
+    /// locks of the slot are on their way.
+    fn migrate(&mut self, key: usize, target: usize, stage: &Stage) {
+        let (slot, source) = self.at[key];
+        let (from, to) = (&self.cluster.nodes[source], &self.cluster.nodes[target]);
+        let (source_id, target_id) = (&self.cluster.ids[source], &self.cluster.ids[target]);
+        done(to, &format!("CLUSTER SETSLOT {slot} IMPORTING {source_id}"));
+        done(
+            from,
+            &format!("CLUSTER SETSLOT {slot} MIGRATING {target_id}"),
+        );
+        stage.wait_for_requests(stage.pace() / 10);
+        loop {
+            let left = from.call(format!("CLUSTER GETKEYSINSLOT {slot} 100"));
+            let Some(name) = left.items().first() else {
+                break;
+            };
+            let (name, port) = (name.as_text(), to.port());
+            let moved = from.call(format!("MIGRATE 127.0.0.1 {port} {name} 0 10000"));
+            assert!(moved == "OK" || moved == "NOKEY", "{moved:?}");
+        }
+        stage.wait_for_requests(stage.pace() / 10);
+        for node in [to, from, &self.cluster.nodes[MASTERS - source - target]] {
+            done(node, &format!("CLUSTER SETSLOT {slot} NODE {target_id}"));
+        }
+        self.now_at(key, target);
+    }
+
+    /// Moves the slot of a lock to another master in one step.
+    fn migrate_at_once(&mut self, key: usize, target: usize) {
+        let (slot, source) = self.at[key];
+        self.cluster.nodes[source].move_slot_at_once(slot, &self.cluster.nodes[target]);
+        self.now_at(key, target);
+    }
+
+    /// Takes note that the slot of this lock has moved.
+    fn now_at(&mut self, key: usize, target: usize) {
+        let slot = self.at[key].0;
+        for lock in &mut self.at {
+            if lock.0 == slot {
+                lock.1 = target;
+            }
+        }
+    }
+
+    /// A replica takes over from its master, which waits until it has everything.
+    fn fail_over(&mut self, master: usize, stage: &Stage) {
+        self.cluster.fail_over(master);
+        for (key, (_, at)) in self.at.iter().enumerate() {
+            if *at == master {
+                stage.send_to(key, self.cluster.nodes[master].port());
+            }
+        }
+        self.cluster.wait_for_replicas();
+    }
+
+    fn nobody_waits(&self) {
+        self.cluster.nodes[..MASTERS].iter().for_each(nobody_waits);
+    }
+}
+
+/// Another master than that one, in turn.
+fn other(master: usize, turn: usize) -> usize {
+    (master + 1 + turn / LOCKS % 2) % MASTERS
+}
+
+on_every_server! {
+    /// A waiter of a lock that goes away is sent after it, and is not granted what is held elsewhere.
+    fn slots_move(flavour) {
+        let mut locks = Locks::start(flavour);
+        let stage = locks.stage();
+        let mut turn = 0;
+        run("cluster, slots move", flavour, &stage, CLUSTER, |stage| {
+            let key = turn % LOCKS;
+            let target = other(locks.at[key].1, turn);
+            locks.migrate(key, target, stage);
+            turn += 1;
+        });
+        locks.nobody_waits();
+    }
+
+    fn replicas_take_over_in_a_cluster(flavour) {
+        let mut locks = Locks::start(flavour);
+        let stage = locks.stage();
+        let mut turn = 0;
+        run("cluster, CLUSTER FAILOVER", flavour, &stage, CLUSTER, |stage| {
+            locks.fail_over(turn % MASTERS, stage);
+            turn += 1;
+            stage.wait_for_time(2_000);
+        });
+        locks.nobody_waits();
+    }
+}
+
+fn slots_move_at_once(flavour: Flavour) {
+    let mut locks = Locks::start(flavour);
+    let stage = locks.stage();
+    let mut turn = 0;
+    let class = "cluster, slots move at once";
+    run(class, flavour, &stage, CLUSTER, |_| {
+        let key = turn % LOCKS;
+        let target = other(locks.at[key].1, turn);
+        locks.migrate_at_once(key, target);
+        turn += 1;
+    });
+    locks.nobody_waits();
+}
+
+testkit::on_servers! {
+    [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
+
+    fn at_once(flavour) {
+        slots_move_at_once(flavour);
+    }
+}

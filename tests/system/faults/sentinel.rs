@@ -1,0 +1,107 @@
+//! Three sentinels watch a primary and its replica, and clients follow what they say.
+
+use super::driver::Manners;
+use super::run::run;
+use super::stage::Stage;
+use testkit::{Flavour, Sentinels, Server, on_every_server, wait_until};
+
+const FAILED_OVER: Manners = Manners {
+    errors: &[
+        "READONLY",
+        "UNBLOCKED",
+        "LOADING",
+        "MASTERDOWN",
+        "NOREPLICAS",
+        "QUIET",
+    ],
+    is_cluster: false,
+};
+
+/// The settings of `docs/failures.md`, with times that are over soon.
+const SAFE: [(&str, &str); 3] = [
+    ("lock.max-ttl", "2000"),
+    ("min-replicas-to-write", "1"),
+    ("min-replicas-max-lag", "1"),
+];
+
+/// What becomes of a primary.
+#[derive(Clone, Copy)]
+enum Fate {
+    Killed,
+    /// The replica is promoted first, and the old primary is told afterwards.
+    Replaced,
+}
+
+/// Replaces the primary again and again. Without settings what the replica did not get is lost. With
+/// [`SAFE`] ones nobody may get a lock before the lease of its lost holder is over.
+fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)]) {
+    let build = || {
+        let server = Server::build(flavour);
+        let set = |server: testkit::ServerBuilder, (name, value): &(&str, &str)| {
+            server.config(name, value)
+        };
+        settings.iter().fold(server, set)
+    };
+    let primary = build().start().into_new_node();
+    let replica = build().replica_of(&primary).start();
+    let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+    let stage = Stage::new(&primary);
+    let mut pair = Some((primary, replica));
+    run(class, flavour, &stage, FAILED_OVER, |stage| {
+        let (primary, replica) = pair.take().expect("two servers");
+        let port = primary.port();
+        let replace = || {
+            let left = match fate {
+                Fate::Killed => {
+                    primary.kill();
+                    sentinels.replace(port);
+                    None
+                }
+                Fate::Replaced => {
+                    sentinels.fail_over(port);
+                    Some(primary)
+                }
+            };
+            stage.move_all_to(replica.port());
+            left
+        };
+        let left = if settings.is_empty() {
+            stage.may_end_holds(replace)
+        } else {
+            replace()
+        };
+        let next = left.unwrap_or_else(|| build().replica_of(&replica).start_on([port]));
+        sentinels.wait_until_ready(&[port]);
+        wait_until("the new primary to grant locks", || {
+            says(&replica, "lock_quiet_ms:0")
+        });
+        pair = Some((replica, next));
+    });
+    let primary = pair.expect("two servers").0;
+    assert!(says(&primary, "lock_waiters:0"), "somebody waits");
+}
+
+/// Whether `INFO lock` has this line. Sentinels end the connections of all clients, that of
+/// [`Server::call`] too, when they make a server something else.
+fn says(server: &Server, line: &str) -> bool {
+    let info = server.raw().call("INFO lock");
+    info.as_text().lines().any(|other| other == line)
+}
+
+on_every_server! {
+    fn sentinels_replace_a_primary_that_is_killed(flavour) {
+        fail_over("Sentinel, kill -9", flavour, Fate::Killed, &[]);
+    }
+
+    fn sentinels_replace_a_primary_that_is_well(flavour) {
+        fail_over("SENTINEL FAILOVER", flavour, Fate::Replaced, &[]);
+    }
+
+    fn nobody_gets_the_lost_locks_of_a_primary_that_is_killed(flavour) {
+        fail_over("Sentinel, kill -9, lock.max-ttl", flavour, Fate::Killed, &SAFE);
+    }
+
+    fn nobody_gets_the_lost_locks_of_a_primary_that_is_well(flavour) {
+        fail_over("SENTINEL FAILOVER, lock.max-ttl", flavour, Fate::Replaced, &SAFE);
+    }
+}

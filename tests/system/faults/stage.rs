@@ -1,0 +1,161 @@
+//! What the thread that drives the clients and the one that makes the faults share.
+
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use super::history::{Break, Clock, Leap};
+use super::run::pace;
+use testkit::waiters::LONG;
+use testkit::{Server, wait_until};
+
+/// How many locks there are. The last of them are shared at times.
+pub(super) const LOCKS: usize = 16;
+
+pub(super) struct Stage {
+    pub(super) clock: Clock,
+    /// Where the server of each lock listens.
+    ports: [AtomicU16; LOCKS],
+    breaks: Mutex<Vec<Break>>,
+    leaps: Mutex<Vec<Leap>>,
+    /// Where all clients are to go once they have hung up, or 0 while they may stay where they are.
+    moves_to: AtomicU16,
+    /// How many requests have ended.
+    done: AtomicUsize,
+    is_over: AtomicBool,
+    /// How many requests lie between two faults.
+    pace: usize,
+    /// How many milliseconds most leases last.
+    ttl: u64,
+}
+
+impl Stage {
+    /// A stage on which all locks are on this server.
+    pub(super) fn new(server: &Server) -> Self {
+        Self {
+            clock: Clock::start(),
+            ports: std::array::from_fn(|_| AtomicU16::new(server.port())),
+            breaks: Mutex::default(),
+            leaps: Mutex::default(),
+            moves_to: AtomicU16::new(0),
+            done: AtomicUsize::new(0),
+            is_over: AtomicBool::new(false),
+            pace: pace(server.flavour()),
+            ttl: longest_ttl(server),
+        }
+    }
+
+    /// Where clients go for this lock.
+    pub(super) fn port(&self, key: usize) -> u16 {
+        self.ports[key].load(Ordering::Relaxed)
+    }
+
+    /// Clients go there for this lock from now on.
+    pub(super) fn send_to(&self, key: usize, port: u16) {
+        self.ports[key].store(port, Ordering::Relaxed);
+    }
+
+    /// Clients go to this server for all locks from now on.
+    pub(super) fn send_all_to(&self, port: u16) {
+        (0..LOCKS).for_each(|key| self.send_to(key, port));
+    }
+
+    /// Does something that may end any hold.
+    pub(super) fn may_end_holds<R>(&self, fault: impl FnOnce() -> R) -> R {
+        let from = self.clock.now();
+        let result = fault();
+        let to = self.clock.now();
+        let key = None;
+        lock(&self.breaks).push(Break { key, from, to });
+        result
+    }
+
+    /// Has all clients hang up, as they would when they see that their server is gone, and waits
+    /// until they have. From then on they go to another one for all locks. So none of them brings
+    /// to the next server what only the last one knew, and no two servers have clients at once.
+    pub(super) fn move_all_to(&self, port: u16) {
+        self.moves_to.store(port, Ordering::Release);
+        wait_until("the clients to hang up", || !self.are_all_to_move());
+    }
+
+    /// Whether all clients are to hang up now.
+    pub(super) fn are_all_to_move(&self) -> bool {
+        self.moves_to.load(Ordering::Acquire) != 0
+    }
+
+    /// All clients have hung up.
+    pub(super) fn have_hung_up(&self) {
+        self.send_all_to(self.moves_to.load(Ordering::Acquire));
+        self.moves_to.store(0, Ordering::Release);
+    }
+
+    /// Does something that sets the clock of the server ahead by so many milliseconds.
+    pub(super) fn set_clock_ahead(&self, ms: u64, fault: impl FnOnce()) {
+        let from = self.clock.now();
+        fault();
+        let to = self.clock.now();
+        let by = ms * super::history::MS;
+        lock(&self.leaps).push(Leap { from, to, by });
+    }
+
+    /// All faults since the last call.
+    pub(super) fn take_faults(&self) -> (Vec<Break>, Vec<Leap>) {
+        let breaks = std::mem::take(&mut *lock(&self.breaks));
+        (breaks, std::mem::take(&mut *lock(&self.leaps)))
+    }
+
+    pub(super) fn pace(&self) -> usize {
+        self.pace
+    }
+
+    pub(super) fn ttl(&self) -> u64 {
+        self.ttl
+    }
+
+    /// Lets the clients do something between two faults.
+    pub(super) fn let_clients_work(&self) {
+        self.wait_for_requests(self.pace);
+    }
+
+    /// Waits until so many more requests have ended, for as long as any end.
+    pub(super) fn wait_for_requests(&self, count: usize) {
+        let mut done = self.done.load(Ordering::Relaxed);
+        let end = done + count;
+        while done < end && !self.is_over() {
+            wait_until("the clients to do something", || {
+                self.is_over() || self.done.load(Ordering::Relaxed) > done
+            });
+            done = self.done.load(Ordering::Relaxed);
+        }
+    }
+
+    /// Waits until so many milliseconds have passed.
+    pub(super) fn wait_for_time(&self, ms: u64) {
+        let end = self.clock.now() + ms * super::history::MS;
+        wait_until("time to pass", || self.clock.now() >= end);
+    }
+
+    pub(super) fn count_done(&self, requests: usize) {
+        self.done.fetch_add(requests, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_over(&self, is_over: bool) {
+        self.is_over.store(is_over, Ordering::Relaxed);
+    }
+}
+
+/// The longest lease that the server allows, or one that does not run out.
+fn longest_ttl(server: &Server) -> u64 {
+    let setting = server.call("CONFIG GET lock.max-ttl");
+    match setting.items()[1].as_text().parse() {
+        Ok(0) => LONG.unsigned_abs(),
+        ttl => ttl.expect("a number"),
+    }
+}
+
+fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    of.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,328 @@
+//! Requests that are sent more than once: where they stand, and that the copies change nothing.
+//!
+//! A place that is kept belongs to the request. It is that of the first question, as long as each one comes
+//! within `keep` after the one before. How long that was is known within bounds, and so is the place:
+//!
+//! - It is there **for certain** from a question that was answered with "queued", up to the first moment at
+//!   which `keep` can have been over. Nobody who came later may be granted until then.
+//! - It is gone **for certain** when `keep` has been over at the latest. The request must not be granted after
+//!   that.
+//!
+//! A request is over when a release has ended its hold, or when it gave its place up. For some time the server
+//! must tell that to each copy, and must not grant it anything.
+
+use super::{Checked, Checker, Grant, Hold, Rule, Running};
+use crate::history::mixed::record::{KEYS, Kind, Named, Op, Outcome, What};
+use std::collections::BTreeMap;
+
+/// For how long a server remembers that a request is over, in milliseconds.
+const REMEMBERED: i64 = 30_000;
+
+/// By how much the server's monotonic clock and the wall clock can differ over a short time, as both are read in
+/// whole milliseconds.
+const SLACK: i64 = 2;
+
+/// One time that a request was sent.
+#[derive(Debug)]
+pub(super) struct Question {
+    op: usize,
+    /// Where it arrived.
+    began: usize,
+    /// The event up to which it surely has the request stand in the queue.
+    stays: usize,
+    /// The event from which on its place is surely gone.
+    gone: usize,
+}
+
+impl Checker<'_> {
+    /// Finds out when each request stood in its queue, and which question a grant goes back to.
+    pub(super) fn find_places(&mut self) -> Checked {
+        let mut granted: BTreeMap<usize, Vec<(usize, i64)>> = BTreeMap::new();
+        for (token, grant) in &self.grants {
+            if let Some(request) = grant.request {
+                granted.entry(request).or_default().push((grant.at, *token));
+            }
+        }
+        for (request, copies) in &self.copies {
+            let grants = granted.get(request).map_or(&[][..], |grants| grants);
+            let questions = copies.iter().filter_map(|(began, op)| {
+                let asked = &self.ops()[*op];
+                // One that comes after the grant claims the lock and makes no place.
+                let is_claim = matches!(asked.outcome, Outcome::Granted(token)
+                    if grants.iter().any(|(at, other)| *other == token && at < began));
+                (asked.mode().is_some() && !is_claim).then(|| self.question(*op, *began, grants))
+            });
+            self.questions.insert(*request, questions.collect());
+        }
+        self.find_stays();
+        for (at, token) in granted.into_values().flatten() {
+            let request = self.grants[&token].request.unwrap_or_default();
+            match self.first_question(request, at) {
+                Some((first, gone)) if gone > at => {
+                    self.grants
+                        .entry(token)
+                        .and_modify(|grant| grant.first = first);
+                }
+                _ => return self.wrong(Rule::Abandoned, at, "nobody has asked for it for long"),
+            }
+        }
+        Ok(())
+    }
+
+    /// What a question does for the place of its request.
+    fn question(&self, op: usize, began: usize, grants: &[(usize, i64)]) -> Question {
+        let asked = &self.ops()[op];
+        let Kind::Acquire { block, keep, .. } = asked.kind else {
+            unreachable!("questions ask for locks");
+        };
+        let until = |time: i64| self.high.partition_point(|high| *high < time - SLACK);
+        let after = |time: i64| self.low.partition_point(|low| *low <= time + SLACK);
+        let granted = grants.iter().map(|(at, _)| *at).find(|at| *at > began);
+        let mut later = self.copies_of(op).skip_while(|(at, _)| *at <= began);
+        let given_up = later.find(|(_, copy)| is_last(copy));
+        let stays = match asked.outcome {
+            Outcome::Queued => until(self.low[began] + keep.unwrap_or(0)),
+            Outcome::Granted(_) => granted.unwrap_or(began),
+            Outcome::Nil if keep.is_none() => until(self.low[began] + block.unwrap_or(0)),
+            _ => began,
+        };
+        // When the server was done with it at the latest.
+        let answered = match (asked.outcome == Outcome::Gone, block) {
+            (_, None) => Some(self.high[began]),
+            (false, _) => Some(asked.sent + asked.took),
+            (true, _) => None,
+        };
+        Question {
+            op,
+            began,
+            stays: stays
+                .min(granted.unwrap_or(usize::MAX))
+                .min(given_up.map_or(usize::MAX, |(at, _)| at))
+                .max(began),
+            gone: answered.map_or(usize::MAX, |time| after(time + keep.unwrap_or(0))),
+        }
+    }
+
+    /// Puts the times together for which questions surely kept a place, one after the other.
+    fn find_stays(&mut self) {
+        for questions in self.questions.values() {
+            let mut first: Option<(usize, usize)> = None;
+            for question in questions {
+                let (op, until) = match first {
+                    Some((op, until)) if self.is_kept(question.op) && until > question.began => {
+                        (op, until)
+                    }
+                    _ => (question.op, question.began),
+                };
+                let until = until.max(question.stays);
+                self.stays.insert(op, until);
+                first = Some((op, until));
+            }
+        }
+    }
+
+    /// Whether the place of a question belongs to its request.
+    fn is_kept(&self, op: usize) -> bool {
+        matches!(self.ops()[op].kind, Kind::Acquire { keep: Some(_), .. })
+    }
+
+    /// The first question to which a request can owe the place that it has at an event, and the event from which on
+    /// that place is surely gone.
+    fn first_question(&self, request: usize, at: usize) -> Option<(usize, usize)> {
+        let is_before = |grant: &&Grant| grant.request == Some(request) && grant.at < at;
+        let granted = self.grants.values().filter(is_before).map(|grant| grant.at);
+        let granted = granted.max();
+        let mut first = None;
+        let mut gone = 0;
+        for question in self.questions.get(&request)? {
+            if question.began >= at {
+                break;
+            }
+            if Some(question.began) < granted {
+                continue;
+            }
+            if first.is_none() || gone <= question.began {
+                first = Some(question.op);
+            }
+            gone = gone.max(question.gone);
+        }
+        first.map(|first| (first, gone))
+    }
+
+    /// Where a request arrived, at the earliest and at the latest, to which a place in a queue belongs at an
+    /// event. `None` if it had not come by then.
+    pub(super) fn arrival(&self, op: usize, at: usize) -> Option<(usize, usize)> {
+        let began = self.began[op];
+        let Some(request) = self.ops()[op].request else {
+            return began.map(|began| (began, began));
+        };
+        let questions = self.questions.get(&request)?;
+        let before = || questions.iter().filter(|question| question.began < at);
+        // Without `keep` each copy has a place of its own.
+        let is_sure = |question: &&Question| {
+            self.is_kept(question.op) && self.stays.get(&question.op) > Some(&at)
+        };
+        let last = before().find(is_sure).or_else(|| before().next_back())?;
+        // A place that is over can be seen until the server's timer goes off.
+        let (first, _) = self.first_question(request, at)?;
+        Some((self.began[first]?, last.began))
+    }
+
+    /// Whether something has ended, and the server must still know it.
+    pub(super) fn is_remembered<K: Ord>(
+        &self,
+        ends: &BTreeMap<K, usize>,
+        of: &K,
+        at: usize,
+    ) -> bool {
+        ends.get(of)
+            .is_some_and(|end| self.high[at] - self.low[*end] < REMEMBERED)
+    }
+
+    /// Whether a request is over, so that it must not come back.
+    fn is_over(&self, op: &Op, at: usize) -> bool {
+        op.request
+            .is_some_and(|request| self.is_remembered(&self.over, &request, at))
+    }
+
+    /// A request arrives: a copy of one that is over is told so.
+    pub(super) fn check_copy(&self, at: usize, op: usize) -> Checked {
+        let asked = &self.ops()[op];
+        let is_told = match &asked.outcome {
+            Outcome::Error(code) => code == "ENDED",
+            outcome => *outcome == Outcome::Gone,
+        };
+        if asked.mode().is_some() && self.is_over(asked, at) && !is_told {
+            return self.wrong_of(Rule::Twice, op, "its request was over");
+        }
+        Ok(())
+    }
+
+    /// A request that does not wait is done.
+    pub(super) fn copy_done(
+        &mut self,
+        at: usize,
+        running: &Running,
+        holds: &[Vec<Hold>; KEYS.len()],
+    ) -> Checked {
+        let asked = &self.ops()[running.op];
+        let (Some(request), [key]) = (asked.request, &asked.keys[..]) else {
+            return Ok(());
+        };
+        match (asked.kind, &asked.outcome) {
+            (Kind::Acquire { ttl, .. }, Outcome::Granted(token)) => {
+                let least = self.began[running.op].map_or(i64::MIN, |began| self.low[began] + ttl);
+                let is_held = |hold: &Hold| hold.token == *token && hold.deadline >= least;
+                if !holds[*key].iter().any(is_held) {
+                    return self.wrong_of(Rule::Lease, running.op, "not held for so long");
+                }
+            }
+            (Kind::Acquire { keep: Some(0), .. }, Outcome::Nil) => {
+                self.over.insert(request, at);
+            }
+            (Kind::Release, outcome) => {
+                let was_first =
+                    *outcome == Outcome::Answers(vec![1]) && running.did.contains_key(key);
+                if was_first || running.did.get(key) == Some(&false) {
+                    self.over.insert(request, at);
+                    self.ended.extend(asked.ends.map(|named| (named, at)));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// All that was sent with the number of a request, and where it arrived, in this order.
+    fn copies_of(&self, op: usize) -> impl Iterator<Item = (usize, &Op)> {
+        let copies = self.ops()[op]
+            .request
+            .and_then(|request| self.copies.get(&request));
+        let copies = copies.map_or(&[][..], |copies| copies);
+        copies.iter().map(|(began, op)| (*began, &self.ops()[*op]))
+    }
+
+    /// Whether a release is a copy of one that came before: its answer is that of the first.
+    pub(super) fn is_repeated(&self, op: usize) -> bool {
+        let release = &self.ops()[op];
+        matches!(release.ends, Some(Named::Request(_)))
+            && self
+                .copies_of(op)
+                .take_while(|(at, _)| Some(*at) < self.began[op])
+                .any(|(_, copy)| copy.ends == release.ends)
+    }
+
+    /// Whether something came before that can have ended the request.
+    pub(super) fn may_be_over(&self, op: usize) -> bool {
+        let mut earlier = self
+            .copies_of(op)
+            .take_while(|(at, _)| Some(*at) < self.began[op]);
+        earlier.any(|(_, copy)| copy.kind == Kind::Release || is_last(copy))
+    }
+
+    /// Whether a grant may be given back because nobody was there to be told of it.
+    pub(super) fn may_be_returned(&self, grant: &Grant) -> bool {
+        let is_gone = |copy: &Op| {
+            copy.outcome == Outcome::Gone && matches!(copy.kind, Kind::Acquire { keep: None, .. })
+        };
+        grant.request.is_some() && self.copies_of(grant.first).any(|(_, copy)| is_gone(copy))
+    }
+
+    /// Whether the lease of a hold may be set to this deadline because its request was sent again, or because the
+    /// answer with the grant did not arrive.
+    pub(super) fn is_asked_again(&self, at: usize, hold: &Hold, deadline: i64) -> bool {
+        let mut arrived = self.history.events[..at].iter();
+        let last = arrived.rposition(|event| matches!(event.what, What::Began(_)));
+        let is_from_now = |time: i64| {
+            let made = deadline - time;
+            self.low[at] <= made && made <= self.high[at]
+        };
+        self.copies_of(self.grants[&hold.token].first)
+            .any(|(began, copy)| {
+                let Kind::Acquire { ttl, keep, .. } = copy.kind else {
+                    return false;
+                };
+                Some(began) == last && deadline >= hold.deadline && is_from_now(ttl)
+                    || copy.outcome == Outcome::Gone && keep.is_some_and(is_from_now)
+            })
+    }
+
+    /// A request is granted: it was not over, and its lease is not longer than anybody asked for.
+    pub(super) fn check_granted_request(&self, at: usize, first: &Op, deadline: i64) -> Checked {
+        let Kind::Acquire { ttl, keep, .. } = first.kind else {
+            return Ok(());
+        };
+        if self.is_over(first, at) {
+            return self.wrong(Rule::Twice, at, "granted to a request that was over");
+        }
+        if first.request.is_some() && deadline > self.high[at] + ttl.max(keep.unwrap_or(0)) + SLACK
+        {
+            return self.wrong(Rule::Lease, at, "a lease that is too long");
+        }
+        Ok(())
+    }
+
+    /// Whether a request that may be sent again could get this answer.
+    pub(super) fn is_answer_to_copy(&self, op: usize) -> bool {
+        let asked = &self.ops()[op];
+        let Kind::Acquire { block, keep, .. } = asked.kind else {
+            return false;
+        };
+        match &asked.outcome {
+            Outcome::Granted(_) | Outcome::Gone => true,
+            Outcome::Queued => keep.is_some_and(|keep| keep > 0),
+            Outcome::Nil => match keep {
+                // Whoever gives the place up ends the wait of all copies.
+                Some(_) => self.copies_of(op).any(|(_, copy)| is_last(copy)),
+                None => block.is_none_or(|ms| ms > 0 && asked.took + 1 >= ms),
+            },
+            Outcome::Error(code) => code == "ENDED" && self.may_be_over(op),
+            Outcome::Open | Outcome::Answers(_) => false,
+        }
+    }
+}
+
+/// Whether a question gives the place of its request up.
+fn is_last(question: &Op) -> bool {
+    matches!(question.kind, Kind::Acquire { keep: Some(0), .. })
+}

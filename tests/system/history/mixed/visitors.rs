@@ -1,0 +1,416 @@
+//! Clients that share connections, and whose places in the queues outlive them.
+//!
+//! A visitor wants one lock at a time. It sends the same request again and again, over any of the connections,
+//! until it has the lock or gives up: with `QUEUE`, with `BLOCK`, or with both. Everything happens to it that can
+//! happen on the way: connections are killed before the reply is read, requests are sent twice or arrive long after
+//! everybody has gone on, and messages are lost.
+
+use super::Run;
+use super::record::{BEGAN, ENDED, KEYS, Kind, Mode, Named, Outcome, id_of};
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
+use testkit::random::Random;
+use testkit::waiters::LONG;
+use testkit::{Raw, Reply, Server, ToWords};
+
+/// How many visitors there are.
+const VISITORS: usize = 10;
+
+/// How many connections they share.
+const LINES: usize = 4;
+
+/// Where grants are published.
+const CHANNEL: &str = "history.grants";
+
+/// For how many milliseconds a place is kept for one who is sure to ask again.
+const KEEP: i64 = 1_000;
+
+/// The oldest request that is still delivered. Servers know for longer that it is over.
+const OLDEST: Duration = Duration::from_secs(10);
+
+/// A connection that many share.
+struct Line {
+    raw: Raw,
+    id: i64,
+    /// What has not been answered, in order.
+    sent: VecDeque<Sent>,
+}
+
+struct Sent {
+    op: usize,
+    at: Instant,
+    /// How many replies belong to it, of which the second is its own, and how many have been read.
+    replies: usize,
+    read: usize,
+}
+
+/// What is to be sent, perhaps more than once.
+#[derive(Clone)]
+struct Letter {
+    owner: String,
+    key: usize,
+    kind: Kind,
+    request: usize,
+    ends: Option<Named>,
+    /// The words that only the server reads.
+    options: String,
+}
+
+/// What a visitor wants.
+#[derive(Clone, Copy)]
+struct Wish {
+    request: usize,
+    key: usize,
+    mode: Mode,
+    ttl: i64,
+    /// `None`: it waits with `BLOCK` alone.
+    keep: Option<i64>,
+    /// The token, once it has the lock.
+    token: Option<i64>,
+    /// Whether it has begun to give its place up.
+    is_leaving: bool,
+}
+
+struct Visitor {
+    owner: String,
+    wish: Option<Wish>,
+}
+
+/// All visitors of a run.
+pub(super) struct Visitors {
+    lines: Vec<Line>,
+    /// The connection that hears of grants.
+    inbox: Raw,
+    all: Vec<Visitor>,
+    /// Copies that are still on their way.
+    late: Vec<(Instant, Letter)>,
+    /// Something that belongs to the last request of each owner.
+    last_of: HashMap<String, usize>,
+    /// What makes the names of this run's owners unlike those of others.
+    run: i64,
+    names: usize,
+    requests: usize,
+}
+
+fn line(server: &Server) -> Line {
+    let mut raw = server.raw();
+    let id = raw.id();
+    let sent = VecDeque::new();
+    Line { raw, id, sent }
+}
+
+fn inbox(server: &Server) -> Raw {
+    let mut inbox = server.raw();
+    inbox.call(("SUBSCRIBE", CHANNEL));
+    inbox
+}
+
+impl Visitors {
+    pub(super) fn new(server: &Server) -> Self {
+        let lines: Vec<Line> = (0..LINES).map(|_| line(server)).collect();
+        let mut visitors = Self {
+            run: lines[0].id,
+            lines,
+            inbox: inbox(server),
+            all: Vec::new(),
+            late: Vec::new(),
+            last_of: HashMap::new(),
+            names: 0,
+            requests: 0,
+        };
+        for _ in 0..VISITORS {
+            let owner = visitors.new_name();
+            visitors.all.push(Visitor { owner, wish: None });
+        }
+        visitors
+    }
+
+    fn new_name(&mut self) -> String {
+        self.names += 1;
+        format!("visitor-{}-{}", self.run, self.names)
+    }
+
+    /// Something that an owner has sent for its present request. `None` if it is no visitor.
+    pub(super) fn op_of(&self, owner: &str) -> Option<usize> {
+        self.last_of.get(owner).copied()
+    }
+
+    /// Whether an owner has not gone away.
+    pub(super) fn is_alive(&self, owner: &str) -> bool {
+        self.all.iter().any(|visitor| visitor.owner == owner)
+    }
+
+    /// Whether all that was sent has been answered.
+    pub(super) fn are_idle(&self) -> bool {
+        self.lines.iter().all(|line| line.sent.is_empty())
+    }
+
+    /// Lets everybody go away.
+    pub(super) fn dismiss(&mut self) {
+        self.late.clear();
+        for index in 0..self.all.len() {
+            self.go_away(index);
+        }
+    }
+
+    /// A visitor forgets what it wanted, and another one comes.
+    fn go_away(&mut self, index: usize) {
+        let owner = self.new_name();
+        self.all[index] = Visitor { owner, wish: None };
+    }
+
+    /// A new wish for a visitor.
+    fn new_wish(&mut self, random: &mut Random) -> Wish {
+        self.requests += 1;
+        Wish {
+            request: self.requests,
+            key: random.below(KEYS.len()),
+            mode: match random.below(10) {
+                0..4 => Mode::Exclusive,
+                4 => Mode::Reentrant,
+                5..8 => Mode::Shared,
+                _ => Mode::Limit(1 + random.below(4)),
+            },
+            ttl: if random.chance(80) {
+                LONG
+            } else {
+                random.brief()
+            },
+            keep: match random.below(10) {
+                0..2 => None,
+                2..5 => Some(random.brief()),
+                _ => Some(KEEP),
+            },
+            token: None,
+            is_leaving: false,
+        }
+    }
+}
+
+impl Wish {
+    /// The question for the lock.
+    fn question(&self, owner: &str, random: &mut Random) -> Letter {
+        let keep = self.keep.map(|keep| if self.is_leaving { 0 } else { keep });
+        let waits = keep.is_none() || keep != Some(0) && random.chance(30);
+        let kind = Kind::Acquire {
+            mode: self.mode,
+            ttl: self.ttl,
+            block: waits.then(|| random.brief()),
+            keep,
+        };
+        let notify = if keep.is_some_and(|keep| keep > 0) {
+            format!("NOTIFY {CHANNEL}")
+        } else {
+            String::new()
+        };
+        self.letter(
+            owner,
+            kind,
+            format!("REQID {} {notify}", id_of(self.request)),
+        )
+    }
+
+    /// The release of a grant, which its copies name in one of the two ways that there are.
+    fn release(&self, owner: &str, token: i64) -> Letter {
+        let (ends, options) = if self.request.is_multiple_of(2) {
+            let options = format!("REQID {}", id_of(self.request));
+            (Named::Request(self.request), options)
+        } else {
+            (Named::Token(token), format!("TOKEN {token}"))
+        };
+        Letter {
+            ends: Some(ends),
+            ..self.letter(owner, Kind::Release, options)
+        }
+    }
+
+    fn letter(&self, owner: &str, kind: Kind, options: String) -> Letter {
+        Letter {
+            owner: owner.to_owned(),
+            key: self.key,
+            kind,
+            request: self.request,
+            ends: None,
+            options,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Lets something happen to the visitors.
+    pub(super) fn visit(&mut self) {
+        match self.random.below(100) {
+            0..4 => self.cut_line(),
+            4..6 => self.visitors.inbox = inbox(self.server),
+            6..20 if !self.visitors.late.is_empty() => {
+                let index = self.random.below(self.visitors.late.len());
+                let (written, letter) = self.visitors.late.swap_remove(index);
+                if written.elapsed() < OLDEST {
+                    self.post(&letter);
+                }
+            }
+            _ => {
+                let index = self.random.below(VISITORS);
+                self.go_on(index);
+            }
+        }
+    }
+
+    /// A visitor does what it would do next.
+    fn go_on(&mut self, index: usize) {
+        let wish = self.visitors.all[index].wish;
+        let has_asked = wish.is_some();
+        let mut wish = wish.unwrap_or_else(|| self.visitors.new_wish(self.random));
+        let owner = self.visitors.all[index].owner.clone();
+        let letter = match (wish.token, self.random.below(100)) {
+            (Some(token), 0..70) => wish.release(&owner, token),
+            // A place that is kept for long would hold up the others.
+            (None, 0..6) if wish.keep != Some(KEEP) => return self.visitors.go_away(index),
+            (None, 6..12) if wish.keep.is_some() => {
+                wish.is_leaving = true;
+                wish.question(&owner, self.random)
+            }
+            // It listens, and asks now and then.
+            (None, 12..70) if has_asked => return,
+            (None, _) => wish.question(&owner, self.random),
+            (Some(_), _) => return,
+        };
+        self.visitors.all[index].wish = Some(wish);
+        if self.random.chance(15) {
+            self.visitors.late.push((Instant::now(), letter.clone()));
+        }
+        for _ in 0..=usize::from(self.random.chance(10)) {
+            self.post(&letter);
+        }
+    }
+
+    /// Sends something over any of the connections.
+    fn post(&mut self, letter: &Letter) {
+        let Letter {
+            owner, key, kind, ..
+        } = letter;
+        let index = self.random.below(LINES);
+        let id = self.visitors.lines[index].id;
+        let op = self.note(id, owner, &[*key], *kind);
+        self.history.ops[op].request = Some(letter.request);
+        self.history.ops[op].ends = letter.ends;
+        // An earlier request of the same owner is over.
+        let last = self.visitors.last_of.entry(owner.clone()).or_insert(op);
+        if self.history.ops[*last].request <= Some(letter.request) {
+            *last = op;
+        }
+        // Nobody may have been told what its visitor was granted.
+        self.unsure.insert(owner.clone());
+        let command = format!(
+            "{} {}",
+            Self::command(owner, &[*key], *kind),
+            letter.options
+        );
+        let waits = matches!(kind, Kind::Acquire { block: Some(_), .. });
+        let mut commands = vec![("PUBLISH", BEGAN, op).to_words(), command.to_words()];
+        if !waits {
+            commands.push(("PUBLISH", ENDED, op).to_words());
+        }
+        let line = &mut self.visitors.lines[index];
+        line.sent.push_back(Sent {
+            op,
+            at: Instant::now(),
+            replies: commands.len(),
+            read: 0,
+        });
+        line.raw.send_all(commands);
+    }
+
+    /// A connection ends with all that was not answered yet.
+    fn cut_line(&mut self) {
+        let index = self.random.below(LINES);
+        let line = std::mem::replace(&mut self.visitors.lines[index], line(self.server));
+        for sent in &line.sent {
+            self.history.ops[sent.op].outcome = Outcome::Gone;
+        }
+        if self.random.chance(50) {
+            self.kill(line.id);
+        } else {
+            line.raw.close();
+        }
+    }
+
+    /// Takes all replies and messages that are there.
+    pub(super) fn read_lines(&mut self) {
+        for index in 0..LINES {
+            loop {
+                let line = &mut self.visitors.lines[index];
+                let Some(sent) = line.sent.front_mut() else {
+                    break;
+                };
+                if !line.raw.has_reply() {
+                    break;
+                }
+                let reply = line.raw.read();
+                sent.read += 1;
+                let (op, is_own) = (sent.op, sent.read == 2);
+                let took = sent.at.elapsed();
+                if sent.read == sent.replies {
+                    line.sent.pop_front();
+                }
+                if is_own {
+                    self.history.ops[op].took = i64::try_from(took.as_millis()).unwrap() + 1;
+                    self.history.ops[op].outcome = Outcome::of(self.history.ops[op].kind, &reply);
+                    self.visitor_told(op);
+                }
+            }
+        }
+        while self.visitors.inbox.has_reply() {
+            let message = self.visitors.inbox.read();
+            if self.random.chance(70) {
+                self.heard(&message);
+            }
+        }
+    }
+
+    /// A message says who was granted a lock, who asks again for it.
+    fn heard(&mut self, message: &Reply) {
+        let id = message.items()[2].as_text();
+        let is_meant = |visitor: &Visitor| {
+            visitor
+                .wish
+                .is_some_and(|wish| id_of(wish.request) == id && wish.token.is_none())
+        };
+        if let Some(visitor) = self.visitors.all.iter().find(|visitor| is_meant(visitor))
+            && let Some(wish) = visitor.wish
+        {
+            let letter = wish.question(&visitor.owner, self.random);
+            self.post(&letter);
+        }
+    }
+
+    /// A visitor learns what came of something that it had sent, perhaps long ago.
+    fn visitor_told(&mut self, op: usize) {
+        let asked = &self.history.ops[op];
+        let is_present = |visitor: &Visitor| {
+            visitor.owner == asked.owner && visitor.wish.map(|wish| wish.request) == asked.request
+        };
+        let present = self.visitors.all.iter().position(is_present);
+        let visitor = present.map(|index| &mut self.visitors.all[index]);
+        match (&asked.outcome, visitor) {
+            (Outcome::Granted(token), Some(visitor)) => {
+                if let Some(wish) = &mut visitor.wish {
+                    wish.token = Some(*token);
+                }
+            }
+            // The request is over, and its owner can want something else.
+            (Outcome::Nil, Some(visitor)) if is_last(asked.kind) => visitor.wish = None,
+            (Outcome::Error(_), Some(visitor)) => visitor.wish = None,
+            (Outcome::Answers(answers), Some(visitor)) if *answers == [1] => visitor.wish = None,
+            // The lock was lost. Copies that are on their way could still get it.
+            (Outcome::Answers(_), Some(_)) => {
+                self.visitors.go_away(present.unwrap_or_default());
+            }
+            _ => {}
+        }
+    }
+}
+
+fn is_last(kind: Kind) -> bool {
+    matches!(kind, Kind::Acquire { keep: Some(0), .. })
+}

@@ -1,0 +1,4 @@
+//! Concurrent clients whose recorded replies must fit one valid history.
+
+mod exclusive;
+mod mixed;

@@ -1,0 +1,173 @@
+//! What a reply may be.
+
+use testkit::{Reply, Words};
+
+/// The codes of all errors that there may be: those of locks, and those of the server.
+const CODES: [&str; 26] = [
+    "BUSYGROUP",
+    "BUSYKEY",
+    "DEADLOCK",
+    "ENDED",
+    "ERR",
+    "EXECABORT",
+    "INVALIDOBJ",
+    "LOADING",
+    "MISCONF",
+    "NOGROUP",
+    "NOPERM",
+    "NOPROTO",
+    "NOQUORUM",
+    "NOREPLICAS",
+    "NOSCRIPT",
+    "NOTBUSY",
+    "NOTHELD",
+    "NOTREADY",
+    "NOVOTE",
+    "OOM",
+    "QUEUEFULL",
+    "READONLY",
+    "TRYAGAIN",
+    "UNBLOCKED",
+    "UNKILLABLE",
+    "WRONGTYPE",
+];
+
+/// The protocol that a connection speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Resp2,
+    Resp3,
+    /// A reset may have changed it.
+    Any,
+}
+
+/// What is wrong with a reply.
+pub(super) fn check(command: &Words, reply: &Reply, protocol: Protocol) -> Result<(), String> {
+    check_types(reply, protocol)?;
+    check_errors(reply)?;
+    let name = command.first().map_or(&[][..], Vec::as_slice);
+    let is_queued = *reply == Reply::Simple("QUEUED".to_owned());
+    if is_queued || matches!(reply, Reply::Error(_)) || fits(name, reply) {
+        Ok(())
+    } else {
+        Err("it is of another kind than this command's".to_owned())
+    }
+}
+
+/// No connection gets what its protocol does not have.
+fn check_types(reply: &Reply, protocol: Protocol) -> Result<(), String> {
+    let fits = match reply {
+        Reply::NilBulk | Reply::NilArray => protocol != Protocol::Resp3,
+        Reply::Null
+        | Reply::Map(_)
+        | Reply::Set(_)
+        | Reply::Push(_)
+        | Reply::Bool(_)
+        | Reply::Double(_)
+        | Reply::Verbatim(..) => protocol != Protocol::Resp2,
+        _ => true,
+    };
+    if !fits {
+        return Err(format!("it is not of {protocol:?}"));
+    }
+    parts(reply).try_for_each(|part| check_types(part, protocol))
+}
+
+/// Errors are known, and none is a bug.
+fn check_errors(reply: &Reply) -> Result<(), String> {
+    if let Reply::Error(text) = reply {
+        let code = text.split(' ').next().unwrap_or_default();
+        if !CODES.contains(&code) {
+            return Err(format!("nobody knows an error {code}"));
+        }
+        if text.contains("internal error") {
+            return Err("it is a bug".to_owned());
+        }
+    }
+    parts(reply).try_for_each(check_errors)
+}
+
+/// What a reply is made of.
+fn parts(reply: &Reply) -> Box<dyn Iterator<Item = &Reply> + '_> {
+    match reply {
+        Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => Box::new(items.iter()),
+        Reply::Map(pairs) => Box::new(pairs.iter().flat_map(|(field, value)| [field, value])),
+        _ => Box::new(std::iter::empty()),
+    }
+}
+
+/// Whether it is an answer of the command, if that is one of locks.
+fn fits(name: &[u8], reply: &Reply) -> bool {
+    let is_verdict = |reply: &Reply| matches!(reply, Reply::Int(-1..=1));
+    let is_positive = |reply: &Reply| matches!(reply, Reply::Int(number) if *number > 0);
+    match name {
+        b"LOCK.ACQUIRE" | b"LOCK.RACQUIRE" | b"LOCK.MACQUIRE" | b"LOCK.QACQUIRE" => {
+            reply.is_nil()
+                // A place in the queue.
+                || *reply == Reply::Int(0)
+                || is_positive(reply)
+                || matches!(reply, Reply::Array(items) if items.first().is_some_and(is_positive))
+        }
+        b"LOCK.RELEASE" | b"LOCK.RENEW" => is_verdict(reply),
+        // Nil is for a client that did not want to wait for the quorum any longer.
+        b"LOCK.QRELEASE" => is_verdict(reply) || reply.is_nil(),
+        b"LOCK.MRELEASE" | b"LOCK.MRENEW" => {
+            matches!(reply, Reply::Array(items) if items.iter().all(is_verdict))
+        }
+        b"LOCK.INFO" => matches!(reply, Reply::Array(_) | Reply::Map(_)),
+        b"LOCK.QUEUE" | b"LOCK.CONTENDED" | b"LOCK.WATCHED" | b"LOCK.HELP" => {
+            matches!(reply, Reply::Array(_))
+        }
+        _ => true,
+    }
+}
+
+/// The token of a grant, and the key that it was granted of.
+pub(super) fn granted<'c>(command: &'c Words, reply: &Reply) -> Option<(&'c [u8], i64)> {
+    let name = command.first()?.as_slice();
+    if name != b"LOCK.ACQUIRE" && name != b"LOCK.RACQUIRE" && name != b"LOCK.QACQUIRE" {
+        return None;
+    }
+    let token = match reply {
+        Reply::Array(items) => items.first()?,
+        other => other,
+    };
+    match token {
+        Reply::Int(token) if *token > 0 => Some((command.get(1)?, *token)),
+        _ => None,
+    }
+}
+
+#[test]
+fn what_no_server_should_answer_is_found() {
+    use testkit::ToWords;
+    let release = "LOCK.RELEASE k o".to_words();
+    let is_wrong = |command: &Words, reply: Reply, protocol| {
+        assert!(check(command, &reply, protocol).is_err(), "{reply:?}");
+        let inside = Reply::Array(vec![Reply::Int(1), reply]);
+        check(&"EXEC".to_words(), &inside, protocol).is_err()
+    };
+    let error = |text: &str| Reply::Error(text.to_owned());
+    assert!(is_wrong(&release, error("ODD text"), Protocol::Any));
+    assert!(is_wrong(
+        &release,
+        error("ERR internal error, see the log"),
+        Protocol::Any
+    ));
+    assert!(is_wrong(&release, Reply::Null, Protocol::Resp2));
+    assert!(is_wrong(&release, Reply::NilBulk, Protocol::Resp3));
+    // Alone, and not in a transaction.
+    assert!(!is_wrong(&release, Reply::Int(2), Protocol::Any));
+    assert!(!is_wrong(
+        &"LOCK.ACQUIRE k o 5".to_words(),
+        Reply::Int(-1),
+        Protocol::Any
+    ));
+    for reply in [
+        Reply::Int(-1),
+        error("ERR no"),
+        Reply::Simple("QUEUED".to_owned()),
+    ] {
+        assert_eq!(check(&release, &reply, Protocol::Resp2), Ok(()));
+    }
+}

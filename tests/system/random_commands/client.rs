@@ -1,0 +1,143 @@
+//! A connection that sends ahead and checks what comes back.
+
+use std::collections::{HashMap, VecDeque};
+use std::io::ErrorKind;
+
+use super::check::{Protocol, check, granted};
+use testkit::{Raw, Reply, Server, Words};
+
+/// How many of the last commands of a connection a failure shows.
+const SHOWN: usize = 40;
+
+/// A client of the fuzzer.
+pub(super) struct Client {
+    raw: Raw,
+    pub(super) id: i64,
+    /// What a new connection in its place speaks.
+    resp: u8,
+    protocol: Protocol,
+    /// Commands without a reply so far.
+    pending: VecDeque<Words>,
+    /// The last commands, with their replies as far as they have any.
+    last: VecDeque<String>,
+    /// Whether the server has ended the connection.
+    is_over: bool,
+}
+
+impl Client {
+    /// Connects in RESP2 or RESP3.
+    pub(super) fn connect(server: &Server, resp: u8) -> Self {
+        let mut raw = server.raw();
+        let hello = raw.call(("HELLO", i64::from(resp)));
+        Self {
+            id: hello.field("id").as_int(),
+            raw,
+            resp,
+            protocol: if resp == 2 {
+                Protocol::Resp2
+            } else {
+                Protocol::Resp3
+            },
+            pending: VecDeque::new(),
+            last: VecDeque::new(),
+            is_over: false,
+        }
+    }
+
+    /// Hangs up, whatever is on its way, and connects anew.
+    pub(super) fn reconnect(&mut self, server: &Server) {
+        let next = Self::connect(server, self.resp);
+        std::mem::replace(self, next).close();
+    }
+
+    pub(super) fn close(self) {
+        self.raw.close();
+    }
+
+    /// Whether the server has ended the connection.
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// Whether it has a reply to each command, or will get no more.
+    pub(super) fn is_answered(&self) -> bool {
+        self.is_over || self.pending.is_empty()
+    }
+
+    /// Whether the command that has no reply yet is one that a quorum answers.
+    pub(super) fn waits_for_a_quorum(&self) -> bool {
+        let first = self.pending.front().and_then(|command| command.first());
+        !self.is_over && first.is_some_and(|name| name == b"LOCK.QACQUIRE")
+    }
+
+    /// Sends commands in one go.
+    pub(super) fn send(&mut self, commands: Vec<Words>) {
+        if self.raw.try_send_all(&commands).is_err() {
+            self.is_over = true;
+        }
+        if commands
+            .iter()
+            .any(|command| command.first().is_some_and(|name| name == b"RESET"))
+        {
+            self.protocol = Protocol::Any;
+        }
+        self.pending.extend(commands);
+    }
+
+    /// Sends the first bytes of a command, which never ends.
+    pub(super) fn send_a_part(&mut self) {
+        if self
+            .raw
+            .try_send_bytes(b"*4\r\n$12\r\nLOCK.ACQUIRE\r\n$2\r\nk0\r\n$2\r")
+            .is_err()
+        {
+            self.is_over = true;
+        }
+    }
+
+    /// Reads the replies that are there, and takes note of tokens. Says what is wrong with one.
+    pub(super) fn read(&mut self, tokens: &mut HashMap<Vec<u8>, i64>) -> Result<(), String> {
+        while !self.is_answered() && self.raw.has_reply() {
+            let reply = match self.raw.try_read() {
+                Ok(Reply::Push(_)) => continue,
+                Ok(reply) => reply,
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::UnexpectedEof
+                            | ErrorKind::ConnectionReset
+                            | ErrorKind::BrokenPipe
+                    ) =>
+                {
+                    self.is_over = true;
+                    break;
+                }
+                Err(error) => return Err(error.to_string()),
+            };
+            let Some(command) = self.pending.pop_front() else {
+                break;
+            };
+            let verdict = check(&command, &reply, self.protocol);
+            if let Some((key, token)) = granted(&command, &reply) {
+                tokens.insert(key.to_vec(), token);
+            }
+            if self.last.len() == SHOWN {
+                self.last.pop_front();
+            }
+            self.last.push_back(format!("{command} -> {reply:?}"));
+            verdict?;
+        }
+        Ok(())
+    }
+
+    /// The last commands, for a failure.
+    pub(super) fn story(&self) -> String {
+        let mut lines: Vec<String> = self.last.iter().cloned().collect();
+        lines.extend(
+            self.pending
+                .iter()
+                .map(|command| format!("{command} -> ...")),
+        );
+        lines.join("\n")
+    }
+}

@@ -1,0 +1,431 @@
+//! `redis-lock-top`: the live screen, in a real terminal, and what it prints once.
+
+// A test says what it expects by panicking when it does not get it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use testkit::top::{program, run, url};
+use testkit::{Raw, Reply, Server, deadline, on_every_server, wait_at_most};
+#[cfg(target_os = "linux")]
+use testkit::{certify, free_port, path};
+
+/// A key that clears a screen and rings a bell, if a terminal gets it as it is.
+const EVIL: &[u8] = b"evil\x1b[2J\x07";
+
+/// How it is to be shown.
+const EVIL_SHOWN: &str = "evil\\u{1b}[2J\\u{7}";
+
+/// What it printed, after it ended well.
+fn printed(server: &Server, arguments: &[&str]) -> String {
+    let url = url(server);
+    let output = run("", &[&[url.as_str()], arguments].concat());
+    let problem = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{problem}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let is_quiet = |char: char| char == '\n' || !char.is_control();
+    assert!(text.chars().all(is_quiet), "{text:?}");
+    text
+}
+
+/// What it printed as JSON.
+fn json(server: &Server, arguments: &[&str]) -> Value {
+    let text = printed(server, &[&["--json"], arguments].concat());
+    serde_json::from_str(&text).unwrap()
+}
+
+/// The lock of this name in the JSON.
+fn lock<'j>(json: &'j Value, key: &str) -> Option<&'j Value> {
+    let locks = json["locks"].as_array().unwrap();
+    locks.iter().find(|lock| lock["key"] == key)
+}
+
+/// A terminal of its own, in which the program runs.
+struct Terminal {
+    dir: TempDir,
+}
+
+impl Terminal {
+    /// Starts the program. The terminal outlives it, and then shows how it ended.
+    fn start(arguments: &[&str]) -> Self {
+        let terminal = Self {
+            dir: tempfile::tempdir().unwrap(),
+        };
+        let shell = "\"$@\"; echo \"ended with $?\"; read -r line";
+        let program = program().display().to_string();
+        let mut command = vec!["-u", "-f", "/dev/null", "new-session", "-d"];
+        command.extend(["-x", "150", "-y", "30", "sh", "-c", shell, "sh", &program]);
+        command.extend(arguments);
+        terminal.tmux(&command);
+        terminal
+    }
+
+    fn tmux(&self, arguments: &[&str]) -> String {
+        let output = Command::new("tmux")
+            .arg("-S")
+            .arg(self.dir.path().join("socket"))
+            .args(arguments)
+            .env_remove("TMUX")
+            .env_remove("REDIS_URL")
+            .env_remove("REDISCLI_AUTH")
+            .env("LC_ALL", "C.UTF-8")
+            .output()
+            .expect("tmux, which `make servers` installs");
+        let problem = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "tmux {arguments:?}: {problem}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn press(&self, key: &str) {
+        self.tmux(&["send-keys", key]);
+    }
+
+    fn screen(&self) -> String {
+        self.tmux(&["capture-pane", "-p"])
+    }
+
+    /// Waits until the screen is as it should be.
+    fn wait_until(&self, what: &str, mut is_right: impl FnMut(&str) -> bool) {
+        let mut last = String::new();
+        let done = wait_at_most(deadline(), || {
+            last = self.screen();
+            is_right(&last).then_some(())
+        });
+        assert!(done.is_some(), "the screen does not show {what}:\n{last}");
+    }
+
+    /// Waits until a line has all of these in this order.
+    fn wait_for_line(&self, parts: &[&str]) {
+        self.wait_until(&format!("{parts:?}"), |screen| has_line(screen, parts));
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // The program may have ended the terminal already.
+        let _ = Command::new("tmux")
+            .arg("-S")
+            .arg(self.dir.path().join("socket"))
+            .arg("kill-server")
+            .output();
+    }
+}
+
+/// Whether a line has all of these in this order.
+fn has_line(text: &str, parts: &[&str]) -> bool {
+    text.lines().any(|line| {
+        let rest = parts
+            .iter()
+            .try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
+        rest.is_some()
+    })
+}
+
+/// Locks of every kind, and the clients that wait for one of them.
+fn fill(server: &Server) -> Vec<Raw> {
+    let mut client = server.raw();
+    let replies = client.pipeline([
+        "LOCK.RACQUIRE order:17 alice 600000",
+        "LOCK.RACQUIRE order:17 alice 600000",
+        "LOCK.ACQUIRE cron:1 dave 600000 WATCHDOG",
+        "LOCK.ACQUIRE report reader-1 600000 SHARED",
+        "LOCK.ACQUIRE report reader-2 600000 LIMIT 5",
+        "SET old a81f0c PX 600000",
+        "RPUSH list a",
+    ]);
+    assert!(
+        replies
+            .iter()
+            .all(|reply| matches!(reply, Reply::Int(_)) || *reply == "OK")
+    );
+    client.call(("LOCK.ACQUIRE", EVIL, b"\x1b]0;x\xff", 600_000));
+    let mut clients = vec![client];
+    for (number, owner) in (1..).zip(["bob", "carol"]) {
+        let mut waiter = server.raw();
+        waiter.send(("LOCK.ACQUIRE", "order:17", owner, 600_000, "BLOCK", 0));
+        server.wait_for_blocked(number);
+        clients.push(waiter);
+    }
+    clients
+}
+
+/// The manual page explains each option that the program has, and no other.
+#[test]
+fn the_manual_has_every_option() {
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../packaging/debian/redis-lock-top.1"
+    );
+    let page = fs::read_to_string(page).unwrap();
+    let options = |text: &str| -> BTreeSet<String> {
+        let names = text.split("--").skip(1).map(|rest| {
+            let is_name = |char: &char| char.is_ascii_lowercase() || *char == '-';
+            rest.chars().take_while(is_name).collect()
+        });
+        names.filter(|name: &String| !name.is_empty()).collect()
+    };
+    let help = String::from_utf8(run("", &["--help"]).stdout).unwrap();
+    assert_eq!(options(&page.replace("\\-", "-")), options(&help));
+}
+
+on_every_server! {
+    fn the_screen_shows_holders_waiters_and_rates_as_they_change(flavour) {
+        let server = Server::start(flavour);
+        let clients = fill(&server);
+        let terminal = Terminal::start(&[&url(&server), "--interval", "100"]);
+        terminal.wait_for_line(&["KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED"]);
+        terminal.wait_for_line(&["order:17", "exclusive", "alice x2", "2: bob, carol"]);
+        terminal.wait_for_line(&["cron:1", "exclusive", "dave", "yes"]);
+        terminal.wait_for_line(&["report", "shared", "reader-1", "reader-2"]);
+        terminal.wait_for_line(&[EVIL_SHOWN, "exclusive", "\\u{1b}]0;x\\xff"]);
+        terminal.wait_for_line(&["held 4", "contended 1", "watched 1", "waiters 2"]);
+        let screen = terminal.screen();
+        assert!(!has_line(&screen, &["old"]) && !has_line(&screen, &["list"]), "{screen}");
+
+        // Each lock that comes and goes is counted.
+        let mut worker = server.raw();
+        terminal.wait_until("grants and releases each second", |screen| {
+            worker.pipeline(["LOCK.ACQUIRE w w 60000", "LOCK.RELEASE w w"]);
+            let rate = |name: &str| {
+                let rest = screen.split_once(&format!("  {name} "))?.1;
+                rest.split_whitespace().next()?.parse().ok()
+            };
+            rate("grants").is_some_and(|rate: f64| rate > 0.0)
+                && rate("releases").is_some_and(|rate: f64| rate > 0.0)
+        });
+
+        terminal.press("c");
+        terminal.wait_until("contended locks only", |screen| {
+            has_line(screen, &["order:17"]) && !has_line(screen, &["cron:1"])
+        });
+        terminal.press("w");
+        terminal.wait_until("watched locks only", |screen| {
+            has_line(screen, &["cron:1"]) && !has_line(screen, &["order:17"])
+        });
+        terminal.press("a");
+        terminal.wait_for_line(&["order:17"]);
+
+        server.call("LOCK.RELEASE order:17 alice");
+        server.call("LOCK.RELEASE order:17 alice");
+        terminal.wait_for_line(&["order:17", "exclusive", "bob", "1: carol"]);
+        server.call("DEL report");
+        terminal.wait_until("one lock less", |screen| !has_line(screen, &["report"]));
+
+        terminal.press("q");
+        terminal.wait_for_line(&["ended with 0"]);
+        assert!(!terminal.screen().contains("HOLDERS"), "the screen is as it was before");
+        drop(clients);
+    }
+
+    /// It says so, and goes on when the server is back.
+    fn the_screen_outlives_the_server(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE order:17 alice 600000");
+        let terminal = Terminal::start(&[&url(&server), "--interval", "100"]);
+        terminal.wait_for_line(&["order:17", "alice"]);
+        let stopped = server.shutdown();
+        terminal.wait_for_line(&["Connection refused"]);
+        let server = stopped.start();
+        terminal.wait_for_line(&["q quit"]);
+        server.call("LOCK.ACQUIRE order:18 bob 600000");
+        terminal.wait_for_line(&["order:18", "bob"]);
+        terminal.press("C-c");
+        terminal.wait_for_line(&["ended with 0"]);
+    }
+
+    /// Each refresh looks at so many keys and goes on from there; what is contended is known anyway.
+    fn a_large_database_is_looked_at_piece_by_piece(flavour) {
+        let server = Server::start(flavour);
+        let mut client = server.raw();
+        client.pipeline((0..3_000).map(|number| format!("SET filler:{number} x")));
+        client.pipeline((0..20).map(|number| format!("LOCK.ACQUIRE held:{number:02} o 600000")));
+        client.call("LOCK.ACQUIRE busy o 600000");
+        let mut waiter = server.raw();
+        waiter.send("LOCK.ACQUIRE busy w 600000 BLOCK 0");
+        server.wait_for_blocked(1);
+
+        let part = json(&server, &["--limit", "50"]);
+        assert_eq!(part["scan"]["is-complete"], false);
+        assert_eq!(part["scan"]["keys"], 3_021);
+        assert!(part["locks"].as_array().unwrap().len() < 20, "{part}");
+        assert_eq!(part["locks"][0]["key"], "busy");
+        let all = json(&server, &["--limit", "100000"]);
+        assert_eq!(all["scan"]["is-complete"], true);
+        assert_eq!(all["locks"].as_array().unwrap().len(), 21);
+        let some = json(&server, &["--limit", "100000", "--match", "held:0?"]);
+        assert_eq!(some["locks"].as_array().unwrap().len(), 11);
+
+        let terminal = Terminal::start(&[&url(&server), "--interval", "100", "--limit", "500"]);
+        terminal.wait_until("all locks after some refreshes", |screen| {
+            (0..20).all(|number| has_line(screen, &[&format!("held:{number:02}")]))
+        });
+    }
+
+    fn once_prints_a_table(flavour) {
+        let server = Server::start(flavour);
+        let clients = fill(&server);
+        let text = printed(&server, &["--once"]);
+        let lines: Vec<&str> = text.lines().collect();
+        let version = flavour.name().replace('-', " ");
+        assert!(lines[0].starts_with(&version), "{text}");
+        for part in ["held 4 ", "contended 1 ", "watched 1 ", "waiters 2 ", "keys 6"] {
+            assert!(lines[0].contains(part), "{part}: {text}");
+        }
+        assert_eq!(
+            lines[1].split_whitespace().collect::<Vec<_>>(),
+            ["KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED"]
+        );
+        // The longest queue first, then by key; each text below its heading.
+        let keys: Vec<&str> = lines[2..].iter().map(|line| line.split(' ').next().unwrap()).collect();
+        assert_eq!(keys, ["order:17", "cron:1", EVIL_SHOWN, "report"], "{text}");
+        let column = |line: &str, heading: &str| {
+            let start = lines[1].find(heading).unwrap();
+            line.get(start..).unwrap_or_default().to_owned()
+        };
+        for (line, heading, value) in [
+            (2, "MODE", "exclusive"),
+            (2, "HOLDERS", "alice x2"),
+            (2, "WAITERS", "2: bob, carol"),
+            (2, "TTL", "9m"),
+            (3, "WATCHED", "yes"),
+            (5, "MODE", "shared"),
+            (5, "HOLDERS", "reader-"),
+        ] {
+            let found = column(lines[line], heading);
+            assert!(found.starts_with(value), "{heading} of line {line}\n{text}");
+        }
+        drop(clients);
+    }
+
+    fn json_has_all_of_it(flavour) {
+        let server = Server::start(flavour);
+        let mut clients = fill(&server);
+        let json = json(&server, &["--foreign"]);
+        let order = lock(&json, "order:17").unwrap();
+        let info = server.call("LOCK.INFO order:17");
+        assert_eq!(order["mode"], "exclusive");
+        assert_eq!(order["layout"], "module");
+        assert_eq!(order["holders"][0]["owner"], "alice");
+        assert_eq!(order["holders"][0]["holds"], 2);
+        assert_eq!(order["holders"][0]["token"], info.field("token").as_int());
+        let left = info.field("ttl").as_int()..=600_000;
+        assert!(left.contains(&order["ttl"].as_i64().unwrap()), "{order}");
+        assert!(left.contains(&order["holders"][0]["ttl"].as_i64().unwrap()), "{order}");
+        let age = 0..=info.field("age").as_int();
+        assert!(age.contains(&order["age"].as_i64().unwrap()), "{order}");
+        assert_eq!(order["waiters"], 2);
+        let queue = order["queue"].as_array().unwrap();
+        let owners: Vec<&Value> = queue.iter().map(|waiter| &waiter["owner"]).collect();
+        assert_eq!(owners, ["bob", "carol"]);
+        // Those who wait cannot be asked.
+        let shown = server.call("LOCK.QUEUE order:17");
+        for (waiter, shown) in queue.iter().zip(shown.items()) {
+            assert_eq!(waiter["client-id"], shown.field("client-id").as_int());
+            assert_eq!(waiter["mode"], "exclusive");
+        }
+        let cron = lock(&json, "cron:1").unwrap();
+        assert_eq!(cron["watches"][0]["owner"], "dave");
+        assert_eq!(cron["watches"][0]["client-id"], clients[0].call("CLIENT ID").as_int());
+        assert_eq!(cron["watches"][0]["ttl"], 600_000);
+        assert_eq!(lock(&json, "report").unwrap()["holders"].as_array().unwrap().len(), 2);
+        assert_eq!(lock(&json, EVIL_SHOWN).unwrap()["holders"][0]["owner"], "\\u{1b}]0;x\\xff");
+        assert_eq!(lock(&json, "old").unwrap()["layout"], "plain");
+        assert!(lock(&json, "list").is_none());
+        let figures = json["figures"].as_object().unwrap();
+        let mut names: Vec<&String> = figures.keys().collect();
+        names.sort();
+        let info = server.info("lock");
+        let mut expected: Vec<&str> = info.keys().map(|name| &name["lock_".len()..]).collect();
+        expected.sort_unstable();
+        assert_eq!(names, expected);
+        assert_eq!(json["figures"]["waiters"], 2);
+        assert_eq!(json["problems"], Value::Array(Vec::new()));
+    }
+
+    /// For how long the server grants nothing stands before all else, and not when it does.
+    fn the_quiet_time_is_shown(flavour) {
+        let server = Server::build(flavour).config("lock.max-ttl", "3600000").start();
+        let text = printed(&server, &["--once"]);
+        assert!(has_line(&text, &[" quiet 1h00m  held 0 "]), "{text}");
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        let text = printed(&server, &["--once"]);
+        assert!(!text.contains("quiet"), "{text}");
+    }
+
+    /// A password is not taken from where everybody sees it, and what the user may not see is said.
+    fn it_logs_in_and_says_what_it_may_not_see(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE order:17 alice 600000");
+        server.call("ACL SETUSER default >secret");
+        server.call(
+            "ACL SETUSER viewer on >word %R~* +info +scan +dbsize +lock.info +lock.contended +lock.queue +client +select",
+        );
+        let port = server.port();
+        let output = run("secret", &[&url(&server), "--once"]);
+        assert!(has_line(&String::from_utf8_lossy(&output.stdout), &["order:17", "alice"]));
+
+        let viewer = format!("redis://viewer@127.0.0.1:{port}");
+        let output = run("word", &[&viewer, "--once"]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(has_line(&text, &["order:17", "alice"]), "{text}");
+        // Not every server writes it alike.
+        assert!(has_line(&text.to_lowercase(), &["noperm", "lock.watched"]), "{text}");
+
+        for (password, arguments, problem) in [
+            ("wrong", vec![url(&server)], "Password authentication failed"),
+            ("", vec![format!("redis://:secret@127.0.0.1:{port}")], "REDISCLI_AUTH"),
+            ("", vec!["redis://127.0.0.1:1".to_owned()], "refused"),
+            ("secret", vec![url(&server), "--limit".to_owned(), "0".to_owned()], "--limit"),
+        ] {
+            let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            arguments.push("--once");
+            let output = run(password, &arguments);
+            assert!(!output.status.success());
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert!(said.contains(problem), "{said}");
+            assert!(!said.contains("secret"), "{said}");
+        }
+    }
+
+    fn it_says_that_there_is_no_module(flavour) {
+        let server = Server::build(flavour).without_module().start();
+        let text = printed(&server, &["--once"]);
+        assert!(has_line(&text, &["unknown command", "LOCK.CONTENDED"]), "{text}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+on_every_server! {
+    fn it_speaks_tls_to_servers_whose_certificate_is_right(flavour) needs(tls) {
+        let dir = tempfile::tempdir().unwrap();
+        certify(dir.path(), "ours");
+        certify(dir.path(), "theirs");
+        let port = free_port();
+        let server = Server::build(flavour)
+            .config("tls-port", &port.to_string())
+            .config("tls-ca-cert-file", &path(&dir, "ours-ca.crt"))
+            .config("tls-cert-file", &path(&dir, "ours.crt"))
+            .config("tls-key-file", &path(&dir, "ours.key"))
+            .config("tls-auth-clients", "no")
+            .start();
+        server.call("LOCK.ACQUIRE order:17 alice 600000");
+        let url = format!("rediss://127.0.0.1:{port}");
+        for (authority, is_right) in [("ours-ca.crt", true), ("theirs-ca.crt", false)] {
+            let authority = path(&dir, authority);
+            let output = run("", &[&url, "--once", "--cacert", &authority]);
+            assert_eq!(output.status.success(), is_right, "{output:?}");
+            let text = String::from_utf8_lossy(&output.stdout);
+            assert_eq!(has_line(&text, &["order:17", "alice"]), is_right, "{text}");
+        }
+    }
+}
