@@ -1,10 +1,13 @@
 """The runner's side of a driver: requests and answers, as README.md describes them."""
 
+import contextlib
 import itertools
 import json
 import subprocess
 import threading
+import time
 from concurrent.futures import Future
+from pathlib import Path
 
 from testkit import TIMEOUT_S
 
@@ -20,39 +23,58 @@ class Request(Future):
     def answer(self):
         return self.result(TIMEOUT_S)
 
+    def field(self, name):
+        answer = self.answer()
+        assert name in answer, answer
+        return answer[name]
+
+    def ok(self):
+        assert self.field("ok")
+        return self
+
+    def error(self):
+        return self.field("error")
+
 
 class Acquire(Request):
     """An acquire, and the lock once it is granted."""
 
     def token(self):
-        answer = self.answer()
-        assert "token" in answer, answer
-        return answer["token"]
-
-    def error(self):
-        answer = self.answer()
-        assert "error" in answer, answer
-        return answer["error"]
+        return self.field("token")
 
     def withdraw(self):
         self._driver.send("cancel", acquire=self.id)
 
+    def start_release(self):
+        return self._driver.send("release", lock=self.id)
+
     def release(self):
         """Releases the lock, and returns whether it was held to the end."""
-        return self._driver.send("release", lock=self.id).answer()["held"]
+        return self.start_release().field("held")
+
+    def held(self, block=0):
+        return self._driver.send("held", lock=self.id, block=block).field("held")
 
     def lost(self):
         """A request that is answered when the work under this lock is told of its loss."""
         return self._driver.send("lost", lock=self.id)
 
 
+class ManyLocks(Request):
+    def release(self):
+        """Releases all, and returns how many were held to the end."""
+        return self._driver.send("release_many", locks=self.id).field("held")
+
+
 class Driver:
     """A process that uses one of the packages."""
 
-    def __init__(self, command, folder, log):
-        self._process = subprocess.Popen(
-            command,
-            cwd=folder,
+    def __init__(self, target, log):
+        self._client = target.client
+        self.process = subprocess.Popen(
+            ["bash", "-c", f"exec {target.version.driver}"],
+            cwd=target.version.folder,
+            env=target.version.environment(),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,
@@ -64,13 +86,19 @@ class Driver:
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self):
-        for line in self._process.stdout:
-            answer = json.loads(line)
-            self._unanswered.pop(answer["id"]).set_result(answer)
+        reason = "the driver ended"
+        with self.process.stdout as lines:
+            for line in lines:
+                try:
+                    answer = json.loads(line)
+                    self._unanswered.pop(answer["id"]).set_result(answer)
+                except (ValueError, KeyError):
+                    reason = f"the driver wrote a line that answers no request: {line!r}"
+                    break
         with self._sending:
             requests, self._unanswered = self._unanswered, None
         for request in requests.values():
-            request.set_exception(EOFError("the driver ended"))
+            request.set_exception(EOFError(reason))
 
     def send(self, op, request_type=Request, **fields):
         with self._sending:
@@ -78,17 +106,29 @@ class Driver:
                 raise EOFError("the driver ended")
             request = request_type(self, next(self._ids))
             self._unanswered[request.id] = request
-            self._process.stdin.write(json.dumps({"id": request.id, "op": op, **fields}) + "\n")
-            self._process.stdin.flush()
+            self.process.stdin.write(json.dumps({"id": request.id, "op": op, **fields}) + "\n")
+            self.process.stdin.flush()
         return request
 
-    def connect(self, **options):
-        answer = self.send("connect", **options).answer()
-        assert answer.get("ok"), answer
+    def connect(self, server, **options):
+        defaults = {"client": self._client, "host": "127.0.0.1", "prefix": "", "pool": None}
+        return self.send("connect", **defaults | server.address() | options)
 
     def acquire(self, key, ttl=30_000, wait=None, keep=None, **sharing):
         return self.send("acquire", Acquire, key=key, ttl=ttl, wait=wait, keep=keep, **sharing)
 
+    def hold_many(self, prefix, count, ttl):
+        return self.send("hold_many", ManyLocks, prefix=prefix, count=count, ttl=ttl).ok()
+
+    def threads(self):
+        return len(list(Path(f"/proc/{self.process.pid}/task").iterdir()))
+
+    def cpu_seconds(self):
+        # What clock_getcpuclockid(3) returns on Linux. Python has no binding for it.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
     def kill(self):
-        self._process.kill()
-        self._process.wait()
+        self.process.kill()
+        self.process.wait()
+        with contextlib.suppress(BrokenPipeError):
+            self.process.stdin.close()

@@ -59,8 +59,12 @@ def other_pages(name):
     return "\n".join(f"(cd ../redis-lock && {line})" for line in sorted(lines))
 
 
-def install(name):
-    """Returns what went wrong, or None."""
+def ways_to_install(_package):
+    return ["readme"]
+
+
+def install(version, _way):
+    name = version.package
     readme = (ROOT / "clients" / name / "README.md").read_text()
     create, check = PROJECTS[name]
     with tempfile.TemporaryDirectory() as folder:
@@ -83,4 +87,4 @@ def install(name):
             stderr=subprocess.STDOUT,
             text=True,
         )
-    return done.stdout if done.returncode else None
+    assert not done.returncode, done.stdout

@@ -23,6 +23,7 @@ class Proxy:
         self._flowing = threading.Event()
         self._flowing.set()
         self._sockets: set[socket.socket] = set()
+        self._recording: bytearray | None = None
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
         self.port: int = self._listener.getsockname()[1]
         self._acceptor = spawn(self._accept)
@@ -36,6 +37,11 @@ class Proxy:
 
     def thaw(self) -> None:
         self._flowing.set()
+
+    def record(self) -> bytearray:
+        """Returns a buffer that gets all data from now on as it is read, in both directions."""
+        self._recording = bytearray()
+        return self._recording
 
     def cut(self) -> None:
         """Closes the current connections and drops their data. New connections work."""
@@ -72,6 +78,8 @@ class Proxy:
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
+                if self._recording is not None:
+                    self._recording.extend(data)
                 chunks.put((data, time.monotonic() + self.delay))
         chunks.put((b"", 0))
         writer.join()

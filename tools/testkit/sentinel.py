@@ -3,6 +3,7 @@
 import contextlib
 from pathlib import Path
 
+from .client import ReplyError
 from .server import Server
 from .waits import wait_until
 
@@ -35,6 +36,27 @@ class Sentinel(Server):
             "sentinel down-after-milliseconds main 1000\n"
         )
         return ["sentinel.conf", "--sentinel"]
+
+    def fail_over(self) -> None:
+        """Runs a planned failover, and waits until the Sentinel names the replica as primary."""
+
+        def is_accepted() -> bool:
+            # It is refused until the Sentinel has had an INFO reply from the replica.
+            with contextlib.suppress(ReplyError):
+                return bool(self.call("SENTINEL", "FAILOVER", "main"))
+            return False
+
+        wait_until("the Sentinel starts a failover", is_accepted)
+        self.wait_until_promoted()
+
+    def wait_until_promoted(self) -> None:
+        def is_named() -> bool:
+            _, port = self.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")
+            return int(port) == self.replica.port
+
+        wait_until("the Sentinel names the new primary", is_named)
+        # A promotion by Sentinel closes the replica's connections.
+        self.replica.control = self.replica.connect()
 
     def stop(self) -> None:
         self._started.close()

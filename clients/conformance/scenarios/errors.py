@@ -1,0 +1,54 @@
+"""Rule 4: an error carries its real cause."""
+
+import re
+
+from testkit import TlsServer
+
+from .registry import scenario
+from .steps import GRACE_S, warm_driver, within
+
+def assert_cause(request, pattern):
+    assert request.error() == "other", request.answer()
+    assert re.search(pattern, request.field("text"), re.IGNORECASE), request.answer()
+
+
+def first_failure(trial, server, wait_ms, **options):
+    """Some clients connect when they are created, others for their first command."""
+    driver = trial.unconnected_driver()
+    connect = driver.connect(server, **options)
+    return connect if "error" in connect.answer() else driver.acquire("k", wait=wait_ms)
+
+
+@scenario()
+def connection_refused(trial):
+    server = trial.server()
+    driver = warm_driver(trial, server)
+    server.crash()
+    assert_cause(within(3 + GRACE_S, driver.acquire("k", wait=3000)), "refused|connect call failed")
+    assert within(GRACE_S, driver.acquire("k", wait=0)).error() == "other"
+
+
+@scenario()
+def unknown_certificate(trial):
+    server, stranger = trial.start(TlsServer), trial.start(TlsServer)
+    assert_cause(first_failure(trial, server, 3000, tls_ca=stranger.tls_ca), "certifica|PKIX")
+
+
+@scenario()
+def wrong_password(trial):
+    server = trial.server()
+    server.call("CONFIG", "SET", "requirepass", "right")
+    assert_cause(first_failure(trial, server, None, password="wrong"), "password")
+
+
+@scenario()
+def missing_right(trial):
+    server = trial.server()
+    server.call("ACL", "SETUSER", "default", "-lock.acquire")
+    assert_cause(trial.driver(server).acquire("k"), "permission")
+
+
+@scenario(core=True)
+def module_is_not_loaded(trial):
+    driver = trial.driver(trial.server(modules=()))
+    assert_cause(driver.acquire("k"), "the redis-lock module is not loaded")

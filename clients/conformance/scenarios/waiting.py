@@ -1,0 +1,145 @@
+"""The queue: order, notifications, and waiters that leave."""
+
+import socket
+
+from testkit import Cluster, wait_until
+
+from .registry import scenario
+from .steps import CROWD, LONG_MS, LONGEST_KEEP_MS, FOR_EVER_MS, ANY_KEEP, hold, warm_driver, queue_up, pass_on, pass_on_in_order, is_free, connections_opened
+
+@scenario(core=True)
+def two_commands_when_nobody_waits(trial):
+    server = trial.server()
+    driver = warm_driver(trial, server)
+    server.call("CONFIG", "RESETSTAT")
+    for _ in range(20):
+        assert hold(driver, "k").release()
+    seen = {
+        name.removeprefix("cmdstat_").lower(): fields.split(",")[0]
+        for name, fields in server.info("commandstats").items()
+        if "config" not in name
+    }
+    assert seen == {"lock.acquire": "calls=20", "lock.release": "calls=20"}, seen
+    assert connections_opened(server) == 0
+
+
+@scenario()
+def operators_see_which_process_has_a_lock(trial):
+    server = trial.server()
+    lock = hold(trial.driver(server), "k")
+    owner = server.lock("k")["owners"][0].decode()
+    assert socket.gethostname() in owner, owner
+    assert lock.release()
+
+
+@scenario()
+def order_of_arrival(trial):
+    """Messages alone wake those who wait: they ask by themselves only after minutes."""
+    server = trial.server()
+    server.call("CONFIG", "SET", "lock.max-keep", FOR_EVER_MS)
+    drivers = [trial.driver(server), trial.driver(server)]
+    lock = hold(drivers[0], "k")
+    requests = []
+    for number in range(20):
+        requests += queue_up(server, drivers[number % 2], "k", 1, keep=FOR_EVER_MS)
+    wait_until(
+        "both processes have one subscribed connection",
+        lambda: server.call("CLIENT", "LIST", "TYPE", "pubsub").count(b"\n") == 2,
+    )
+    assert lock.release()
+    pass_on_in_order(requests)
+    assert is_free(server, "k")
+
+
+@scenario()
+def more_waiters_than_connections(trial):
+    """Waiting takes no connection from those who work, the holder among them."""
+    server = trial.server()
+    driver = trial.driver(server)
+    lock = hold(driver, "k")
+    requests = queue_up(server, driver, "k", CROWD, keep=LONGEST_KEEP_MS)
+    assert lock.release()
+    pass_on_in_order(requests)
+
+
+@scenario()
+def wait_longer_than_time_outs(trial):
+    server = trial.server()
+    driver = trial.driver(server)
+    lock = hold(driver, "k")
+    requests = queue_up(server, driver, "k", 2)
+    # The request that waits last has waited for long.
+    wait_until("they waited for long", lambda: server.waited("k")[-1] > LONG_MS)
+    assert lock.release()
+    pass_on_in_order(requests)
+
+
+@scenario()
+def queue_is_full(trial):
+    server = trial.server()
+    driver = trial.driver(server)
+    hold(driver, "k")
+    server.call("CONFIG", "SET", "lock.max-waiters-per-key", 1)
+    queue_up(server, driver, "k", 1)
+    assert driver.acquire("k").error() == "queue-full"
+
+
+@scenario()
+def all_connections_killed(trial):
+    server = trial.server()
+    driver = trial.driver(server)
+    lock = hold(driver, "k")
+    requests = queue_up(server, driver, "k", CROWD, keep=LONGEST_KEEP_MS)
+    for kind in ("normal", "pubsub"):
+        server.call("CLIENT", "KILL", "TYPE", kind)
+    assert lock.release()
+    pass_on_in_order(requests)
+
+
+@scenario(core=True)
+def message_lost(trial):
+    """The subscription breaks at the moment of the grant. Whoever subscribes anew asks at once."""
+    server = trial.server()
+    driver = trial.driver(server)
+    server.call("CONFIG", "SET", "lock.max-keep", FOR_EVER_MS)
+    token = server.call("LOCK.ACQUIRE", "k", "runner", FOR_EVER_MS)
+    requests = queue_up(server, driver, "k", 1, keep=FOR_EVER_MS)
+    server.call("MULTI")
+    server.call("CLIENT", "KILL", "TYPE", "pubsub")
+    server.call("LOCK.RELEASE", "k", "runner", "TOKEN", token)
+    server.call("EXEC")
+    pass_on(requests)
+
+
+@scenario()
+def process_killed_while_it_holds(trial):
+    server = trial.server()
+    victim, driver = trial.driver(server), trial.driver(server)
+    hold(victim, "k", ttl=4000)
+    requests = queue_up(server, driver, "k", 2)
+    victim.kill()
+    pass_on_in_order(requests)
+
+
+@scenario()
+def process_killed_while_it_waits(trial):
+    server = trial.server()
+    victim, driver = trial.driver(server), trial.driver(server)
+    lock = hold(driver, "k")
+    queue_up(server, victim, "k", 1, keep=4000)
+    requests = queue_up(server, driver, "k", 2)
+    victim.kill()
+    assert lock.release()
+    pass_on_in_order(requests)
+
+
+@scenario(needs="cluster", core=True)
+def notified_by_every_node_of_a_cluster(trial):
+    cluster = trial.start(Cluster, *ANY_KEEP)
+    driver = trial.driver(cluster)
+    # These keys are in different thirds of the slots.
+    for key in "abc":
+        lock = hold(driver, key)
+        requests = queue_up(cluster.owner_of(key), driver, key, 2, keep=FOR_EVER_MS)
+        assert lock.release()
+        pass_on_in_order(requests)

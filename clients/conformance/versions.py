@@ -1,0 +1,121 @@
+"""The version table: reads packages/*.toml, whose format README.md describes."""
+
+import os
+import subprocess
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+from testkit import MODULE, ROOT, SERVERS, flavours
+
+NEWEST = "newest"
+BUILDS = ROOT / "target/clients"
+COMMAND_TIMEOUT_S = 1800
+
+
+@dataclass(frozen=True, eq=False)
+class Version:
+    """A package together with one set of versions of its language and Redis clients."""
+
+    package: str
+    name: str
+    in_ci: bool
+    build: str
+    driver: str
+    tests: list[str]
+    # The traits of each client.
+    clients: dict[str, list[str]]
+    env: dict[str, str]
+
+    def __str__(self) -> str:
+        return f"{self.package}@{self.name}"
+
+    @property
+    def folder(self) -> Path:
+        return ROOT / "clients" / self.package
+
+    def environment(self) -> dict[str, str]:
+        return {
+            "REDIS_LOCK_SERVER": str(flavours.program(flavours.newest("redis"))),
+            **os.environ,
+            "REDIS_LOCK_MODULE": str(MODULE),
+            "REDIS_LOCK_SERVERS": str(SERVERS),
+            "BUILD": str(BUILDS / f"{self.package}-{self.name}"),
+            "CACHE": str(BUILDS / f"{self.package}-package"),
+            **self.env,
+        }
+
+    def run(self, script: str) -> None:
+        environment = self.environment()
+        for name in ("BUILD", "CACHE"):
+            Path(environment[name]).mkdir(parents=True, exist_ok=True)
+        run_script(script, self.folder, environment)
+
+
+@dataclass(frozen=True)
+class Target:
+    """What a scenario runs against: one Redis client of one version."""
+
+    version: Version
+    client: str
+
+    def __str__(self) -> str:
+        return f"{self.version.package}:{self.client}@{self.version.name}"
+
+    @property
+    def traits(self) -> set[str]:
+        return set(self.version.clients[self.client])
+
+    def matches(self, selector: str) -> bool:
+        """Whether PACKAGE[:CLIENT][@VERSION] selects this target."""
+        rest, _, version = selector.partition("@")
+        package, _, client = rest.partition(":")
+        return (
+            package in ("", self.version.package)
+            and client in ("", self.client)
+            and version in ("", self.version.name)
+        )
+
+
+def run_script(script: str, folder: Path, environment: dict[str, str]) -> None:
+    """Runs bash, and raises an error with the output if a command fails."""
+    done = subprocess.run(
+        ["bash", "-eu", "-o", "pipefail", "-c", script],
+        cwd=folder,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+        timeout=COMMAND_TIMEOUT_S,
+        check=False,
+    )
+    if done.returncode:
+        raise RuntimeError(f"exit status {done.returncode} of\n{script}\n{done.stdout}")
+
+
+def read_versions(path: Path) -> list[Version]:
+    package = tomllib.loads(path.read_text())
+    traits = package["clients"]
+    return [
+        Version(
+            package=path.stem,
+            name=name,
+            in_ci=row.get("ci", name == NEWEST),
+            build=row.get("build", package["build"]),
+            driver=row.get("driver", package["driver"]),
+            tests=row.get("tests", package["tests"] if name == NEWEST else []),
+            clients={client: traits[client] for client in row.get("clients", traits)},
+            env=row.get("env", {}),
+        )
+        for name, row in package["versions"].items()
+    ]
+
+
+def all_targets() -> list[Target]:
+    return [
+        Target(version, client)
+        for path in sorted(Path(__file__).with_name("packages").glob("*.toml"))
+        for version in read_versions(path)
+        for client in version.clients
+    ]
