@@ -53,9 +53,10 @@ test-clients: servers ## Run the client packages and the examples against real s
 	python3 clients/conformance/run.py $(PACKAGES)
 	python3 tests/clients/run.py $(CLIENTS)
 
-lint: ## Check the format, the Rust code, the scripts and the licences, with warnings as errors
+lint: ## Check format, code and types in every language, and the licences, with warnings as errors
 	scripts/install-deps --lint --fuzz
 	cargo fmt --all --check
+	scripts/lint
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo fmt --manifest-path tests/interop/rslock/Cargo.toml --check
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
@@ -197,7 +198,7 @@ lint-package: ## Check the files under packaging/ and .github/ with the tools th
 	.tools/actionlint
 	.tools/zizmor --offline --quiet .github
 	.tools/docker-compose --file packaging/docker/compose.yaml config --quiet
-	PYTHONPATH=.tools/python packaging/kubernetes/check.py packaging/kubernetes/*.yaml
+	.tools/kubernetes-validate/bin/python packaging/kubernetes/check.py packaging/kubernetes/*.yaml
 	promtool check rules packaging/prometheus/alerts.yaml
 	promtool test rules packaging/prometheus/alerts_test.yaml
 
