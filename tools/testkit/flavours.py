@@ -1,29 +1,31 @@
-"""Chooses among the installed servers, so that no test has to name a version."""
+"""Chooses among the servers of tools/servers.toml, so that no test has to name a version."""
 
-import re
+import os
 from pathlib import Path
 
-from .paths import SERVERS
+from .paths import ROOT, SERVERS
+
+# scripts/fetch-servers links `default` to a server of the list, or else to the system's.
+DEFAULT = os.environ.get("REDIS_LOCK_SERVER", "default")
 
 
-def installed(family: str = "") -> list[str]:
-    """The names of the servers that can load the module, oldest first."""
-    versions = {}
-    for path in SERVERS.glob(f"{family}*/server"):
-        if name := re.fullmatch(r"(?:redis|valkey)-(\d+)\.(\d+)\.(\d+)", path.parent.name):
-            versions[name[0]] = tuple(map(int, name.groups()))
-    names = [name for name, version in versions.items() if version >= (7,)]
-    if not names:
-        raise FileNotFoundError(f"no {family or 'supported'} server in {SERVERS}: run make servers")
-    return sorted(names, key=versions.__getitem__)
+def installed(product: str = "") -> list[str]:
+    """The supported servers on this machine, oldest first; or else the default server."""
+    # The Python package's tests import the kit on Python 3.10, which has no tomllib.
+    import tomllib
+
+    listed = tomllib.loads((ROOT / "tools/servers.toml").read_text())
+    names = [name for name, entry in listed.items() if entry["role"] in ("quick", "full")]
+    found = [name for name in names if name.startswith(product) and program(name).exists()]
+    return found or [DEFAULT]
 
 
-def oldest(family: str) -> str:
-    return installed(family)[0]
+def oldest(product: str) -> str:
+    return installed(product)[0]
 
 
-def newest(family: str) -> str:
-    return installed(family)[-1]
+def newest(product: str) -> str:
+    return installed(product)[-1]
 
 
 def program(flavour: str) -> Path:

@@ -38,7 +38,9 @@ class Server:
         environment: Mapping[str, str] | None = None,
     ) -> None:
         self.home = home
-        self.flavour = flavour or flavours.newest("redis")
+        self.flavour = flavour or flavours.DEFAULT
+        if not flavours.program(self.flavour).exists():
+            raise FileNotFoundError(f"server {self.flavour} is not installed: run make servers")
         self.settings = settings
         self.modules = modules
         self._wrapper = wrapper
