@@ -29,7 +29,7 @@ JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *CLASSES, "Locks"
 RUST = [HOME / "rust" / sized("release", "debug") / "redis-lock-bench-rust"]
 # By language, what each library is called, its program, and the name of the way there. The first one is the
 # client package.
-WAYS = {
+WAYS: dict[str, dict[str, list[object]]] = {
     "Python": {
         "redis-lock-client": [*PYTHON, "package"],
         "redis-py Lock": [*PYTHON, "redis-py"],
