@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import cargo
+from clients import cpu_per_lock
 from clients import measure as clients
 from quorum import measure as quorum
 from server import count_instructions, stalls
@@ -34,6 +35,7 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
     "sharing": lambda servers, _: clients.sharing(servers),
+    "cpu-per-lock": lambda servers, _: cpu_per_lock.main(servers[0]),
     "quorum-load": lambda servers, _: quorum.under_load(servers),
     "soak": lambda servers, _: cargo.bench("soak", "operations", *servers),
     "watchdog": lambda servers, _: cargo.bench("soak", "watchdog", *servers),

@@ -1,90 +1,67 @@
-"""Installs each package as its README says, in a project beside a clone of this repository."""
+"""Installs each package into an application outside the checkout, which then takes a lock."""
 
-import os
 import re
 import shutil
 import subprocess
 import tempfile
+import tomllib
 from pathlib import Path
 
-from testkit import ROOT
+from testkit import ROOT, Server, temporary
+from versions import run_script
 
-JAVA_PROJECT = """\
-<project xmlns="http://maven.apache.org/POM/4.0.0">
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>example</groupId>
-  <artifactId>example</artifactId>
-  <version>1</version>
-  <properties><maven.compiler.release>17</maven.compiler.release></properties>
-  <dependencies>{}</dependencies>
-  <build><plugins><plugin>
-    <artifactId>maven-compiler-plugin</artifactId>
-    <version>3.16.0</version>
-  </plugin></plugins></build>
-</project>
+APPLICATIONS = Path(__file__).with_name("applications")
+RECIPES = tomllib.loads((APPLICATIONS / "recipes.toml").read_text())
+
+COMMIT = """
+git init --quiet --initial-branch main
+git add .
+git -c user.name=test -c user.email= -c commit.gpgsign=false commit --quiet --message Snapshot
 """
 
-# What makes a project that uses the package, and what shows that it finds it.
-PROJECTS = {
-    "python": ("python3 -m venv . && . bin/activate", "python -c 'from redis_lock_client import Lock'"),
-    "node": (
-        "npm init --yes >/dev/null",
-        """node --input-type module --eval 'import { acquire } from "redis-lock-client"'""",
-    ),
-    "go": (
-        r"""go mod init example && printf 'package main\n\nimport _ "redislock"\n\nfunc main() {}\n' >main.go""",
-        "go run .",
-    ),
-    "java": (
-        "mkdir -p src/main/java && echo 'class Example { io.github.redislock.RedisLock lock; }' "
-        ">src/main/java/Example.java",
-        "mvn --quiet --batch-mode compile",
-    ),
-    "rust": (
-        "cargo init --quiet --name example && echo 'pub use redis_lock_client::Lock;' >src/lib.rs",
-        "cargo check --quiet --lib",
-    ),
-}
+
+def ways_to_install(package):
+    return ["readme", *RECIPES[package].get("from", {})]
 
 
-def blocks(text, language):
-    return "\n".join(re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE))
+def first_block(package, language):
+    readme = (ROOT / "clients" / package / "README.md").read_text()
+    return re.search(rf"^```{language}\n(.*?)^```", readme, re.DOTALL | re.MULTILINE)[1]
 
 
-def other_pages(name):
-    """What the front pages and the guides say instead, for somebody who is in the clone."""
-    command = re.compile(rf"\b(?:cargo|go|mvn|npm|pip) [^`\n]*\bclients/{name}\b[^`\n]*")
-    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
+def documented_commands(package):
+    """The commands of the package's page, and those that other pages give for use in the clone."""
+    command = re.compile(rf"\b(?:cargo|go|mvn|npm|pip) [^`\n]*\bclients/{package}\b[^`\n]*")
+    pages = [*ROOT.glob("README*.md"), *ROOT.glob("docs/**/*.md")]
     lines = {line for page in pages for line in command.findall(page.read_text())}
-    return "\n".join(f"(cd ../redis-lock && {line})" for line in sorted(lines))
+    in_clone = [f'(cd "$CLONE" && {line})' for line in sorted(lines)]
+    return "\n".join([*in_clone, first_block(package, "sh")])
 
 
-def ways_to_install(_package):
-    return ["readme"]
+def copy_sources(clone):
+    """Copies the working tree without what was built in it."""
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
+        if (ROOT / name).is_file():
+            (clone / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, clone / name)
 
 
-def install(version, _way):
-    name = version.package
-    readme = (ROOT / "clients" / name / "README.md").read_text()
-    create, check = PROJECTS[name]
-    with tempfile.TemporaryDirectory() as folder:
-        project = Path(folder, "project")
-        project.mkdir()
-        # What was built in the clone is left out.
-        shutil.copytree(
-            ROOT / "clients" / name,
-            Path(folder, "redis-lock/clients", name),
-            ignore=shutil.ignore_patterns("dist", "node_modules", "target"),
-        )
-        if name == "java":
-            (project / "pom.xml").write_text(JAVA_PROJECT.format(blocks(readme, "xml")))
-        done = subprocess.run(
-            ["bash", "-euxc", "\n".join((create, other_pages(name), blocks(readme, "sh"), check))],
-            cwd=project,
-            env={**os.environ, "CARGO_TARGET_DIR": str(ROOT / "target/clients/rust-package")},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        )
-    assert not done.returncode, done.stdout
+def install(version, way):
+    package = version.package
+    recipe = RECIPES[package]
+    commands = documented_commands(package) if way == "readme" else recipe["from"][way]
+    with tempfile.TemporaryDirectory() as folder, temporary(Server) as server:
+        clone, application = Path(folder, "redis-lock"), Path(folder, "application")
+        environment = version.environment() | {"CLONE": str(clone), "PORT": str(server.port)}
+        copy_sources(clone)
+        if way == "git":
+            run_script(COMMIT, clone, environment)
+        shutil.copytree(APPLICATIONS / package, application)
+        if package == "java":
+            pom = application / "pom.xml"
+            pom.write_text(pom.read_text().replace("<!-- README -->", first_block(package, "xml")))
+        script = "\n".join([recipe.get("create", ""), commands, recipe["run"]])
+        run_script(script, application, environment)
+        assert server.info("lock")["lock_grants"] == "1", "the application took no lock"
+        assert server.call("DBSIZE") == 0, "the application did not release its lock"
