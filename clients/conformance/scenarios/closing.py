@@ -5,7 +5,24 @@ import time
 from testkit import wait_until
 
 from .registry import scenario
-from .steps import GRACE_S, SUBSCRIBER_IDLE_S, SLACK_S, FOR_EVER_MS, ANY_KEEP, hold, occupy, vacate, queue_up, pass_on, pass_on_in_order, within, wait_for_call, subscribers, waiters
+from .steps import (
+    ANY_KEEP,
+    FOR_EVER_MS,
+    GRACE_S,
+    SLACK_S,
+    SUBSCRIBER_IDLE_S,
+    hold,
+    occupy,
+    pass_on,
+    pass_on_in_order,
+    queue_up,
+    subscribers,
+    vacate,
+    wait_for_call,
+    waiters,
+    within,
+)
+
 
 def waiting_driver(trial):
     """Returns a server, a driver, and acquires whose places would never expire."""
@@ -77,7 +94,9 @@ def nothing_is_left_per_client_object(trial):
         driver.connect(server).ok()
         use_and_drop()
     wait_until("no subscription is left", lambda: not subscribers(server), 2 * SUBSCRIBER_IDLE_S)
-    wait_until("only the runner is left", lambda: server.info("clients")["connected_clients"] == "1")
+    wait_until(
+        "only the runner is left", lambda: server.info("clients")["connected_clients"] == "1"
+    )
     wait_until("no thread per client is left", lambda: driver.threads() < threads + clients)
 
 

@@ -7,12 +7,24 @@ from concurrent.futures import wait
 from testkit import wait_until
 
 from .registry import Load, scenario
-from .steps import GRACE_S, CANCELLATION_GRACE_S, LONG_MS, FOR_EVER_MS, hold, warm_driver, occupy, pass_on, within
+from .steps import (
+    CANCELLATION_GRACE_S,
+    FOR_EVER_MS,
+    GRACE_S,
+    LONG_MS,
+    hold,
+    occupy,
+    pass_on,
+    vacate,
+    warm_driver,
+    within,
+)
 
 CANCELLATIONS = 1000
 
 # Who can hold a lock at the same time: one, readers, or two.
 MODES = ({}, {"shared": True}, {"limit": 2})
+
 
 @scenario()
 def time_is_over(trial):
@@ -39,7 +51,7 @@ def cancelled_at_any_moment(trial):
         server.call("LOCK.ACQUIRE", key, "runner", FOR_EVER_MS)
         mode = MODES[number % len(MODES)]
         request = driver.acquire(key, ttl=FOR_EVER_MS, keep=FOR_EVER_MS, **mode)
-        steps = [request.withdraw, lambda: server.call("LOCK.RELEASE", key, "runner")]
+        steps = [request.withdraw, lambda key=key: vacate(server, key)]
         moments.shuffle(steps)
         for step in steps:
             time.sleep(moments.uniform(0, 0.002))

@@ -1,9 +1,8 @@
 """Rule 6: nested and crossed locks are detected, and nothing else is."""
 
-
-
 from .registry import scenario
 from .steps import occupy, vacate, wait_for_waiters
+
 
 @scenario()
 def nested_lock(trial):

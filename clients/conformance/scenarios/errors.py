@@ -7,6 +7,7 @@ from testkit import TlsServer
 from .registry import scenario
 from .steps import GRACE_S, warm_driver, within
 
+
 def assert_cause(request, pattern):
     assert request.error() == "other", request.answer()
     assert re.search(pattern, request.field("text"), re.IGNORECASE), request.answer()

@@ -1,10 +1,10 @@
 """Rule 1: never two inside."""
 
-
 from testkit import wait_until
 
 from .registry import scenario
-from .steps import FOR_EVER_MS, warm_driver, is_free, calls, waiters
+from .steps import FOR_EVER_MS, calls, is_free, waiters, warm_driver
+
 
 @scenario()
 def one_object_shared_by_workers(trial):

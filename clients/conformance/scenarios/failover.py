@@ -5,7 +5,17 @@ import time
 from testkit import Cluster, Sentinel, wait_until
 
 from .registry import scenario
-from .steps import IN_FLIGHT, FOR_EVER_MS, ANY_KEEP, hold, wait_for_waiters, queue_up, pass_on, pass_on_in_order, calls
+from .steps import (
+    ANY_KEEP,
+    FOR_EVER_MS,
+    IN_FLIGHT,
+    calls,
+    hold,
+    pass_on,
+    pass_on_in_order,
+    queue_up,
+    wait_for_waiters,
+)
 
 JOBS = 100
 
@@ -160,7 +170,7 @@ def work_through(trial, server, fault):
     lost = [job for job in jobs if not job.release()]
     assert not lost, f"{len(lost)} jobs lost their locks"
     pass_on(waiting)
-    assert all(request.token() > token for request, token in zip(waiting, tokens))
+    assert all(request.token() > token for request, token in zip(waiting, tokens, strict=True))
 
 
 @scenario()
@@ -184,5 +194,3 @@ def long_jobs_and_a_failover(trial):
 def long_jobs_and_a_slot_that_moves(trial):
     cluster = trial.start(Cluster)
     work_through(trial, cluster, lambda keys: cluster.move(keys[0]))
-
-

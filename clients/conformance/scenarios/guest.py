@@ -5,7 +5,25 @@ import time
 from testkit import Cluster, wait_until
 
 from .registry import Load, scenario
-from .steps import ATTEMPT_TIMEOUT_S, IN_FLIGHT, CONNECTIONS, LONGEST_KEEP_MS, FOR_EVER_MS, ANY_KEEP, hold, queue_up, pass_on, pass_on_in_order, within, calls, wait_for_call, subscribers, connections_opened, waiters
+from .steps import (
+    ANY_KEEP,
+    ATTEMPT_TIMEOUT_S,
+    CONNECTIONS,
+    FOR_EVER_MS,
+    IN_FLIGHT,
+    LONGEST_KEEP_MS,
+    calls,
+    connections_opened,
+    hold,
+    pass_on,
+    pass_on_in_order,
+    queue_up,
+    subscribers,
+    wait_for_call,
+    waiters,
+    within,
+)
+
 
 @scenario(needs="pool")
 def small_pool_in_a_write_pause(trial):

@@ -8,7 +8,8 @@ from concurrent.futures import wait
 from testkit import wait_until
 
 from .registry import scenario
-from .steps import SLACK_S, FOR_EVER_MS, hold, within, calls
+from .steps import FOR_EVER_MS, SLACK_S, calls, hold, within
+
 
 @scenario()
 def lease_is_renewed(trial):

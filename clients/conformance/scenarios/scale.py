@@ -5,7 +5,7 @@ import time
 from testkit import wait_until
 
 from .registry import Load, scenario
-from .steps import CROWD, occupy, vacate, pass_on, wait_for_call, subscribers, waiters
+from .steps import CROWD, occupy, pass_on, subscribers, vacate, wait_for_call, waiters
 
 TTL_MS = 15_000
 PAUSE_MS = 3000

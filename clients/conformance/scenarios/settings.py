@@ -5,7 +5,8 @@ import re
 from testkit import TlsServer
 
 from .registry import scenario
-from .steps import hold, queue_up, pass_on_in_order, calls
+from .steps import calls, hold, pass_on_in_order, queue_up
+
 
 @scenario(core=True)
 def tls_and_password(trial):

@@ -1,10 +1,10 @@
 """Read/write locks and semaphores."""
 
-
 from testkit import wait_until
 
 from .registry import scenario
-from .steps import hold, queue_up, pass_on, is_free
+from .steps import hold, is_free, pass_on, queue_up
+
 
 @scenario()
 def readers_together_and_writers_alone(trial):
@@ -34,7 +34,7 @@ def two_at_once_until_all_had_their_turn(trial):
         working = [request for request in waiting if request.done()]
         assert len(working) == server.lock("k")["holders"] == 2
         pass_on(working)
-        waiting = [request for request in waiting if request not in working]
+        waiting[:] = [request for request in waiting if request not in working]
     assert is_free(server, "k")
 
 
@@ -48,5 +48,3 @@ def shared_lock_is_renewed_until_its_process_is_killed(trial):
     assert not writer.done(), "the lease of the reader was over"
     victim.kill()
     pass_on([writer])
-
-

@@ -5,7 +5,6 @@ from concurrent.futures import as_completed, wait
 
 from testkit import TIMEOUT_S, wait_until
 
-
 # From docs/clients.md.
 ATTEMPT_TIMEOUT_S = 2
 GRACE_S = 1
@@ -31,6 +30,7 @@ FOR_EVER_MS = 600_000
 
 # Server settings that allow a `keep` with which only notifications wake a waiter.
 ANY_KEEP = ("--lock.max-keep", FOR_EVER_MS)
+
 
 def hold(driver, key, **options):
     lock = driver.acquire(key, **options)

@@ -5,7 +5,21 @@ import socket
 from testkit import Cluster, wait_until
 
 from .registry import scenario
-from .steps import CROWD, LONG_MS, LONGEST_KEEP_MS, FOR_EVER_MS, ANY_KEEP, hold, warm_driver, queue_up, pass_on, pass_on_in_order, is_free, connections_opened
+from .steps import (
+    ANY_KEEP,
+    CROWD,
+    FOR_EVER_MS,
+    LONG_MS,
+    LONGEST_KEEP_MS,
+    connections_opened,
+    hold,
+    is_free,
+    pass_on,
+    pass_on_in_order,
+    queue_up,
+    warm_driver,
+)
+
 
 @scenario(core=True)
 def two_commands_when_nobody_waits(trial):
