@@ -53,6 +53,13 @@ test-clients: servers ## Run the client packages and the examples against real s
 	python3 clients/conformance/run.py $(PACKAGES)
 	python3 tests/clients/run.py $(CLIENTS)
 
+.PHONY: test-clients-long
+test-clients-long: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-clients-long: servers ## Run every scenario on every version of the Redis clients, and 10,000 locks
+	scripts/install-deps --clients
+	$(MAKE) --no-print-directory build
+	python3 clients/conformance/run.py --long $(PACKAGES)
+
 lint: ## Check format, code and types in every language, and the licences, with warnings as errors
 	scripts/install-deps --lint --fuzz
 	cargo fmt --all --check
