@@ -7,7 +7,7 @@ mod slot;
 mod writes;
 
 pub(crate) use key::{Holders, holders, is_own_lock};
-pub(crate) use slot::check_one_slot;
+pub(crate) use slot::check_served;
 
 use arguments::Printable;
 use lock::fence::Token;

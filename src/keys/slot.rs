@@ -2,7 +2,8 @@
 
 use crate::error::Error;
 use crc16::{State, XMODEM};
-use module_api::Context;
+use lock::refusal::Refusal;
+use module_api::{Context, Value, call};
 
 /// How many slots a cluster has.
 const SLOTS: u16 = 1 << 14;
@@ -22,21 +23,28 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(tag.unwrap_or(key)) % SLOTS
 }
 
-/// Makes sure that in a cluster all keys of a command are in one slot. For the server it is enough that the
-/// first key is in a slot of its own.
-pub(crate) fn check_one_slot<'k>(
+/// Checks that this node of a cluster can serve all keys of a command. The server checks only the first.
+///
+/// While a slot migrates, a key that is missing here may be on the other node. An importing node accepts any single
+/// key after `ASKING`, so it has to see all keys in one command, as it does for a script.
+pub(crate) fn check_served<'k>(
     ctx: Context<'_>,
     keys: impl IntoIterator<Item = &'k [u8]>,
 ) -> Result<(), Error> {
     if !ctx.is_in_cluster() {
         return Ok(());
     }
-    let mut slots = keys.into_iter().map(slot_of);
-    let first = slots.next();
-    if slots.all(|slot| Some(slot) == first) {
-        Ok(())
-    } else {
-        Err(Error::CrossSlot)
+    let keys: Vec<&[u8]> = keys.into_iter().collect();
+    let [first, _, ..] = keys.as_slice() else {
+        return Ok(());
+    };
+    let slot = slot_of(first);
+    if keys.iter().any(|key| slot_of(key) != slot) {
+        return Err(Error::CrossSlot);
+    }
+    match call(ctx, c"EXISTS", c"E", &keys) {
+        Value::Integer(_) => Ok(()),
+        _ => Err(Refusal::TryAgain.into()),
     }
 }
 

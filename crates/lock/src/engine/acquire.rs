@@ -1,7 +1,7 @@
 //! Requests for locks.
 
 use super::waiting::Found;
-use super::{Caller, Engine, Outcome, Request, SLICE, check_here, observe};
+use super::{Caller, Engine, Outcome, Request, SLICE, observe};
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
@@ -124,7 +124,6 @@ impl<C: Client> Engine<C> {
         for lock in locks {
             self.catch_up_in_slice(keys, *lock, now);
         }
-        check_here(keys, locks, asked.owner, now)?;
         let mut found = Vec::with_capacity(locks.len());
         let mut are_free = true;
         for lock in locks {

@@ -142,19 +142,15 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Makes sure that all keys are locks, or free, and that none has moved to another server of a cluster: the
-/// server itself looks at the first key alone.
-fn check_here(
+/// Makes sure that all keys are locks, or free.
+fn check_types(
     keys: &mut impl Keyspace,
     locks: &[Lock<'_>],
     owner: Owner<'_>,
     now: Now,
 ) -> Result<(), Refusal> {
     for lock in locks {
-        let state = keys.state(*lock, Asker::of(owner), now.wall.as_millis())?;
-        if state == LockState::Free && locks.len() > 1 && keys.redirection(*lock).is_some() {
-            return Err(Refusal::TryAgain);
-        }
+        keys.state(*lock, Asker::of(owner), now.wall.as_millis())?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Releases, and what becomes free by them.
 
-use super::{Engine, SLICE, check_here, observe};
+use super::{Engine, SLICE, check_types, observe};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
@@ -34,7 +34,7 @@ impl<C: Client> Engine<C> {
         owner: Owner<'_>,
         now: Now,
     ) -> Result<Vec<Done>, Refusal> {
-        check_here(keys, locks, owner, now)?;
+        check_types(keys, locks, owner, now)?;
         self.steps = SLICE;
         let release = |lock: &Lock<'_>| self.release_in_slice(keys, *lock, owner, None, None, now);
         locks.iter().map(release).collect()

@@ -1,6 +1,6 @@
 //! Renewals.
 
-use super::{Caller, Engine, Lease, SLICE, check_here, observe};
+use super::{Caller, Engine, Lease, SLICE, check_types, observe};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
@@ -33,7 +33,7 @@ impl<C: Client> Engine<C> {
         now: Now,
         caller: &impl Caller<Client = C>,
     ) -> Result<Vec<Done>, Refusal> {
-        check_here(keys, locks, lease.owner, now)?;
+        check_types(keys, locks, lease.owner, now)?;
         self.steps = SLICE;
         let renew = |lock: &Lock<'_>| self.renew_in_slice(keys, *lock, lease, now, caller);
         locks.iter().map(renew).collect()
