@@ -20,6 +20,7 @@ mod guardable;
 mod info;
 mod keys;
 mod locks;
+mod marker;
 mod module;
 mod quiet;
 mod reply;

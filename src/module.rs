@@ -51,7 +51,8 @@ impl Module for Locks {
             self.engine.waits.look_again(LockName { db, key });
         }
         let calls = self.node.next_due().map(SteadyMillis::as_micros);
-        let wakeup = self.engine.next_wakeup().and_at(calls);
+        let marker = self.marker_due().map(SteadyMillis::as_micros);
+        let wakeup = self.engine.next_wakeup().and_at(calls).and_at(marker);
         Wakeup {
             at_once: wakeup.at_once || self.has_idle_subscriptions || self.node.has_calls(),
             wall: wakeup.expiry.map(|at| at.0),
@@ -65,6 +66,7 @@ impl Module for Locks {
         self.engine.time_out(now);
         self.node.run_timers(now, SLICE);
         self.publish_calls(ctx);
+        self.remove_markers(ctx);
         // A write now would break the promise that the server is giving to its replicas. Leases stand
         // still as long: the server expires nothing either.
         let is_done = ctx.is_paused() || self.run_engine(ctx, now);
@@ -83,18 +85,24 @@ impl Module for Locks {
                 self.engine.waits.mark_all();
             }
             Event::Loading { begins_aof } => {
-                self.on_loading(begins_aof);
+                self.on_loading(ctx, begins_aof);
                 self.engine.waits.mark_all();
             }
             // The server itself unblocks those who wait with the same error.
-            Event::BecameReplica => self.engine.demote(),
+            Event::BecameReplica => {
+                self.engine.demote();
+                self.write_markers(ctx);
+            }
             Event::BecamePrimary => self.begin_quiet(ctx, 0),
             Event::ClientGone(id) => {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
             }
             Event::Cron => self.on_cron(ctx),
             Event::BeforeSleep => return false,
-            Event::SettingsChanged => self.settings_changed(ctx),
+            Event::SettingsChanged => {
+                self.settings_changed(ctx);
+                self.write_markers(ctx);
+            }
             Event::ReplicaInSync => {
                 self.check_replicas(ctx);
                 return false;
@@ -178,7 +186,7 @@ impl Locks {
             && self.quiet.replicas == Replicas::Needed
             && !ctx.is_replica();
         self.engine.quiet.heartbeat(can_be_replaced, now);
-        self.log_quiet(ctx);
+        self.review_quiet(ctx);
         self.has_idle_subscriptions = self.listening.has_idle(self.needs());
     }
 

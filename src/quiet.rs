@@ -2,7 +2,8 @@
 //!
 //! A server that starts may have forgotten locks. With `appendfsync always` it has forgotten none, if it finds its
 //! file. The settings are looked at while the module is loaded, since a setting that is changed later says nothing
-//! about what was on disk before.
+//! about what was on disk before. The file of a replica, or of a server that was still quiet, is not enough: a
+//! [`Marker`] says so.
 //!
 //! A server that is promoted has what its primary sent it. That may lack the last grants, and the primary may go on
 //! granting for a while.
@@ -13,8 +14,10 @@
 use super::clock::{clocks, steady_clock};
 use super::error::Error;
 use super::locks::Locks;
+use super::marker::Marker;
 use lock::lease::Ttl;
 use lock::quiet::Quiet;
+use lock::time::SteadyMillis;
 use module_api::Context;
 
 /// What is known of quiet times besides that of plain locks, which the engine keeps.
@@ -22,11 +25,22 @@ use module_api::Context;
 pub(crate) struct QuietTimes {
     /// Until when this server does not vote.
     votes: Quiet,
-    /// Whether a file that it reads while it starts has every lock that it granted.
-    has_safe_file: bool,
+    /// Set while the server starts, if an append-only file would have every write.
+    safe_file: Option<SafeFile>,
+    /// On disk while this server is a replica or grants nothing.
+    locks_marker: Marker,
+    /// On disk while this server is a replica or does not vote.
+    votes_marker: Marker,
     /// Whether the last line in the log says that no locks are granted.
     is_logged: bool,
     pub(crate) replicas: Replicas,
+}
+
+/// The quiet times that were over when the server stopped.
+#[derive(Clone, Copy)]
+struct SafeFile {
+    has_all_locks: bool,
+    has_all_votes: bool,
 }
 
 /// What its replicas are for a server.
@@ -44,7 +58,12 @@ pub(crate) enum Replicas {
 impl Locks {
     /// The module is loaded, in most cases while the server starts.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
-        self.quiet.has_safe_file = forgets_nothing(ctx);
+        self.quiet.locks_marker = Marker::find(ctx, "quiet-locks");
+        self.quiet.votes_marker = Marker::find(ctx, "quiet-votes");
+        self.quiet.safe_file = forgets_nothing(ctx).then_some(SafeFile {
+            has_all_locks: !self.quiet.locks_marker.is_on_disk(),
+            has_all_votes: !self.quiet.votes_marker.is_on_disk(),
+        });
         // The server counts from the beginning of one second to that of another, and so can be
         // nearly one second ahead.
         let uptime = ctx.info(c"server", c"uptime_in_seconds");
@@ -59,28 +78,90 @@ impl Locks {
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest(now);
         if longest > 0 && !ctx.is_replica() {
-            let last_grant = others_grant_ms(ctx);
-            let quiet = &mut self.engine.quiet;
-            quiet.begin(longest.saturating_add(last_grant), passed_ms, now);
+            let ms = longest.saturating_add(others_grant_ms(ctx));
+            if has_needed_replicas(ctx) {
+                self.engine.quiet.begin(ms, passed_ms, now);
+            } else {
+                self.engine.quiet.begin_suspended(ms);
+            }
         }
+        self.write_markers(ctx);
     }
 
     /// The server reads its files: it remembers what they have.
-    pub(crate) fn on_loading(&mut self, begins_aof: bool) {
-        if begins_aof && self.quiet.has_safe_file {
-            self.quiet.has_safe_file = false;
-            end_quiet(self);
+    pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
+        if begins_aof && let Some(file) = self.quiet.safe_file.take() {
+            if file.has_all_locks {
+                self.engine.end_quiet();
+            }
+            if file.has_all_votes {
+                self.end_quiet_of_votes();
+            }
+            self.remove_markers(ctx);
+        }
+    }
+
+    /// Keeps the quiet times up to date, with every turn of the server's cron.
+    pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
+        // The start is over, and a file that is read later proves nothing.
+        self.quiet.safe_file = None;
+        if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
+            self.engine.quiet.resume(steady_clock().as_millis());
+        }
+        self.remove_markers(ctx);
+        self.log_quiet(ctx);
+    }
+
+    /// Records on disk that this server may lack locks, if its next start would trust the append-only file.
+    pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
+        for (marker, quiet) in self.markers() {
+            if may_lack_locks(ctx, quiet) && forgets_nothing(ctx) {
+                marker.write(ctx);
+            }
+        }
+    }
+
+    /// Removes the markers of quiet times that are over.
+    pub(crate) fn remove_markers(&mut self, ctx: Context<'_>) {
+        for (marker, quiet) in self.markers() {
+            if marker.is_on_disk() && !may_lack_locks(ctx, quiet) {
+                marker.remove(ctx);
+            }
+        }
+    }
+
+    /// When the marker of plain locks is to be removed, so that a restart right after a grant has no pause.
+    pub(crate) fn marker_due(&self) -> Option<SteadyMillis> {
+        let until = self.engine.quiet.until();
+        until.filter(|_| self.quiet.locks_marker.is_on_disk())
+    }
+
+    fn markers(&mut self) -> [(&mut Marker, Quiet); 2] {
+        [
+            (&mut self.quiet.locks_marker, self.engine.quiet),
+            (&mut self.quiet.votes_marker, self.quiet.votes),
+        ]
+    }
+
+    fn end_quiet_of_votes(&mut self) {
+        if self.quiet.votes.end() {
+            self.engine.fence.begin(clocks().wall);
         }
     }
 
     /// Writes to the log when a quiet time has begun or ended.
-    pub(crate) fn log_quiet(&mut self, ctx: Context<'_>) {
+    fn log_quiet(&mut self, ctx: Context<'_>) {
         let left = self.engine.quiet.left(clocks());
         if self.quiet.is_logged == (left > 0) {
             return;
         }
         self.quiet.is_logged = left > 0;
-        let text = if left > 0 {
+        let text = if self.engine.quiet.is_suspended() {
+            format!(
+                "redis-lock: grants no locks for {left} ms from when it has the replicas of min-replicas-to-write, \
+                 since this server was started or promoted, and may not know all that are held"
+            )
+        } else if left > 0 {
             format!(
                 "redis-lock: grants no locks for {left} ms, since this server was started, was promoted or stood \
                  still, and may not know all that are held"
@@ -118,11 +199,10 @@ impl Locks {
 }
 
 /// Ends all quiet times: somebody knows that this server has forgotten nothing, and that no other one grants.
-pub(crate) fn end_quiet(locks: &mut Locks) {
+pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.engine.end_quiet();
-    if locks.quiet.votes.end().is_some() {
-        locks.engine.fence.begin(clocks().wall);
-    }
+    locks.end_quiet_of_votes();
+    locks.remove_markers(ctx);
 }
 
 /// Makes sure that the server may vote.
@@ -130,14 +210,10 @@ pub(crate) fn end_quiet(locks: &mut Locks) {
 /// After a quiet time it begins with its clock as the highest token: it has forgotten the tokens of locks that are
 /// gone, and a coordinator's clock can be behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
-    let now = clocks();
-    let votes = &mut locks.quiet.votes;
-    if votes.left(now) > 0 {
+    if locks.quiet.votes.left(clocks()) > 0 {
         return Err(Error::MayNotVote);
     }
-    if votes.end().is_some() {
-        locks.engine.fence.begin(now.wall);
-    }
+    locks.end_quiet_of_votes();
     Ok(())
 }
 
@@ -160,6 +236,20 @@ fn others_grant_ms(ctx: Context<'_>) -> u64 {
     } else {
         lag_ms
     }
+}
+
+/// Whether locks may be held that this server does not have.
+fn may_lack_locks(ctx: Context<'_>, quiet: Quiet) -> bool {
+    ctx.is_replica() || quiet.left(clocks()) > 0
+}
+
+/// Whether `min-replicas-to-write` is met. The server reports its count only while that setting is in force.
+fn has_needed_replicas(ctx: Context<'_>) -> bool {
+    let needed: u64 = ctx.setting("min-replicas-to-write").parse().unwrap_or(1);
+    needed == 0
+        || ctx
+            .info(c"replication", c"min_slaves_good_slaves")
+            .is_none_or(|good| good.parse().unwrap_or(0) >= needed)
 }
 
 /// Whether every write of this server is on disk before it is answered.

@@ -21,12 +21,12 @@ impl Command<Locks> for Quiet {
         args: &[ArgSpec::word(c"END", c"end").choice()],
     };
 
-    fn run(_ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+    fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         let subcommand = required(&mut args)?.bytes();
         if !subcommand.eq_ignore_ascii_case(b"END") {
             return Err(arguments::Error::UnknownOption(Printable::new(subcommand)).into());
         }
-        end_quiet(module);
+        end_quiet(ctx, module);
         Ok(Reply::OK)
     }
 }

@@ -9,6 +9,7 @@
 
 use super::lease::Ttl;
 use super::time::{Now, SteadyMillis, UnixMicros};
+use std::mem;
 
 /// A server that did nothing for more than this, in microseconds, was paused, moved to another
 /// machine, or out of memory. Sentinels take longer to replace one.
@@ -22,6 +23,8 @@ const LOOK_AROUND_MS: u64 = 5_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
     until: Option<SteadyMillis>,
+    /// The length in milliseconds of a quiet time that does not count down yet, or 0.
+    suspended_ms: u64,
     /// When the server last said that it works, on the clock that ends leases.
     worked_at: Option<UnixMicros>,
 }
@@ -45,15 +48,34 @@ impl Quiet {
     /// Starts a quiet time for leases of up to `ms` milliseconds, of which `passed_ms` have already
     /// passed.
     pub fn begin(&mut self, ms: u64, passed_ms: u64, now: SteadyMillis) {
-        let length = ms.saturating_add(ms / 100 + 2);
-        let left = length.saturating_sub(passed_ms);
+        let left = with_drift(ms).saturating_sub(passed_ms);
         self.until = Some(SteadyMillis(now.0.saturating_add(left)));
+        self.suspended_ms = 0;
+    }
+
+    /// Starts a quiet time that counts down only from [`resume`](Self::resume). Until this server has the replicas
+    /// that it needs to write, the former primary may have them and go on granting.
+    pub fn begin_suspended(&mut self, ms: u64) {
+        self.until = None;
+        self.suspended_ms = with_drift(ms);
+    }
+
+    /// Whether the countdown has yet to start.
+    pub fn is_suspended(self) -> bool {
+        self.suspended_ms > 0
+    }
+
+    /// Starts the countdown of a suspended quiet time.
+    pub fn resume(&mut self, now: SteadyMillis) {
+        let end = now.0.saturating_add(mem::take(&mut self.suspended_ms));
+        self.until = self.until.max(Some(SteadyMillis(end)));
     }
 
     /// How many milliseconds are left. 0: it is over.
     pub fn left(self, now: Now) -> u64 {
         let steady = now.steady.as_millis().0;
         let left = self.until.map_or(0, |until| until.0.saturating_sub(steady));
+        let left = left.max(self.suspended_ms);
         if self.stood_still(now) {
             left.max(LOOK_AROUND_MS)
         } else {
@@ -63,13 +85,19 @@ impl Quiet {
 
     /// When to [end](Self::end) it.
     pub fn until(self) -> Option<SteadyMillis> {
-        self.until
+        self.until.filter(|_| !self.is_suspended())
     }
 
-    /// Ends it. Returns when it would have ended, if it was still running.
-    pub fn end(&mut self) -> Option<SteadyMillis> {
-        self.until.take()
+    /// Ends it. Returns whether there was one to end.
+    pub fn end(&mut self) -> bool {
+        let was_suspended = mem::take(&mut self.suspended_ms) > 0;
+        self.until.take().is_some() || was_suspended
     }
+}
+
+/// Adds the margin for clock drift and for the precision of leases.
+fn with_drift(ms: u64) -> u64 {
+    ms.saturating_add(ms / 100 + 2)
 }
 
 /// The longest ttl that is granted, a setting that can change.
@@ -172,14 +200,28 @@ mod tests {
         assert_eq!(quiet.left(at(500)), 1_012);
         assert_eq!(quiet.left(at(1_511)), 1);
         assert_eq!(quiet.left(at(1_512)), 0);
-        assert_eq!(quiet.end(), Some(SteadyMillis(1_512)));
-        assert_eq!(quiet.end(), None);
+        assert_eq!(quiet.until(), Some(SteadyMillis(1_512)));
+        assert!(quiet.end());
+        assert!(!quiet.end());
         quiet.begin(u64::MAX, 0, SteadyMillis(2_000));
         assert!(quiet.left(at(u64::MAX - 1)) > 0);
         for (passed_ms, left) in [(0, 1_012), (1_011, 1), (1_012, 0), (9_000, 0)] {
             quiet.begin(1_000, passed_ms, SteadyMillis(3_000));
             assert_eq!(quiet.left(at(3_000)), left);
         }
+    }
+
+    #[test]
+    fn a_suspended_quiet_time_counts_from_when_it_is_resumed() {
+        let mut quiet = Quiet::default();
+        quiet.begin_suspended(1_000);
+        assert_eq!((quiet.left(now(0, 90_000)), quiet.until()), (1_012, None));
+        quiet.resume(SteadyMillis(90_000));
+        assert_eq!(quiet.left(now(0, 91_011)), 1);
+        assert_eq!(quiet.left(now(0, 91_012)), 0);
+        quiet.begin_suspended(1_000);
+        assert!(quiet.end());
+        assert_eq!(quiet.left(now(0, 91_012)), 0);
     }
 
     #[test]

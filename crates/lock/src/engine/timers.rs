@@ -54,7 +54,7 @@ impl<C: Client> Engine<C> {
 
     /// Ends the quiet time: those who wait are granted what is free, in order.
     pub fn end_quiet(&mut self) {
-        if self.quiet.end().is_some() {
+        if self.quiet.end() {
             self.waits.mark_all();
         }
     }
