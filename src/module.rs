@@ -67,9 +67,7 @@ impl Module for Locks {
         self.node.run_timers(now, SLICE);
         self.publish_calls(ctx);
         self.remove_markers(ctx);
-        // A write now would break the promise that the server is giving to its replicas. Leases stand
-        // still as long: the server expires nothing either.
-        let is_done = ctx.is_paused() || self.run_engine(ctx, now);
+        let is_done = self.run_engine(ctx, now);
         let needs = self.needs();
         self.listening.stop_idle::<Self>(ctx, needs);
         is_done
@@ -154,16 +152,26 @@ impl Locks {
     /// The busier others keep the server, the less often the timer goes off. With one slice each time, leases would be
     /// renewed too late.
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
-        let mut keys = Keys::new(ctx);
+        // A write during a pause would break the promise that the server is giving to its replicas. Leases run on.
+        let mut keys = if ctx.is_paused() {
+            Keys::read_only(ctx)
+        } else {
+            Keys::new(ctx)
+        };
         let end = now.steady.0.saturating_add(AT_ONCE_US);
-        while self.engine.run_timers(&mut keys, now) {
+        loop {
+            let accepts_writes = self.engine.run_timers(&mut keys, now);
             now = clocks();
-            if now.steady.0 >= end || !self.engine.is_behind(now) {
-                return true;
+            let has_work = if accepts_writes {
+                self.engine.is_behind(now)
+            } else {
+                self.engine.has_due_watches(now)
+            };
+            if now.steady.0 >= end || !has_work {
+                return accepts_writes;
             }
             self.engine.time_out(now);
         }
-        false
     }
 
     /// Looks at the settings, those of the server too.

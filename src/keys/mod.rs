@@ -18,6 +18,7 @@ use lock::record::{Owner, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{Asker, LockState, Put, Write};
 use lock::time::UnixMillis;
+use lock::watchdog::ClientId;
 use module_api::{Context, Key, Kind, Name, OwnedStr, Str};
 use redirection::redirection;
 use std::ffi::CStr;
@@ -74,6 +75,14 @@ impl<'c> Keys<'c> {
             accepts_writes: None,
             tidying: TIDYING,
         }
+    }
+
+    /// For the timer of a paused server, which must not write.
+    pub(crate) fn read_only(ctx: Context<'c>) -> Self {
+        let mut keys = Self::new(ctx);
+        keys.accepts_writes = Some(false);
+        keys.tidying = 0;
+        keys
     }
 
     /// For a command that names one key, whose lock is returned too.
@@ -219,6 +228,12 @@ impl Keyspace for Keys<'_> {
         };
         let (key, owner) = (Printable::new(lock.key), Printable::new(owner.bytes()));
         let line = format!("redis-lock: the watched lock {key} of {owner} {why}");
+        self.ctx.log(&line);
+    }
+
+    fn disconnect(&mut self, ClientId(id): ClientId, reason: &str) {
+        self.ctx.close_client(id);
+        let line = format!("redis-lock: closed connection {id}, which used WATCHDOG: {reason}");
         self.ctx.log(&line);
     }
 

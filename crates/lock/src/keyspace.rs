@@ -7,6 +7,7 @@ use super::record::{Owner, RequestId};
 use super::refusal::Refusal;
 use super::rules::{Asker, LockState, Put, Write};
 use super::time::UnixMillis;
+use super::watchdog::ClientId;
 
 /// What can happen to a lock, as told to those who listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +85,13 @@ pub trait Keyspace {
     /// Tells those who listen, and the log, that a lease is not renewed any more.
     fn watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent);
 
+    /// Closes a connection whose leases cannot be renewed any more, and logs the reason.
+    fn disconnect(&mut self, client: ClientId, reason: &str);
+
     /// Tells those who listen what happened to a lock.
     fn notify(&mut self, lock: Lock<'_>, event: LockEvent);
 
-    /// Publishes the id of a request that was granted.
+    /// Publishes the id of a request whose client should ask again: it was granted, or its place is gone.
     fn publish(&mut self, channel: &[u8], request: RequestId<'_>);
 
     /// Whether the server accepts writes for a lock now.

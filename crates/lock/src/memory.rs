@@ -8,6 +8,7 @@ use super::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
 use super::rules::{Asker, Hold, LockState, Put, Share, Shares, Write};
 use super::time::UnixMillis;
+use super::watchdog::ClientId;
 use std::collections::BTreeMap;
 
 /// What a key holds.
@@ -35,6 +36,7 @@ pub struct Memory {
     pub events: Vec<LockEvent>,
     /// Channels and messages.
     pub published: Vec<(Vec<u8>, Vec<u8>)>,
+    pub disconnected: Vec<ClientId>,
     pub refuses_writes: bool,
     /// Whether no user has a right to any lock.
     pub permits_nobody: bool,
@@ -178,6 +180,10 @@ impl Keyspace for Memory {
 
     fn watch_ended(&mut self, _lock: Lock<'_>, _owner: Owner<'_>, event: LockEvent) {
         self.events.push(event);
+    }
+
+    fn disconnect(&mut self, client: ClientId, _reason: &str) {
+        self.disconnected.push(client);
     }
 
     fn notify(&mut self, _lock: Lock<'_>, event: LockEvent) {

@@ -3,6 +3,9 @@
 //! A watch belongs to one hold of one lock, and to the connection that asked for it. Every third of
 //! `ttl` it extends the lease to at least `ttl` from then. It ends with the connection, with the
 //! last release, when the hold is lost, and when it is older than the server allows.
+//!
+//! The holder takes its open connection for proof of its lease. So when this server cannot go on renewing, the engine
+//! closes the connection before the lease ends.
 
 use super::fence::Token;
 use super::lease::{Deadline, Ttl};
@@ -118,6 +121,8 @@ pub struct WatchTable {
     clients: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
     /// Watches of closed connections that have not been removed yet.
     gone: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
+    /// Connections that are yet to be closed because this server became a replica.
+    abandoned: Vec<ClientId>,
 }
 
 impl WatchTable {
@@ -253,9 +258,9 @@ impl WatchTable {
         self.forget_gone(steps);
     }
 
-    /// Whether watches of closed connections are left.
+    /// Whether watches of closed connections are left, or connections to close.
     pub fn has_gone(&self) -> bool {
-        !self.gone.is_empty()
+        !self.gone.is_empty() || !self.abandoned.is_empty()
     }
 
     /// Ends up to so many watches of closed connections.
@@ -273,15 +278,24 @@ impl WatchTable {
         }
     }
 
-    /// Ends all.
-    pub fn clear(&mut self) {
-        for watch in self.watches.values() {
-            watch.user.watches.set(0);
-        }
-        *self = Self {
-            limits: self.limits,
-            ..Self::default()
-        };
+    /// Stops all renewals, and schedules the closing of their connections.
+    pub fn abandon_all(&mut self) {
+        self.abandoned.extend(self.clients.keys());
+        self.gone.extend(self.clients.drain());
+    }
+
+    /// The next connection to close after [`abandon_all`](Self::abandon_all).
+    pub fn take_abandoned(&mut self) -> Option<ClientId> {
+        self.abandoned.pop()
+    }
+
+    /// The open connections that watch a hold.
+    pub fn watchers(&self, lock: Lock<'_>, token: Token) -> Vec<ClientId> {
+        let watches = self.watches.range(all_of(lock, token));
+        watches
+            .map(|((_, _, client), _)| *client)
+            .filter(|client| self.clients.contains_key(client))
+            .collect()
     }
 
     /// Ends one watch.
@@ -481,7 +495,8 @@ mod tests {
         assert_eq!(room(&table, 3, 10, 2), Ok(()));
         add(&mut table, 3, 3);
         assert_eq!(room(&table, 4, 10, 2), full("lock.max-watches-per-user"));
-        table.clear();
+        table.abandon_all();
+        table.forget_gone(10);
         assert_eq!(room(&table, 4, 10, 2), Ok(()));
     }
 

@@ -59,6 +59,7 @@ required! {
     RedisModule_CreateCommand,
     RedisModule_CreateString,
     RedisModule_CreateTimer,
+    RedisModule_DeauthenticateAndCloseClient,
     RedisModule_DeleteKey,
     RedisModule_EventLoopAdd,
     RedisModule_EventLoopDel,

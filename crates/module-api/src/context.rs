@@ -59,6 +59,12 @@ impl Context<'_> {
         unsafe { api!(RedisModule_GetClientId(self.as_raw())) }
     }
 
+    /// Closes a connection, if it exists, before the server reads its next command.
+    pub fn close_client(self, id: u64) {
+        // SAFETY: the context is alive. The server only marks the client here, and frees it later.
+        unsafe { api!(RedisModule_DeauthenticateAndCloseClient(self.as_raw(), id)) };
+    }
+
     /// Runs `look` with the name of the ACL user whose command this is; empty where the server knows of none.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
         // SAFETY: the context is alive, and frees no strings by itself. This one is the caller's.

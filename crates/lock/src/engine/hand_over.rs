@@ -114,7 +114,7 @@ impl<C: Client> Engine<C> {
             };
             if let Some(waiter) = self.waits.take_head(name) {
                 self.steps = self.steps.saturating_sub(waiter.places);
-                refuse(waiter, refusal);
+                refuse(keys, waiter, refusal);
             }
         }
         false
@@ -147,17 +147,17 @@ impl<C: Client> Engine<C> {
                 // This is about the user of the head alone.
                 Err((lock, Refusal::NotPermitted)) => {
                     if let Some(waiter) = self.waits.take_head(&lock) {
-                        refuse(waiter, Refusal::NotPermitted);
+                        refuse(keys, waiter, Refusal::NotPermitted);
                     }
                     Next::HeadIsGone
                 }
                 Err((lock, refusal)) => {
-                    self.refuse_all(&lock, &refusal);
+                    self.refuse_all(keys, &lock, &refusal);
                     Next::HeadIsGone
                 }
             },
             Err(refusal) => {
-                self.refuse_all(name, &refusal);
+                self.refuse_all(keys, name, &refusal);
                 Next::Nobody
             }
         }
@@ -277,7 +277,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Sends those away who wait for a lock.
-    fn refuse_all(&mut self, name: &LockName, refusal: &Refusal) {
+    fn refuse_all(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
         while self.steps > 0
             && let Some(waiter) = self.waits.take_head(name)
         {
@@ -287,7 +287,7 @@ impl<C: Client> Engine<C> {
                 Refusal::Ask(_) if waiter.places > 1 => Refusal::TryAgain,
                 refusal => refusal.clone(),
             };
-            refuse(waiter, refusal);
+            refuse(keys, waiter, refusal);
         }
         self.waits.look_again(name.clone());
     }
@@ -329,9 +329,22 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Sends a waiter away.
-pub(super) fn refuse<C: Client>(waiter: Waiter<C>, refusal: Refusal) {
+/// Sends a waiter away. The client of a kept place is notified, and learns the reason when it asks again.
+pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
+    // Nothing is published for a user that has lost its rights.
+    if refusal != Refusal::NotPermitted {
+        notify(keys, &waiter);
+    }
     if let Some(client) = waiter.patience.into_client() {
         client.answer(Answer::Refused(refusal));
+    }
+}
+
+/// Tells the client of a kept place to ask again, unless it is waiting for a reply.
+pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
+    if let Some(kept) = waiter.patience.unattended()
+        && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)
+    {
+        keys.publish(channel, id.as_request());
     }
 }

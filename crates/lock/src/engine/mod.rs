@@ -14,6 +14,7 @@ mod renew;
 mod requests;
 mod timers;
 mod waiting;
+mod watching;
 
 pub use requests::{Caller, Lease, Outcome, Request, Timeout, Wait};
 
@@ -43,7 +44,7 @@ pub struct Engine<C: Client> {
     /// Everybody who waits.
     pub waits: WaitTable<C>,
     /// The places that were kept when this server became a replica, until they are removed.
-    retired: WaitTable<C>,
+    retired: Vec<WaitTable<C>>,
     /// Holds that are renewed here for as long as their connection lives.
     pub watches: WatchTable,
     pub limits: Limits,
@@ -64,7 +65,7 @@ impl<C: Client> Default for Engine<C> {
         Self {
             fence: Fence::default(),
             waits: WaitTable::default(),
-            retired: WaitTable::default(),
+            retired: Vec::new(),
             watches: WatchTable::default(),
             // Until there are settings, nobody can wait.
             limits: Limits::default(),

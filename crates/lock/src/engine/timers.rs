@@ -2,13 +2,10 @@
 
 use super::{Engine, SLICE};
 use crate::delivery::Answer;
-use crate::keyspace::{Keyspace, LockEvent};
-use crate::name::LockName;
+use crate::keyspace::Keyspace;
 use crate::queue::{Client, TimedOut};
-use crate::rules::Asker;
 use crate::time::{Now, SteadyMillis};
 use crate::wakeup::Wakeup;
-use crate::watchdog::{Due, Lost, Watch};
 
 impl<C: Client> Engine<C> {
     /// When something is to be done next.
@@ -20,7 +17,10 @@ impl<C: Client> Engine<C> {
             .and_at(renewal)
             .and_at(grants.map(SteadyMillis::as_micros));
         Wakeup {
-            at_once: waits.at_once || self.watches.has_gone() || !self.undelivered.is_empty(),
+            at_once: waits.at_once
+                || self.watches.has_gone()
+                || !self.undelivered.is_empty()
+                || !self.retired.is_empty(),
             ..wakeup
         }
     }
@@ -30,6 +30,12 @@ impl<C: Client> Engine<C> {
     pub fn is_behind(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
         wakeup.at_once || wakeup.steady.is_some_and(|at| at <= now.steady)
+    }
+
+    /// Whether the watchdog has work left, which it does even while the server refuses writes.
+    pub fn has_due_watches(&self, now: Now) -> bool {
+        let next = self.watches.next_due();
+        next.is_some_and(|at| at <= now.steady.as_millis())
     }
 
     /// Answers those whose time is over.
@@ -65,6 +71,14 @@ impl<C: Client> Engine<C> {
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
             self.end_quiet();
         }
+        self.drop_retired(keys);
+        let accepts_writes = self.offer_due(keys, now);
+        self.renew_watched(keys, now);
+        accepts_writes
+    }
+
+    /// Passes on the locks that may be free. False if the server accepts no writes now.
+    fn offer_due(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.steps = SLICE;
         if let Some(hold) = self.undelivered.last() {
             if !keys.accepts_writes(hold.lock.as_lock()) {
@@ -84,59 +98,6 @@ impl<C: Client> Engine<C> {
             }
             self.offer(keys, &name, now);
         }
-        self.renew_watched(keys, now);
         true
-    }
-
-    /// Renews the leases that are due. A hold that is gone is not taken back: its watch ends.
-    fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
-        // Those who have left many watches behind take no time from those who are there.
-        self.watches.forget_gone(SLICE);
-        for _ in 0..SLICE {
-            let steady = now.steady.as_millis();
-            let Some((name, watch, due)) = self.watches.take_due(steady, self.max_ttl) else {
-                break;
-            };
-            match due {
-                Due::Renewal => self.renew_one(keys, &name, &watch, now),
-                Due::End => {
-                    keys.watch_ended(name.as_lock(), watch.owner.as_owner(), LockEvent::Unwatched);
-                }
-                Due::Gone => {}
-            }
-        }
-    }
-
-    /// Renews one lease, or finds that it is lost. While the server refuses writes the lease runs on, and the
-    /// next attempt comes after a third of what is left of it.
-    fn renew_one(&mut self, keys: &mut impl Keyspace, name: &LockName, watch: &Watch, now: Now) {
-        let lock = name.as_lock();
-        let owner = watch.owner.as_owner();
-        let wall = now.wall.as_millis();
-        let accepts_writes = keys.accepts_writes(lock);
-        // What is no lock any more is a lost lock too.
-        let (renewal, deadline) = match keys.state(lock, Asker::of(owner), wall) {
-            Ok(state) => (
-                watch.renew(&state, wall),
-                state.own(owner).and_then(|own| own.deadline),
-            ),
-            Err(_) => (Err(Lost), None),
-        };
-        match renewal {
-            Ok(None) => {}
-            Ok(Some(_)) if !accepts_writes => {
-                self.lease_changed(keys, lock, Some(watch.token), deadline, now);
-            }
-            Ok(Some(deadline)) => {
-                self.stats.watchdog_renewals += 1;
-                keys.renew(lock, owner, deadline);
-                self.lease_changed(keys, lock, None, Some(deadline), now);
-            }
-            Err(Lost) => {
-                self.stats.lost += 1;
-                keys.watch_ended(lock, owner, LockEvent::Lost);
-                self.watches.end_hold(lock, Some(watch.token));
-            }
-        }
     }
 }

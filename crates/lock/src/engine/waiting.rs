@@ -1,7 +1,7 @@
 //! Requests that cannot have their lock at once.
 
 use super::hand_over::refuse;
-use super::{Caller, Engine, Outcome, Request, Wait};
+use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
 use crate::deadlock::{Asking, cycle, own_cycle};
 use crate::delivery::{Answer, Grant};
 use crate::holders::Holder;
@@ -15,11 +15,8 @@ use crate::refusal::Refusal;
 use crate::replays::{Did, Subject};
 use crate::rules::{Acquire, LockState, Mode};
 use crate::time::{Now, SteadyMillis};
-use std::mem;
 use std::rc::Rc;
-
-/// How many places are removed in one go after this server became a replica: a millisecond's work at most.
-const RETIRED_AT_ONCE: usize = 500;
+use std::{iter, mem};
 
 /// A lock that a request may have to wait for, as it was found.
 pub(super) struct Found {
@@ -235,22 +232,30 @@ impl<C: Client> Engine<C> {
     pub fn demote(&mut self) {
         self.quiet = Quiet::default();
         self.undelivered.clear();
-        self.watches.clear();
+        self.watches.abandon_all();
+        self.watches.forget_gone(SLICE);
         while let Some(waiter) = self.waits.take_blocked() {
-            refuse(waiter, Refusal::Demoted);
+            if let Some(client) = waiter.patience.into_client() {
+                client.answer(Answer::Refused(Refusal::Demoted));
+            }
         }
-        while self.retired.take_any().is_some() {}
-        self.retired = mem::take(&mut self.waits);
+        if !self.waits.is_empty() {
+            self.retired.push(mem::take(&mut self.waits));
+        }
+    }
+
+    /// Removes a slice of the places that were kept before a demotion, and notifies their clients.
+    pub(super) fn drop_retired(&mut self, keys: &mut impl Keyspace) {
+        if let Some(table) = self.retired.last_mut() {
+            for waiter in iter::from_fn(|| table.take_any()).take(SLICE) {
+                refuse(keys, waiter, Refusal::Demoted);
+            }
+        }
+        self.retired.pop_if(|table| table.is_empty());
     }
 
     /// Gives memory back that is not needed any more. To be called now and then.
     pub fn give_back(&mut self, now: Now) {
-        for _ in 0..RETIRED_AT_ONCE {
-            if self.retired.take_any().is_none() {
-                break;
-            }
-        }
-        self.retired.give_back();
         self.waits.give_back();
         self.replays.give_back(now.steady.as_millis());
     }

@@ -1384,7 +1384,8 @@ mod tests {
             let refused = mem::take(&mut server.inbox.borrow_mut().refused);
             assert_eq!(refused, [(3, Refusal::Demoted)]);
             assert!(server.engine.waits.is_empty());
-            server.engine.give_back(at(0));
+            server.run(at(0));
+            assert_eq!(mem::take(&mut server.keys.published).len(), 1);
         }
     }
 

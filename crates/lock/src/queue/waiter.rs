@@ -68,7 +68,15 @@ impl<C> Patience<C> {
     /// Whether it is a kept place that has expired. The timer removes it, which can be a little
     /// later.
     pub(crate) fn is_abandoned(&self, now: SteadyMillis) -> bool {
-        matches!(self, Self::Kept(kept) if kept.poll.is_none() && kept.until <= now)
+        self.unattended().is_some_and(|kept| kept.until <= now)
+    }
+
+    /// The kept place, if no client is waiting for its reply.
+    pub(crate) fn unattended(&self) -> Option<&Kept<C>> {
+        match self {
+            Self::Kept(kept) if kept.poll.is_none() => Some(kept),
+            _ => None,
+        }
     }
 
     /// The client that is to be answered when the wait is over.
