@@ -1,4 +1,5 @@
-//! `LOCK.RACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [WATCHDOG] [REQID id]`
+//! `LOCK.RACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [WATCHDOG] [REQID id]
+//! [TOKEN token]`
 
 use super::acquire::acquire;
 use crate::error::Error;
@@ -15,7 +16,7 @@ impl Command<Locks> for ReentrantAcquire {
         summary: c"Acquires a lock, or adds one hold if the owner has it already",
         complexity: c"O(1)",
         arity: -4,
-        flags: c"write deny-oom fast blocking",
+        flags: c"write fast blocking",
         tips: None,
         keys: KeySpec::First(KeyUse::Insert),
         args: &[
@@ -27,6 +28,7 @@ impl Command<Locks> for ReentrantAcquire {
             ArgSpec::option(c"NOTIFY", c"channel", ArgKind::Text),
             ArgSpec::word(c"WATCHDOG", c"watchdog"),
             ArgSpec::option(c"REQID", c"id", ArgKind::Text),
+            ArgSpec::option(c"TOKEN", c"token", ArgKind::Integer),
         ],
     };
 
@@ -37,6 +39,7 @@ impl Command<Locks> for ReentrantAcquire {
             Word::Notify,
             Word::Watchdog,
             Word::Request,
+            Word::Token,
         ];
         acquire(ctx, args, module, &words, true)
     }

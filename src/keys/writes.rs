@@ -28,3 +28,13 @@ pub(super) fn ask(ctx: Context<'_>, key: &[u8]) -> Answer {
         _ => Answer::Yes,
     }
 }
+
+/// Whether the server would refuse a command that needs memory. Being over `maxmemory` is not enough, since it may
+/// still be evicting. So the server is asked, by such a command that changes nothing.
+pub(crate) fn is_out_of_memory(ctx: Context<'_>, key: &[u8]) -> bool {
+    ctx.is_out_of_memory()
+        && matches!(
+            call(ctx, c"SETRANGE", c"ME", &[key, b"0", b""]),
+            Value::Error(text, _) if !text.starts_with(b"WRONGTYPE")
+        )
+}

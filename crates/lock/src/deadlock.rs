@@ -207,6 +207,7 @@ impl<C: Client> Search<'_, C> {
         for (lock, place) in self.table.waits_of(holder).take(self.left) {
             if let Some(waiter) = self.table.waiter(place)
                 && lock.db == db
+                && !self.table.held_back.contains(&place)
                 && waiter.user.name() == self.asking.user.name()
             {
                 self.waits.push_back(Wait {

@@ -7,6 +7,7 @@ use super::fence::Token;
 use super::name::{LockName, Locks};
 use super::record::{OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
+use super::unclaimed::Rank;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -29,8 +30,8 @@ pub struct Grant {
     pub token: Token,
     pub(super) locks: Locks,
     pub(super) request: Option<RequestIdBuf>,
-    /// For how many milliseconds the hold is kept for a request that may ask again.
-    pub(super) keep_ms: Option<u64>,
+    /// For a request that may ask again: how many milliseconds its place is kept, and its rank.
+    pub(super) place: Option<(u64, Rank)>,
     pub(super) claim: Claim,
 }
 
@@ -47,6 +48,11 @@ impl Grant {
 pub(super) struct Claim(Rc<Cell<bool>>);
 
 impl Claim {
+    /// For a hold that a client may know of already, and that is therefore never returned.
+    pub(super) fn told() -> Self {
+        Self(Rc::new(Cell::new(true)))
+    }
+
     /// Whether this was the last client that could be told, and none was.
     fn is_void(&self) -> bool {
         Rc::strong_count(&self.0) == 1 && !self.0.get()
@@ -59,7 +65,8 @@ pub(super) struct Undelivered {
     pub(super) lock: LockName,
     pub(super) owner: OwnerBuf,
     pub(super) token: Token,
-    pub(super) keep_ms: Option<u64>,
+    pub(super) request: Option<RequestIdBuf>,
+    pub(super) place: Option<(u64, Rank)>,
 }
 
 /// Grants whose clients have not been told yet. The server does so before it sleeps again.
@@ -100,7 +107,8 @@ impl InFlight {
             owner,
             token,
             locks,
-            keep_ms,
+            request,
+            place,
             ..
         } = grant;
         let locks = if is_lost { locks } else { Locks::new() };
@@ -108,7 +116,8 @@ impl InFlight {
             lock,
             owner: owner.clone(),
             token,
-            keep_ms,
+            request: request.clone(),
+            place,
         })
     }
 }

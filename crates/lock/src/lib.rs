@@ -29,6 +29,7 @@ pub mod rules;
 pub mod share;
 pub mod stats;
 pub mod time;
+pub mod unclaimed;
 pub mod users;
 pub mod wakeup;
 pub mod watchdog;

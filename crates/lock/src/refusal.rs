@@ -25,6 +25,9 @@ pub enum Refusal {
     Quiet(u64),
     #[error("ERR ttl is longer than lock.max-ttl allows")]
     TtlOverMax,
+    /// In the server's own words.
+    #[error("OOM command not allowed when used memory > 'maxmemory'.")]
+    OutOfMemory,
     #[error("ERR as many leases are renewed here as {0} allows")]
     TooManyWatches(&'static str),
     #[error("ERR too many connections have the lease of this hold renewed")]

@@ -1,7 +1,7 @@
 //! Requests for locks.
 
-use super::waiting::Found;
-use super::{Caller, Engine, Outcome, Request, SLICE, observe};
+use super::waiting::{Arrival, Found};
+use super::{Caller, Engine, Outcome, Request, SLICE, Wait, observe};
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
@@ -37,10 +37,25 @@ impl<C: Client> Engine<C> {
         }
         let state = keys.state(lock, asked.asker(), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
+        if request.held_by.is_some()
+            && !state
+                .own(owner)
+                .is_some_and(|own| own.is_by(request.held_by))
+        {
+            self.stats.refusals += 1;
+            return Ok(Outcome::Busy);
+        }
+        let rank = match (request.wait, asked.request) {
+            (Wait::Keep { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, steady),
+            _ => None,
+        };
         // Nobody can overtake while one has the lock alone.
         let is_exclusive = matches!(state, LockState::Exclusive(_));
-        let is_queued = !is_exclusive && self.waits.waiting_for(lock) > 0;
-        let decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
+        let is_queued = !is_exclusive && self.waits.has_ahead(lock, rank);
+        let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
+        if request.is_out_of_memory && rank.is_none() {
+            decision = self.without_memory(lock, request, decision)?;
+        }
         if let Acquired::Reentered(token, _) | Acquired::Repeated(token, _) = &decision
             && request.watch
         {
@@ -49,53 +64,55 @@ impl<C: Client> Engine<C> {
         }
         let quiet_ms = self.quiet.left(now);
         let token = match decision {
-            Acquired::Granted(..) if quiet_ms > 0 => {
-                if request.wait.is_over(caller) {
+            Acquired::Granted(..) | Acquired::Reentered(..) | Acquired::Repeated(..)
+                if quiet_ms > 0 && request.held_by.is_none() =>
+            {
+                if request.is_over(caller) {
                     return Err(Refusal::Quiet(quiet_ms));
                 }
+                let arrival = Arrival {
+                    rank,
+                    is_held_back: !matches!(decision, Acquired::Granted(..)),
+                };
                 let found = Found::new(&state, owner);
-                return self.wait(keys, &[(lock, found)], request, now, caller);
+                return self.wait(keys, &[(lock, found)], request, arrival, now, caller);
             }
             Acquired::Granted(token, write) => {
                 self.stats.grants += 1;
                 self.fence.granted(lock, token, now.wall);
                 keys.grant(lock, owner, asked.request, token, &write);
                 keys.notify(lock, LockEvent::Acquired);
+                // The queue behind its rank has to learn of the new holder.
+                if let Some(name) = rank.and_then(|_| self.waits.name(lock)) {
+                    self.waits.look_again(name);
+                }
                 token
             }
             Acquired::Reentered(token, put) => {
-                self.stats.reentries += 1;
-                keys.put(lock, &put);
-                keys.notify(lock, LockEvent::Reentered);
-                self.lease_changed(keys, lock, Some(token), put.deadline, now);
+                self.reenter(keys, lock, token, &put, now);
                 token
             }
-            Acquired::Repeated(token, lease) => {
-                self.stats.repetitions += 1;
-                if let Some(id) = asked.request {
-                    self.in_flight.repeat(token, id);
-                }
-                // The owner is told of its hold now, so that is not returned any more.
-                self.undelivered.retain(|hold| {
-                    (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
-                });
-                if let Some(lease) = lease {
-                    keys.renew(lock, owner, lease);
-                    self.lease_changed(keys, lock, Some(token), Some(lease), now);
-                }
+            Acquired::Repeated(token, _) => {
+                let current = state.own(owner).and_then(|own| own.deadline);
+                self.repeat(keys, lock, &asked, token, current, now);
                 token
             }
             Acquired::Busy => {
                 if self.is_turned_away(request, caller) {
                     return Ok(Outcome::Busy);
                 }
+                let arrival = Arrival {
+                    rank,
+                    is_held_back: false,
+                };
                 let found = Found::new(&state, owner);
-                return self.wait(keys, &[(lock, found)], request, now, caller);
+                return self.wait(keys, &[(lock, found)], request, arrival, now, caller);
             }
             Acquired::TooManyHolds => return Err(Refusal::TooManyHolds),
             Acquired::NoTokenLeft => return Err(Refusal::NoTokenLeft),
         };
         if let Some(id) = asked.request {
+            self.leave_held_back(lock, &asked);
             let did = Did::Acquire(token);
             self.replays
                 .note(lock, owner, Subject::Acquire(id), did, steady);
@@ -104,6 +121,23 @@ impl<C: Client> Engine<C> {
             self.watch(lock, owner, token, asked.ttl, now, caller);
         }
         Ok(Outcome::Granted(token))
+    }
+
+    /// Restricts a decision to what a full server allows: claiming, keeping and giving up a place.
+    fn without_memory(
+        &self,
+        lock: Lock<'_>,
+        request: &Request<'_>,
+        decision: Acquired,
+    ) -> Result<Acquired, Refusal> {
+        match (decision, request.wait) {
+            (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
+            (_, Wait::GiveUp) => Ok(Acquired::Busy),
+            (decision, Wait::Keep { .. }) if self.place_of(lock, &request.asked).is_some() => {
+                Ok(decision)
+            }
+            _ => Err(Refusal::OutOfMemory),
+        }
     }
 
     /// A request for several locks: it is granted all of them or none.
@@ -133,14 +167,14 @@ impl<C: Client> Engine<C> {
             found.push((*lock, Found::new(&state, asked.owner)));
         }
         let quiet_ms = self.quiet.left(now);
-        if are_free && quiet_ms > 0 && request.wait.is_over(caller) {
+        if are_free && quiet_ms > 0 && request.is_over(caller) {
             return Err(Refusal::Quiet(quiet_ms));
         }
         if !are_free || quiet_ms > 0 {
             if self.is_turned_away(request, caller) {
                 return Ok(Outcome::Busy);
             }
-            return self.wait(keys, &found, request, now, caller);
+            return self.wait(keys, &found, request, Arrival::default(), now, caller);
         }
         // One grant, of which each key gets a copy.
         let token = self.fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;

@@ -1,18 +1,15 @@
 //! Passing locks on to those who wait.
 
 use super::Engine;
-use crate::delivery::{Answer, Claim, Grant, Undelivered};
+use super::deliver::{GrantedPlace, refuse};
+use crate::delivery::Claim;
 use crate::keyspace::{Keyspace, LockEvent};
-use crate::lease::Ttl;
 use crate::name::{Lock, LockName};
-use crate::queue::{Client, HandOver, Kept, Offer, Patience, Ticket, Waiter};
+use crate::queue::{Client, HandOver, Offer, Ticket, Waiter};
 use crate::refusal::Refusal;
-use crate::replays::{Did, Subject};
-use crate::rules::{Asker, LockState, Released, Renewed, Write, release, renew};
+use crate::rules::{LockState, Write};
 use crate::time::Now;
-use crate::watchdog::Watch;
 use smallvec::SmallVec;
-use std::rc::Rc;
 
 /// What there is to do after an offer.
 enum Next {
@@ -35,12 +32,14 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(name) else {
                 return;
             };
-            let asked = head.asked(now.steady.as_millis());
-            let offer = match keys.state(lock, asked.asker(), now.wall.as_millis()) {
+            let offer = match keys.state(lock, head.asker(), now.wall.as_millis()) {
                 Ok(LockState::Free) => None,
                 Ok(state) => {
                     super::observe(&mut self.fence, &state, now);
-                    Some(self.waits.offer(name, &state, false, now, &mut self.fence))
+                    Some(
+                        self.waits
+                            .offer(name, &state, false, now, self.max_ttl, &mut self.fence),
+                    )
                 }
                 Err(refusal) => Some(Err(refusal)),
             };
@@ -50,7 +49,8 @@ impl<C: Client> Engine<C> {
                     return Err(elsewhere);
                 }
                 let state = LockState::Free;
-                self.waits.offer(name, &state, false, now, &mut self.fence)
+                self.waits
+                    .offer(name, &state, false, now, self.max_ttl, &mut self.fence)
             });
             match self.settle(keys, name, offer, now) {
                 Next::Shared | Next::HeadIsGone => {}
@@ -66,9 +66,14 @@ impl<C: Client> Engine<C> {
         };
         // The key has the record of the last holder until somebody else's is written over it.
         while self.has_permitted_head(keys, &name, now) {
-            let offer = self
-                .waits
-                .offer(&name, &LockState::Free, true, now, &mut self.fence);
+            let offer = self.waits.offer(
+                &name,
+                &LockState::Free,
+                true,
+                now,
+                self.max_ttl,
+                &mut self.fence,
+            );
             match self.settle(keys, &name, offer, now) {
                 Next::Nobody => break,
                 Next::Taken => return,
@@ -98,18 +103,7 @@ impl<C: Client> Engine<C> {
                 self.waits.take_head(name);
                 continue;
             }
-            let refusal = if !self.max_ttl.allows(head.ttl) {
-                Refusal::TtlOverMax
-            } else if !keys.permits(head.user.name(), name.as_lock()) {
-                Refusal::NotPermitted
-            } else if head.watch
-                && let (client, user) = (head.client_id, &head.user)
-                // Others may have used up the room since it began to wait.
-                && let Err(refusal) =
-                    (self.watches).check_limits(client, user, head.ttl, head.places)
-            {
-                refusal
-            } else {
+            let Err(refusal) = self.check_waiter(keys, name.as_lock(), head) else {
                 return true;
             };
             if let Some(waiter) = self.waits.take_head(name) {
@@ -118,6 +112,24 @@ impl<C: Client> Engine<C> {
             }
         }
         false
+    }
+
+    /// Checks again what may have changed while a request waited.
+    pub(super) fn check_waiter(
+        &self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        waiter: &Waiter<C>,
+    ) -> Result<(), Refusal> {
+        self.check_ttl(waiter.ttl)?;
+        if !keys.permits(waiter.user.name(), lock) {
+            return Err(Refusal::NotPermitted);
+        }
+        if waiter.watch {
+            self.watches
+                .check_limits(waiter.client_id, &waiter.user, waiter.ttl, waiter.places)?;
+        }
+        Ok(())
     }
 
     /// Does what came of an offer.
@@ -140,7 +152,9 @@ impl<C: Client> Engine<C> {
             }
             Ok(Offer::Several(ticket)) => match self.are_free(keys, ticket, name, now) {
                 Ok(true) => {
-                    let offer = self.waits.grant_all(ticket, now, &mut self.fence);
+                    let offer = self
+                        .waits
+                        .grant_all(ticket, now, self.max_ttl, &mut self.fence);
                     self.settle(keys, name, offer, now)
                 }
                 Ok(false) => Next::Nobody,
@@ -187,8 +201,7 @@ impl<C: Client> Engine<C> {
             if !keys.permits(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
-            let asked = head.asked(now.steady.as_millis());
-            match keys.state(lock, asked.asker(), wall) {
+            match keys.state(lock, head.asker(), wall) {
                 Ok(LockState::Free) => {}
                 Ok(state) => {
                     self.waits.note_state(&name, &state);
@@ -212,7 +225,7 @@ impl<C: Client> Engine<C> {
         self.steps = self.steps.saturating_sub(more);
         let steady = now.steady.as_millis();
         if let Some(first) = hand_over.granted.first() {
-            let asked = first.waiter.asked(steady);
+            let asked = first.waiter.asked();
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;
@@ -225,54 +238,30 @@ impl<C: Client> Engine<C> {
                 keys.notify(lock, LockEvent::HandedOver);
             }
         }
+        // With further requests of the owner it is a re-entry or a copy, whose lease no claim may shorten.
+        if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks)
+            && let Some(kept) = only.waiter.patience.unattended()
+            && let Some(id) = &only.waiter.request
+        {
+            let place = GrantedPlace {
+                lock: passed.name.as_lock(),
+                owner: only.waiter.owner.as_owner(),
+                request: id.as_request(),
+                rank: only.rank,
+                keep_ms: kept.until.0.saturating_sub(steady.0),
+            };
+            self.await_claim(&place, token, passed.write.deadline(), steady);
+        }
         let mut claims: SmallVec<[Claim; 1]> = SmallVec::new();
         for granted in hand_over.granted {
-            let waiter = granted.waiter;
-            self.stats
-                .waits
-                .record(steady.0.saturating_sub(waiter.since.0));
-            if let Some(id) = &waiter.request {
-                let request = Subject::Acquire(id.as_request());
-                for lock in &granted.locks {
-                    let (lock, owner) = (lock.as_lock(), waiter.owner.as_owner());
-                    self.replays
-                        .note(lock, owner, request, Did::Acquire(token), steady);
+            let hold = granted.hold;
+            let claim = || {
+                if claims.len() <= hold {
+                    claims.resize_with(hold + 1, Claim::default);
                 }
-            }
-            if waiter.watch {
-                for lock in &granted.locks {
-                    let (owner, user) = (waiter.owner.clone(), Rc::clone(&waiter.user));
-                    let watch = Watch::new(owner, token, waiter.ttl, user);
-                    self.watches
-                        .watch(lock.clone(), waiter.client_id, watch, steady);
-                }
-            }
-            let (client, keep_ms) = match waiter.patience {
-                Patience::Blocked(client, _) => (client, None),
-                Patience::Kept(Kept {
-                    keep_ms,
-                    poll: Some((client, _)),
-                    ..
-                }) => (client, Some(keep_ms)),
-                Patience::Kept(Kept { channel, .. }) => {
-                    if let (Some(channel), Some(id)) = (channel, &waiter.request) {
-                        keys.publish(&channel, id.as_request());
-                    }
-                    continue;
-                }
+                claims.get(hold).cloned().unwrap_or_default()
             };
-            if claims.len() <= granted.hold {
-                claims.resize_with(granted.hold + 1, Claim::default);
-            }
-            self.in_flight.add();
-            client.answer(Answer::Granted(Grant {
-                owner: waiter.owner,
-                token,
-                locks: granted.locks,
-                request: waiter.request,
-                keep_ms,
-                claim: claims.get(granted.hold).cloned().unwrap_or_default(),
-            }));
+            self.deliver(keys, granted, token, claim, steady);
         }
     }
 
@@ -290,61 +279,5 @@ impl<C: Client> Engine<C> {
             refuse(keys, waiter, refusal);
         }
         self.waits.look_again(name.clone());
-    }
-
-    /// Ends holds, of one lock or of all, whose client was gone before it could be told that it has them. A request that
-    /// may ask again finds its hold for as long as its place would have been kept. If the owner has more holds, it was
-    /// told how long they last, so the lease stays as it is.
-    pub(super) fn return_undelivered(
-        &mut self,
-        keys: &mut impl Keyspace,
-        of: Option<Lock<'_>>,
-        now: Now,
-    ) {
-        let is_due = |hold: &Undelivered| of.is_none_or(|lock| hold.lock.as_lock() == lock);
-        while self.steps > 0
-            && let Some(index) = self.undelivered.iter().rposition(is_due)
-        {
-            let hold = self.undelivered.remove(index);
-            self.steps -= 1;
-            self.stats.undelivered += 1;
-            let (lock, owner) = (hold.lock.as_lock(), hold.owner.as_owner());
-            let Ok(state) = keys.state(lock, Asker::of(owner), now.wall.as_millis()) else {
-                continue;
-            };
-            let token = Some(hold.token);
-            if let Some(keep_ms) = hold.keep_ms {
-                let keep = Ttl::clamped(keep_ms);
-                let has_more = matches!(&state, LockState::Exclusive(hold) if hold.holds > 1);
-                if !has_more
-                    && let Renewed::Until(_, deadline) = renew(&state, owner, token, keep, now.wall)
-                {
-                    keys.renew(lock, owner, deadline);
-                    self.lease_changed(keys, lock, token, Some(deadline), now);
-                }
-            } else if let Released::Ended(token, remainder) = release(&state, owner, token) {
-                self.end_hold(keys, lock, owner, token, remainder, now);
-            }
-        }
-    }
-}
-
-/// Sends a waiter away. The client of a kept place is notified, and learns the reason when it asks again.
-pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
-    // Nothing is published for a user that has lost its rights.
-    if refusal != Refusal::NotPermitted {
-        notify(keys, &waiter);
-    }
-    if let Some(client) = waiter.patience.into_client() {
-        client.answer(Answer::Refused(refusal));
-    }
-}
-
-/// Tells the client of a kept place to ask again, unless it is waiting for a reply.
-pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
-    if let Some(kept) = waiter.patience.unattended()
-        && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)
-    {
-        keys.publish(channel, id.as_request());
     }
 }

@@ -8,7 +8,9 @@
 //! [at once](Engine::next_wakeup), and the server serves others in between.
 
 mod acquire;
+mod deliver;
 mod hand_over;
+mod reentry;
 mod release;
 mod renew;
 mod requests;
@@ -31,6 +33,7 @@ use crate::replays::Replays;
 use crate::rules::{Asker, LockState};
 use crate::stats::Stats;
 use crate::time::Now;
+use crate::unclaimed::Unclaimed;
 use crate::users::Users;
 use crate::watchdog::{Watch, WatchTable};
 
@@ -54,6 +57,7 @@ pub struct Engine<C: Client> {
     pub stats: Stats,
     users: Users,
     replays: Replays,
+    unclaimed: Unclaimed,
     in_flight: InFlight,
     undelivered: Vec<Undelivered>,
     /// How many steps are left of the present slice.
@@ -74,6 +78,7 @@ impl<C: Client> Default for Engine<C> {
             stats: Stats::default(),
             users: Users::default(),
             replays: Replays::default(),
+            unclaimed: Unclaimed::default(),
             in_flight: InFlight::default(),
             undelivered: Vec::new(),
             steps: 0,

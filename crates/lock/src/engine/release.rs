@@ -108,6 +108,9 @@ impl<C: Client> Engine<C> {
         remainder: Remainder,
         now: Now,
     ) {
+        if let Some(token) = token {
+            self.unclaimed.remove(token);
+        }
         match remainder {
             Remainder::Free => {
                 self.watches.end_hold(lock, token);

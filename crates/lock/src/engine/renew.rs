@@ -63,6 +63,9 @@ impl<C: Client> Engine<C> {
                         .check_watchers(lock, token, caller.client_id())?;
                 }
                 self.stats.renewals += 1;
+                if let Some(token) = token {
+                    self.unclaimed.remove(token);
+                }
                 keys.renew(lock, lease.owner, deadline);
                 keys.notify(lock, LockEvent::Renewed);
                 self.lease_changed(keys, lock, token, Some(deadline), now);

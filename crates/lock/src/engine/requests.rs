@@ -61,17 +61,6 @@ pub enum Wait<'a> {
     GiveUp,
 }
 
-impl Wait<'_> {
-    /// Whether the request is over if it cannot have the lock at once.
-    pub(super) fn is_over(self, caller: &impl Caller) -> bool {
-        match self {
-            Self::No => true,
-            Self::Block(_) => !caller.may_block(),
-            Self::Keep { .. } | Self::GiveUp => false,
-        }
-    }
-}
-
 /// A request for a lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
@@ -79,6 +68,22 @@ pub struct Request<'a> {
     pub wait: Wait<'a>,
     /// Whether the watchdog is to renew the lease for as long as the connection lives.
     pub watch: bool,
+    /// The token of the hold to re-enter. With it the request is never a new grant, and never waits.
+    pub held_by: Option<Token>,
+    /// Whether the server's memory is full. Then only a request that has a place or a grant already goes on.
+    pub is_out_of_memory: bool,
+}
+
+impl Request<'_> {
+    /// Whether the request is over if it cannot have the lock at once.
+    pub(super) fn is_over(&self, caller: &impl Caller) -> bool {
+        match self.wait {
+            _ if self.held_by.is_some() => true,
+            Wait::No => true,
+            Wait::Block(_) => !caller.may_block(),
+            Wait::Keep { .. } | Wait::GiveUp => false,
+        }
+    }
 }
 
 /// What came of a request.

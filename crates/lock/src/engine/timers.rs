@@ -16,8 +16,11 @@ impl<C: Client> Engine<C> {
         let wakeup = waits
             .and_at(renewal)
             .and_at(grants.map(SteadyMillis::as_micros));
+        let may_resume =
+            !self.waits.held_back.is_empty() && grants.is_none() && !self.quiet.is_suspended();
         Wakeup {
             at_once: waits.at_once
+                || may_resume
                 || self.watches.has_gone()
                 || !self.undelivered.is_empty()
                 || !self.retired.is_empty(),
@@ -85,6 +88,9 @@ impl<C: Client> Engine<C> {
                 return false;
             }
             self.return_undelivered(keys, None, now);
+        }
+        if !self.resume_held_back(keys, now) {
+            return false;
         }
         // Each of them once: the server's own clock stands still meanwhile, so a lease that has expired
         // by ours may not have by its own, and is looked at again when the timer goes off next.

@@ -1,13 +1,13 @@
 //! Requests that cannot have their lock at once.
 
-use super::hand_over::refuse;
+use super::deliver::refuse;
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
 use crate::deadlock::{Asking, cycle, own_cycle};
 use crate::delivery::{Answer, Grant};
 use crate::holders::Holder;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
-use crate::name::{Lock, Locks};
+use crate::name::{Lock, LockName, Locks};
 use crate::queue::{Client, Kept, Patience, Ticket, Waiter};
 use crate::quiet::Quiet;
 use crate::record::{Owner, OwnerBuf, RequestIdBuf};
@@ -15,8 +15,12 @@ use crate::refusal::Refusal;
 use crate::replays::{Did, Subject};
 use crate::rules::{Acquire, LockState, Mode};
 use crate::time::{Now, SteadyMillis};
+use crate::unclaimed::{Rank, Unclaimed};
 use std::rc::Rc;
 use std::{iter, mem};
+
+/// How many unclaimed grants are forgotten in one go: a millisecond's work at most.
+const EXPIRED_AT_ONCE: usize = 1_000;
 
 /// A lock that a request may have to wait for, as it was found.
 pub(super) struct Found {
@@ -36,6 +40,15 @@ impl Found {
     }
 }
 
+/// How a request enters the queue.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Arrival {
+    /// The rank that its place kept after an [unclaimed grant](crate::unclaimed).
+    pub(super) rank: Option<Rank>,
+    /// Whether its owner holds the lock, and only the quiet time is in the way.
+    pub(super) is_held_back: bool,
+}
+
 impl<C: Client> Engine<C> {
     /// Whether a request is over because it cannot have its locks at once.
     pub(super) fn is_turned_away(
@@ -43,7 +56,7 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         caller: &impl Caller<Client = C>,
     ) -> bool {
-        let is_over = request.wait.is_over(caller);
+        let is_over = request.is_over(caller);
         self.stats.refusals += u64::from(is_over);
         is_over
     }
@@ -54,6 +67,7 @@ impl<C: Client> Engine<C> {
         keys: &mut impl Keyspace,
         found: &[(Lock<'_>, Found)],
         request: &Request<'_>,
+        arrival: Arrival,
         now: Now,
         caller: &impl Caller<Client = C>,
     ) -> Result<Outcome, Refusal> {
@@ -80,37 +94,31 @@ impl<C: Client> Engine<C> {
             self.waits.leave(ticket);
         }
         let user = caller.with_user(|name| self.users.named(name));
-        let deadlock = if let Some((lock, _)) = found.iter().find(|(_, found)| found.is_own) {
-            Some(own_cycle(asked.owner, lock.key))
-        } else {
-            let asking = Asking {
-                owner: &owner,
-                user: &user,
-                mode: asked.mode,
-                now: now.wall.as_millis(),
-            };
-            cycle(&self.waits, keys, &asking, &locks)
-        };
-        if let Some(cycle) = deadlock {
-            self.stats.deadlocks += 1;
-            if let Some((lock, _)) = found.first() {
-                keys.notify(*lock, LockEvent::Deadlock);
-            }
-            return Err(Refusal::Deadlock(cycle));
-        }
         let client_id = caller.client_id();
-        let keeper = is_kept.then_some(client_id);
-        let is_reentrant = asked.mode == Mode::Exclusive { reentrant: true };
-        let of_owner = (is_reentrant || asked.request.is_some()).then_some(&owner);
-        let room = self
-            .waits
-            .check_room(&locks, of_owner, &user, keeper, &self.limits);
-        self.stats.queue_full += u64::from(room.is_err());
-        room?;
+        // A place that kept its rank passed these checks when it arrived.
+        if arrival.rank.is_none() {
+            if !arrival.is_held_back {
+                let asking = Asking {
+                    owner: &owner,
+                    user: &user,
+                    mode: asked.mode,
+                    now: now.wall.as_millis(),
+                };
+                self.check_deadlock(keys, found, &asking, &locks)?;
+            }
+            let keeper = is_kept.then_some(client_id);
+            let is_reentrant = asked.mode == Mode::Exclusive { reentrant: true };
+            let of_owner = (is_reentrant || asked.request.is_some()).then_some(&owner);
+            let room = self
+                .waits
+                .check_room(&locks, of_owner, &user, keeper, &self.limits);
+            self.stats.queue_full += u64::from(room.is_err());
+            room?;
+        }
         let Some((patience, outcome)) = self.patience(request, steady, caller) else {
             return Ok(Outcome::Waits);
         };
-        self.waits.join(
+        let ticket = self.waits.join(
             locks.clone(),
             Waiter {
                 owner,
@@ -121,16 +129,48 @@ impl<C: Client> Engine<C> {
                 watch: request.watch,
                 client_id,
                 user,
-                since: steady,
+                since: arrival.rank.map_or(steady, |rank| rank.since),
                 patience,
             },
+            arrival.rank,
         );
+        if arrival.is_held_back {
+            self.waits.held_back.insert(ticket);
+        }
         for (name, (_, found)) in locks.iter().zip(found) {
             self.waits.note_holder(name, found.holder.clone());
             self.waits.note_deadline(name, found.next_expiry);
         }
         self.stats.waiters_peak = self.stats.waiters_peak.max(self.waits.len());
         Ok(outcome)
+    }
+
+    /// Refuses a request that would wait for its own owner.
+    fn check_deadlock(
+        &mut self,
+        keys: &mut impl Keyspace,
+        found: &[(Lock<'_>, Found)],
+        asking: &Asking<'_>,
+        locks: &[LockName],
+    ) -> Result<(), Refusal> {
+        let deadlock = match found.iter().find(|(_, found)| found.is_own) {
+            Some((lock, _)) => Some(own_cycle(asking.owner.as_owner(), lock.key)),
+            None => cycle(&self.waits, keys, asking, locks),
+        };
+        let Some(cycle) = deadlock else {
+            return Ok(());
+        };
+        self.stats.deadlocks += 1;
+        if let Some((lock, _)) = found.first() {
+            keys.notify(*lock, LockEvent::Deadlock);
+        }
+        Err(Refusal::Deadlock(cycle))
+    }
+
+    /// The kept place of a request.
+    pub(super) fn place_of(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Option<Ticket> {
+        let name = self.waits.name(lock)?;
+        self.waits.find(&name, &asked.owner.into(), asked.request?)
     }
 
     /// How a request waits, with its client blocked if that is part of it. `None` if the server would not block it.
@@ -204,8 +244,7 @@ impl<C: Client> Engine<C> {
         let owner = asked.owner;
         self.replays
             .note(*lock, owner, Subject::Acquire(id), Did::End, now);
-        if let Some(name) = self.waits.name(*lock)
-            && let Some(ticket) = self.waits.find(&name, &owner.into(), id)
+        if let Some(ticket) = self.place_of(*lock, asked)
             && let Some(waiter) = self.waits.leave(ticket)
             && let Some(client) = waiter.patience.into_client()
         {
@@ -232,6 +271,7 @@ impl<C: Client> Engine<C> {
     pub fn demote(&mut self) {
         self.quiet = Quiet::default();
         self.undelivered.clear();
+        self.unclaimed = Unclaimed::default();
         self.watches.abandon_all();
         self.watches.forget_gone(SLICE);
         while let Some(waiter) = self.waits.take_blocked() {
@@ -256,6 +296,8 @@ impl<C: Client> Engine<C> {
 
     /// Gives memory back that is not needed any more. To be called now and then.
     pub fn give_back(&mut self, now: Now) {
+        self.unclaimed
+            .expire(now.steady.as_millis(), EXPIRED_AT_ONCE);
         self.waits.give_back();
         self.replays.give_back(now.steady.as_millis());
     }

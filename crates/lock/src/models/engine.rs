@@ -24,6 +24,8 @@ use std::rc::Rc;
 
 const LOCKS: u8 = 3;
 const OWNERS: [&str; 5] = ["a", "b", "c", "d", "e"];
+/// The longest ttl of a request in a history. Some places are kept for longer.
+const MAX_TTL: u64 = 39;
 const LIMITS: Limits = Limits {
     total: 9,
     per_lock: 5,
@@ -134,7 +136,8 @@ impl From<[u8; 8]> for Wish {
                 0 => Way::No,
                 1 | 2 => Way::Block(None),
                 3 if request.is_some() => Way::GiveUp,
-                4 | 5 if request.is_some() => Way::Keep(time, None),
+                4 if request.is_some() => Way::Keep(time, None),
+                5 if request.is_some() => Way::Keep(time * 8, None),
                 6 if request.is_some() => Way::Keep(time, Some(time / 2 + 1)),
                 _ => Way::Block(Some(time)),
             },
@@ -283,6 +286,8 @@ impl Server {
                 },
             },
             watch: self.watches,
+            held_by: None,
+            is_out_of_memory: false,
         };
         let locks: Vec<[u8; 1]> = wish.locks.iter().map(|lock| [*lock]).collect();
         let locks: Vec<Lock<'_>> = locks.iter().map(|key| Lock { db: 0, key }).collect();
@@ -385,6 +390,10 @@ struct ModelWaiter {
     until: Option<u64>,
     /// Until when its question waits for an answer, if its place is kept.
     poll: Option<u64>,
+    /// The number of the request with which it first arrived.
+    rank: u32,
+    /// Whether it is a re-entry or a copy that arrived in a quiet time.
+    is_held_back: bool,
 }
 
 impl ModelWaiter {
@@ -395,10 +404,9 @@ impl ModelWaiter {
     /// For how long it gets the lock.
     fn ttl(&self, steady: u64) -> i64 {
         match (self.wish.way, self.poll) {
-            (Way::Keep(keep, _), Some(_)) => self.wish.ttl.max(keep.cast_signed()),
             (Way::Keep(..), None) => {
                 let left = self.until.expect("a place is kept for a time");
-                left.saturating_sub(steady).max(1).cast_signed()
+                left.saturating_sub(steady).clamp(1, MAX_TTL).cast_signed()
             }
             _ => self.wish.ttl,
         }
@@ -407,7 +415,7 @@ impl ModelWaiter {
 
 type RequestKey = (u8, &'static str, u8);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Model {
     holders: BTreeMap<u8, Vec<ModelHolder>>,
     /// In order of arrival.
@@ -418,6 +426,10 @@ struct Model {
     requests: BTreeMap<RequestKey, u32>,
     /// Grants that their owners have ended, each for one lock, and requests that gave up.
     ended: BTreeSet<(u8, u32)>,
+    /// Until when each grant to a kept place awaits its first claim.
+    unclaimed: BTreeMap<u32, u64>,
+    /// The grant and the rank of places whose lease was capped.
+    ranks: BTreeMap<RequestKey, (u32, u32)>,
     wall: i64,
     steady: u64,
     /// Until when nobody is granted anything.
@@ -489,7 +501,13 @@ impl Model {
                 self.requests.insert(key, holder.grant);
             }
         }
-        holder.until = holder.until.max(until);
+        let unclaimed = self.unclaimed.remove(&holder.grant);
+        let is_first_claim = is_repeated && unclaimed.is_some_and(|end| self.steady < end);
+        holder.until = if is_first_claim {
+            until
+        } else {
+            holder.until.max(until)
+        };
         true
     }
 
@@ -531,6 +549,7 @@ impl Model {
             self.waiters.retain(|waiter| waiter.id != head.id);
             self.give(&head.wish, head.ttl(self.steady));
             self.told.push(Told::Granted(head.id));
+            let others = self.waiters.len();
             for lock in &head.wish.locks {
                 for waiter in self.waiters.clone() {
                     if waiter.wish.owner == head.wish.owner
@@ -541,6 +560,37 @@ impl Model {
                         self.told.push(Told::Granted(waiter.id));
                     }
                 }
+            }
+            if let (true, None, Some(until), Some(request)) =
+                (head.is_kept(), head.poll, head.until, head.wish.request)
+                && self.waiters.len() == others
+            {
+                self.unclaimed.insert(self.grants, until);
+                if until > self.steady + MAX_TTL {
+                    let key = (lock, head.wish.owner, request);
+                    self.ranks.insert(key, (self.grants, head.rank));
+                }
+            }
+        }
+    }
+
+    /// Whether [`try_again`](Self::try_again) would succeed.
+    fn holds_already(&self, wish: &Wish) -> bool {
+        self.clone().try_again(wish, wish.ttl, true)
+    }
+
+    /// Grants what a quiet time held back. A kept place without a client is only told to ask again.
+    fn resume(&mut self) {
+        while !self.is_quiet()
+            && let Some(place) = self.waiters.iter().position(|waiter| waiter.is_held_back)
+        {
+            self.waiters[place].is_held_back = false;
+            if self.holds_already(&self.waiters[place].wish) {
+                let waiter = self.waiters.remove(place);
+                if !waiter.is_kept() || waiter.poll.is_some() {
+                    self.try_again(&waiter.wish, waiter.wish.ttl, true);
+                }
+                self.told.push(Told::Granted(waiter.id));
             }
         }
     }
@@ -582,6 +632,7 @@ impl Model {
                 || seen.insert(owner)
                     && self.waiters.iter().any(|waiter| {
                         waiter.wish.owner == owner
+                            && !waiter.is_held_back
                             && self.leads_to(asker, &waiter.wish, Some(waiter.id), seen)
                     })
         })
@@ -608,8 +659,21 @@ impl Model {
         if granted.is_some_and(|grant| self.ended.contains(&grant)) {
             return Reply::Ended;
         }
-        let is_queued = wish.locks.iter().any(|lock| self.queue(*lock).count() > 0);
-        if self.try_again(&wish, wish.ttl, true) {
+        let rank = key
+            .filter(|_| matches!(wish.way, Way::Keep(..)))
+            .and_then(|key| self.ranks.remove(&key))
+            .filter(|(grant, _)| self.unclaimed.get(grant) > Some(&self.steady))
+            .map(|(_, rank)| rank);
+        let is_ahead = |waiter: &ModelWaiter| waiter.rank < rank.unwrap_or(id);
+        let is_queued = wish
+            .locks
+            .iter()
+            .any(|lock| self.queue(*lock).any(is_ahead));
+        let is_held_back = self.is_quiet() && self.holds_already(&wish);
+        if is_held_back && wish.way == Way::No {
+            return Reply::Quiet;
+        }
+        if !is_held_back && self.try_again(&wish, wish.ttl, true) {
             return Reply::Granted;
         }
         if !is_queued && wish.locks.iter().all(|lock| self.has_room(&wish, *lock)) {
@@ -660,7 +724,7 @@ impl Model {
             (waiter.until, waiter.poll) = (until, poll);
             return reply;
         }
-        if self.is_deadlock(&wish) {
+        if rank.is_none() && !is_held_back && self.is_deadlock(&wish) {
             return Reply::Deadlock;
         }
         let places: usize = self
@@ -669,7 +733,9 @@ impl Model {
             .map(|waiter| waiter.wish.locks.len())
             .sum();
         let is_long = |lock: &u8| self.queue(*lock).count() as u64 >= LIMITS.per_lock;
-        if (places + wish.locks.len()) as u64 > LIMITS.total || wish.locks.iter().any(is_long) {
+        let is_full =
+            (places + wish.locks.len()) as u64 > LIMITS.total || wish.locks.iter().any(is_long);
+        if rank.is_none() && is_full {
             return Reply::QueueFull;
         }
         self.waiters.push(ModelWaiter {
@@ -677,7 +743,10 @@ impl Model {
             wish,
             until,
             poll,
+            rank: rank.unwrap_or(id),
+            is_held_back,
         });
+        self.waiters.sort_by_key(|waiter| waiter.rank);
         reply
     }
 
@@ -702,6 +771,7 @@ impl Model {
                 }
             }
         }
+        self.resume();
         for lock in 0..LOCKS {
             self.settle(lock);
         }
@@ -757,6 +827,7 @@ impl Pair {
                     let index = usize::from(index) % holders.len();
                     let holder = &mut holders[index];
                     let (name, grant) = (holder.owner, holder.grant);
+                    self.model.unclaimed.remove(&grant);
                     let may_return = holder.is_shared || holder.request.is_some();
                     if holder.holds > 1 {
                         holder.holds -= 1;
@@ -776,6 +847,7 @@ impl Pair {
                     let index = usize::from(index) % holders.len();
                     let holder = &mut holders[index];
                     holder.until = wall + i64::from(ttl);
+                    self.model.unclaimed.remove(&holder.grant);
                     let lease = crate::engine::Lease {
                         owner: owner(holder.owner),
                         ttl: Ttl::from_millis(ttl.into()).expect("in range"),
@@ -913,7 +985,7 @@ impl Pair {
             let wants_one = head.is_some_and(|head| head.wish.locks.len() == 1);
             let may_be_free = !wants_one || self.model.is_quiet();
             prop_assert!(may_be_free || !self.model.of(lock).is_empty());
-            let holders: BTreeSet<&str> = self.model.of(lock).iter().map(|h| h.owner).collect();
+            let holders = self.model.of(lock);
             for name in OWNERS {
                 let asker = crate::rules::Asker::of(owner(name));
                 let lock = Lock {
@@ -921,8 +993,13 @@ impl Pair {
                     key: &[lock],
                 };
                 let state = self.server.keys.state(lock, asker, now.wall.as_millis());
-                let holds = state.is_ok_and(|state| state.own(owner(name)).is_some());
-                prop_assert_eq!(holds, holders.contains(name), "{} holds it", name);
+                let lease = state
+                    .ok()
+                    .and_then(|state| state.own(owner(name)))
+                    .map(|own| own.deadline);
+                let holder = holders.iter().find(|holder| holder.owner == name);
+                let expected = holder.map(|holder| Some(Deadline(holder.until)));
+                prop_assert_eq!(lease, expected, "the lease of {}", name);
             }
         }
         Ok(())
@@ -933,6 +1010,8 @@ impl Pair {
 pub fn check(history: impl IntoIterator<Item = Op>) -> Result<(), TestCaseError> {
     let mut pair = Pair::default();
     pair.model.wall = 1_000_000;
+    let start = pair.now().steady.as_millis();
+    pair.server.engine.max_ttl.set(MAX_TTL, start);
     for (id, op) in (0u32..).zip(history) {
         pair.act(id, op)?;
         pair.run();

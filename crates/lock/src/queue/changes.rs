@@ -5,16 +5,20 @@ use crate::lease::Ttl;
 use crate::name::{LockName, Locks};
 use crate::rules::Mode;
 use crate::time::SteadyMillis;
+use crate::unclaimed::Rank;
 use crate::watchdog::ClientId;
 use std::mem;
 use std::rc::Rc;
 
 /// Joining and leaving.
 impl<C: Client> WaitTable<C> {
-    /// Puts a request at the end of the queue of each of its locks.
-    pub fn join(&mut self, locks: Locks, waiter: Waiter<C>) -> Ticket {
-        let ticket = Ticket(self.next_ticket);
+    /// Puts a request at the end of the queue of each of its locks, or back to the rank that it kept.
+    pub fn join(&mut self, locks: Locks, waiter: Waiter<C>, rank: Option<Rank>) -> Ticket {
+        let ticket = Ticket(rank.map_or(self.next_ticket, |rank| rank.number));
         self.next_ticket += 1;
+        if rank.is_some() {
+            locks.iter().for_each(|name| self.reset_head(name));
+        }
         let is_alone = matches!(waiter.mode, Mode::Exclusive { .. });
         for name in &locks {
             self.owners.insert(&waiter.owner, name, ticket);
@@ -46,6 +50,16 @@ impl<C: Client> WaitTable<C> {
         };
         self.waiters.insert(ticket, Box::new(entry));
         ticket
+    }
+
+    /// Makes the first request of a queue check again which queues it heads, since another may get ahead of it.
+    fn reset_head(&mut self, name: &LockName) {
+        let queue = self.queue(name.as_lock());
+        if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
+            && let Some(entry) = self.waiters.get_mut(&head)
+        {
+            entry.progress.headed = 0;
+        }
     }
 
     /// Removes a waiter from its queues, wherever it is. `None` if it no longer waits.
@@ -194,6 +208,7 @@ impl<C: Client> WaitTable<C> {
     /// Removes a waiter from its queues.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Entry<C>> {
         let entry = self.waiters.remove(&ticket)?;
+        self.held_back.remove(&ticket);
         for name in &entry.locks {
             self.owners.remove(&entry.waiter.owner, name, ticket);
             let Some(queue) = self.queue_mut(name) else {

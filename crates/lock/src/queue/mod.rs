@@ -34,6 +34,7 @@ use crate::owners::Owners;
 use crate::record::{OwnerBuf, RequestId, RequestIdBuf};
 use crate::refusal::Refusal;
 use crate::time::{SteadyMillis, UnixMicros, UnixMillis};
+use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
 use foldhash::HashMap;
@@ -54,7 +55,7 @@ struct Entry<C> {
 #[derive(Debug, Default)]
 struct Progress {
     /// Of how many locks, counted from the first, it heads the queue. It stays there until it
-    /// leaves.
+    /// leaves, or a place returns to its rank.
     headed: usize,
     /// The lock that was last found to be held. It is checked first.
     held: usize,
@@ -133,6 +134,8 @@ pub struct WaitTable<C: Client> {
     /// changing some locks over and over.
     marked: BTreeMap<u64, LockName>,
     next_mark: u64,
+    /// Re-entries and copies that wait for the end of a quiet time, and not for their lock.
+    pub(crate) held_back: BTreeSet<Ticket>,
     sweep: Option<Sweep>,
     next_ticket: u64,
 }
@@ -152,6 +155,7 @@ impl<C: Client> Default for WaitTable<C> {
             timeouts: BTreeSet::new(),
             marked: BTreeMap::new(),
             next_mark: 0,
+            held_back: BTreeSet::new(),
             sweep: None,
             next_ticket: 0,
         }
@@ -200,6 +204,12 @@ impl<C: Client> WaitTable<C> {
     /// How many requests wait for a lock.
     pub fn waiting_for(&self, lock: Lock<'_>) -> usize {
         self.queue(lock).map_or(0, |queue| queue.tickets.len())
+    }
+
+    /// Whether a request waits for a lock ahead of this rank. `None` is the end of the queue.
+    pub fn has_ahead(&self, lock: Lock<'_>, rank: Option<Rank>) -> bool {
+        let head = self.queue(lock).and_then(|queue| queue.tickets.first());
+        head.is_some_and(|head| rank.is_none_or(|rank| head.0 < rank.number))
     }
 
     /// The requests that wait for a lock, in the order in which they will be granted.

@@ -4,9 +4,11 @@ use super::{Client, Ticket, WaitTable, Waiter};
 use crate::fence::{Fence, Token};
 use crate::holders::Holder;
 use crate::name::{LockName, Locks};
+use crate::quiet::MaxTtl;
 use crate::refusal::Refusal;
 use crate::rules::{Acquired, Hold, LockState, Mode, Write, acquire, grant_under, lease};
 use crate::time::Now;
+use crate::unclaimed::Rank;
 use smallvec::SmallVec;
 use std::fmt::Debug;
 
@@ -50,6 +52,7 @@ pub struct Passed {
 /// A request that was granted.
 #[derive(Debug)]
 pub struct Granted<C> {
+    pub rank: Rank,
     pub waiter: Waiter<C>,
     pub locks: Locks,
     /// The number of its hold among those granted to the owner together, from 0. Copies of a
@@ -70,6 +73,7 @@ impl<C: Client> WaitTable<C> {
         state: &LockState<'_>,
         is_released: bool,
         now: Now,
+        max_ttl: MaxTtl,
         fence: &mut Fence,
     ) -> Result<Offer<C>, Refusal> {
         self.unmark(name);
@@ -102,7 +106,7 @@ impl<C: Client> WaitTable<C> {
             self.note_state(name, state);
             return Ok(Offer::Declined);
         }
-        let asked = head.waiter.asked(now.steady.as_millis());
+        let asked = head.waiter.granted(now.steady.as_millis(), max_ttl);
         match acquire(state, &asked, false, now.wall, fence) {
             Acquired::Granted(token, write) => {
                 let passed = Passed {
@@ -110,7 +114,14 @@ impl<C: Client> WaitTable<C> {
                     write,
                     after_expiry,
                 };
-                Ok(self.accept(ticket, token, SmallVec::from_iter([passed]), now, fence))
+                Ok(self.accept(
+                    ticket,
+                    token,
+                    SmallVec::from_iter([passed]),
+                    now,
+                    max_ttl,
+                    fence,
+                ))
             }
             Acquired::NoTokenLeft => Err(Refusal::NoTokenLeft),
             // A free lock would have been granted, so somebody has a share.
@@ -127,6 +138,7 @@ impl<C: Client> WaitTable<C> {
         &mut self,
         ticket: Ticket,
         now: Now,
+        max_ttl: MaxTtl,
         fence: &mut Fence,
     ) -> Result<Offer<C>, Refusal> {
         let Some(entry) = self.waiters.get(&ticket) else {
@@ -134,7 +146,7 @@ impl<C: Client> WaitTable<C> {
         };
         // One grant and one token: each lock gets a copy of the record.
         let token = fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
-        let asked = entry.waiter.asked(now.steady.as_millis());
+        let asked = entry.waiter.asked();
         let locks = entry
             .locks
             .iter()
@@ -146,7 +158,7 @@ impl<C: Client> WaitTable<C> {
                     .is_some_and(|queue| queue.has_expired(now.wall)),
             })
             .collect();
-        Ok(self.accept(ticket, token, locks, now, fence))
+        Ok(self.accept(ticket, token, locks, now, max_ttl, fence))
     }
 
     /// Removes the granted request from its queues, and those that are granted with it.
@@ -156,6 +168,7 @@ impl<C: Client> WaitTable<C> {
         token: Token,
         mut locks: SmallVec<[Passed; 1]>,
         now: Now,
+        max_ttl: MaxTtl,
         fence: &mut Fence,
     ) -> Offer<C> {
         let Some(entry) = self.remove(ticket) else {
@@ -163,6 +176,7 @@ impl<C: Client> WaitTable<C> {
         };
         let owner = entry.waiter.owner.clone();
         let mut granted = SmallVec::from_iter([Granted {
+            rank: ticket.rank(entry.waiter.since),
             waiter: entry.waiter,
             locks: entry.locks,
             hold: 0,
@@ -172,7 +186,7 @@ impl<C: Client> WaitTable<C> {
                 // Nobody else waits for it.
                 continue;
             }
-            self.grant_same_owner(passed, &mut granted, now, fence);
+            self.grant_same_owner(passed, &mut granted, now, max_ttl, fence);
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
                     Write::Record(_) => Holder::One(owner.clone()),
@@ -196,6 +210,7 @@ impl<C: Client> WaitTable<C> {
         passed: &mut Passed,
         granted: &mut SmallVec<[Granted<C>; 1]>,
         now: Now,
+        max_ttl: MaxTtl,
         fence: &mut Fence,
     ) {
         let Some(owner) = granted.first().map(|first| first.waiter.owner.clone()) else {
@@ -206,15 +221,15 @@ impl<C: Client> WaitTable<C> {
             let Some(entry) = self.waiters.get(&ticket) else {
                 continue;
             };
-            let asked = entry.waiter.asked(steady);
-            if entry.locks.len() > 1 {
+            let asked = entry.waiter.granted(steady, max_ttl);
+            if entry.locks.len() > 1 || !max_ttl.allows(entry.waiter.ttl) {
                 continue;
             }
             let repeated = granted
                 .iter()
                 .rev()
                 .find(|other| {
-                    asked.request.is_some() && other.waiter.asked(steady).request == asked.request
+                    asked.request.is_some() && other.waiter.asked().request == asked.request
                 })
                 .map_or(0, |other| other.hold);
             let next = granted
@@ -240,7 +255,7 @@ impl<C: Client> WaitTable<C> {
                 }
                 Write::Share(deadline) => {
                     let is_repeated = granted.first().is_some_and(|first| {
-                        let first = first.waiter.asked(steady);
+                        let first = first.waiter.asked();
                         asked.request.is_some() && first.request == asked.request
                     });
                     if !is_repeated || !matches!(asked.mode, Mode::Shared { .. }) {
@@ -251,6 +266,7 @@ impl<C: Client> WaitTable<C> {
                 }
             };
             granted.extend(self.remove(ticket).map(|entry| Granted {
+                rank: ticket.rank(entry.waiter.since),
                 waiter: entry.waiter,
                 locks: entry.locks,
                 hold,
@@ -271,5 +287,6 @@ impl<C: Client> WaitTable<C> {
             && self.rechecks.is_empty()
             && self.timeouts.is_empty()
             && self.marked.is_empty()
+            && self.held_back.is_empty()
     }
 }

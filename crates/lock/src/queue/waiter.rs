@@ -2,9 +2,11 @@
 
 use crate::delivery::Answer;
 use crate::lease::Ttl;
+use crate::quiet::MaxTtl;
 use crate::record::{OwnerBuf, RequestIdBuf};
-use crate::rules::{Acquire, Mode};
+use crate::rules::{Acquire, Asker, Mode};
 use crate::time::SteadyMillis;
+use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
 use std::fmt::Debug;
@@ -20,6 +22,13 @@ impl Ticket {
     pub(crate) const FIRST: Self = Self(0);
     /// The highest.
     pub(crate) const LAST: Self = Self(u64::MAX);
+
+    pub(crate) fn rank(self, since: SteadyMillis) -> Rank {
+        Rank {
+            number: self.0,
+            since,
+        }
+    }
 }
 
 /// A client that is blocked until it is answered.
@@ -117,18 +126,28 @@ pub struct Waiter<C> {
 }
 
 impl<C> Waiter<C> {
-    /// What it asked for. A kept place whose client is not waiting for an answer gets the lock for
-    /// its keep time only. A client that still wants the lock asks again, and gets the whole lease
-    /// then.
-    pub fn asked(&self, now: SteadyMillis) -> Acquire<'_> {
-        let ttl = match &self.patience {
-            Patience::Blocked(..) => self.ttl,
-            Patience::Kept(kept) if kept.poll.is_some() => self.ttl.max(Ttl::clamped(kept.keep_ms)),
-            Patience::Kept(kept) => Ttl::clamped(kept.until.0.saturating_sub(now.0)),
-        };
+    /// For whom the state of its lock is to be read.
+    pub fn asker(&self) -> Asker<'_> {
+        self.asked().asker()
+    }
+
+    /// What it is granted. A kept place whose client is not waiting for a reply gets a
+    /// [provisional lease](crate::unclaimed).
+    pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
+        let ttl = self.patience.unattended().map_or(self.ttl, |kept| {
+            max_ttl.clamp(Ttl::clamped(kept.until.0.saturating_sub(now.0)))
+        });
+        Acquire {
+            ttl,
+            ..self.asked()
+        }
+    }
+
+    /// What it asked for.
+    pub fn asked(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner.as_owner(),
-            ttl,
+            ttl: self.ttl,
             request: self.request.as_ref().map(RequestIdBuf::as_request),
             mode: self.mode,
             granted: None,

@@ -41,7 +41,7 @@ pub enum Mode {
 
 impl Mode {
     /// Whether it is side by side.
-    fn is_shared(self) -> bool {
+    pub(crate) fn is_shared(self) -> bool {
         matches!(self, Self::Shared { .. })
     }
 }

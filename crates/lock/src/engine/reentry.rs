@@ -1,0 +1,144 @@
+//! Requests of an owner that holds the lock already: re-entries, and copies of a granted request.
+//!
+//! In a quiet time the record of that hold may be stale: a failover can lose its release and the next grant. So these
+//! requests are held back like grants, unless they prove their hold by its token. A stale record expires before the
+//! quiet time ends. If the record is still there then, the requests are granted ahead of the queue, which waits for
+//! their owner.
+
+use super::Engine;
+use super::deliver::{notify, refuse};
+use crate::delivery::{Answer, Claim};
+use crate::fence::Token;
+use crate::keyspace::{Keyspace, LockEvent};
+use crate::lease::Deadline;
+use crate::name::{Lock, LockName, Locks};
+use crate::queue::{Client, Granted, Ticket};
+use crate::refusal::Refusal;
+use crate::replays::Did;
+use crate::rules::{self, Acquire, Acquired, Put};
+use crate::time::Now;
+
+impl<C: Client> Engine<C> {
+    /// Writes a re-entry.
+    pub(super) fn reenter(
+        &mut self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        token: Token,
+        put: &Put,
+        now: Now,
+    ) {
+        self.stats.reentries += 1;
+        self.unclaimed.remove(token);
+        keys.put(lock, put);
+        keys.notify(lock, LockEvent::Reentered);
+        self.lease_changed(keys, lock, Some(token), put.deadline, now);
+    }
+
+    /// Starts the lease anew for a copy of a granted request. Only the first claim of a kept place can shorten the
+    /// `current` one.
+    pub(super) fn repeat(
+        &mut self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+        token: Token,
+        current: Option<Deadline>,
+        now: Now,
+    ) {
+        let owner = asked.owner;
+        self.stats.repetitions += 1;
+        if let Some(id) = asked.request {
+            self.in_flight.repeat(token, id);
+        }
+        // The owner is told of its hold now, so that is not returned any more.
+        self.undelivered.retain(|hold| {
+            (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
+        });
+        let lease = rules::lease(asked.mode.is_shared(), asked.ttl, now.wall.as_millis());
+        let is_first_claim = self.unclaimed.claim(token, current, now.steady.as_millis());
+        if is_first_claim || current.is_some_and(|current| lease > current) {
+            keys.renew(lock, owner, lease);
+            self.lease_changed(keys, lock, Some(token), Some(lease), now);
+        }
+    }
+
+    /// Removes the held-back place of a request that was just granted without it.
+    pub(super) fn leave_held_back(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
+        if !self.waits.held_back.is_empty()
+            && let Some(ticket) = self.place_of(lock, asked)
+            && self.waits.held_back.contains(&ticket)
+            && let Some(waiter) = self.waits.leave(ticket)
+            && let Some(client) = waiter.patience.into_client()
+        {
+            client.answer(Answer::Queued);
+        }
+    }
+
+    /// Decides a slice of the requests that a quiet time held back. False if the server accepts no writes now.
+    pub(super) fn resume_held_back(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
+        while self.steps > 0
+            && let Some(&ticket) = self.waits.held_back.first()
+            && self.quiet.left(now) == 0
+        {
+            if let Some(name) = self.waits.wanted(ticket, 0).cloned() {
+                if !keys.accepts_writes(name.as_lock()) {
+                    return false;
+                }
+                self.resume(keys, ticket, &name, now);
+            }
+            self.waits.held_back.remove(&ticket);
+            self.steps -= 1;
+        }
+        true
+    }
+
+    /// Decides one of them. If its owner's hold is gone, it stays in the queue like any other request.
+    fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
+        let (lock, steady) = (name.as_lock(), now.steady.as_millis());
+        let Some(waiter) = self.waits.waiter(ticket) else {
+            return;
+        };
+        let mut asked = waiter.asked();
+        if let Some(id) = asked.request
+            && let Some(Did::Acquire(token)) = self.replays.acquire(lock, asked.owner, id, steady)
+        {
+            asked.granted = Some(token);
+        }
+        let Ok(state) = keys.state(lock, asked.asker(), now.wall.as_millis()) else {
+            return;
+        };
+        let current = state.own(asked.owner).and_then(|own| own.deadline);
+        let decision = match rules::acquire(&state, &asked, true, now.wall, &mut self.fence) {
+            Acquired::Reentered(token, put) => Ok((token, Some(put))),
+            Acquired::Repeated(token, _) => Ok((token, None)),
+            Acquired::TooManyHolds => Err(Refusal::TooManyHolds),
+            _ => return,
+        };
+        let Some(waiter) = self.waits.leave(ticket) else {
+            return;
+        };
+        // A re-entry for a client that never asks again would not be released.
+        if waiter.patience.unattended().is_some() {
+            return notify(keys, &waiter);
+        }
+        let (token, claim) = match self.check_waiter(keys, lock, &waiter).and(decision) {
+            Ok((token, Some(put))) => {
+                self.reenter(keys, lock, token, &put, now);
+                (token, Claim::default())
+            }
+            Ok((token, None)) => {
+                self.repeat(keys, lock, &waiter.asked(), token, current, now);
+                (token, Claim::told())
+            }
+            Err(refusal) => return refuse(keys, waiter, refusal),
+        };
+        let granted = Granted {
+            rank: ticket.rank(waiter.since),
+            waiter,
+            locks: Locks::from_iter([name.clone()]),
+            hold: 0,
+        };
+        self.deliver(keys, granted, token, || claim, steady);
+    }
+}
