@@ -13,6 +13,7 @@
 //! - A cycle that closes by a grant, and not by a request, is not looked for.
 //! - The search ends without a verdict after [`MAX_STEPS`] steps.
 
+use super::delivery::Undelivered;
 use super::holders::Holder;
 use super::keyspace::Keyspace;
 use super::name::LockName;
@@ -60,6 +61,7 @@ struct Step {
 /// Describes the cycle that a request for `locks` would close; `None` when there is none.
 pub(super) fn cycle<C: Client>(
     table: &WaitTable<C>,
+    undelivered: &[Undelivered],
     keys: &mut impl Keyspace,
     asking: &Asking<'_>,
     locks: &[LockName],
@@ -69,6 +71,7 @@ pub(super) fn cycle<C: Client>(
     }
     let mut search = Search {
         table,
+        undelivered,
         asking,
         steps: Vec::new(),
         seen: HashSet::new(),
@@ -112,6 +115,7 @@ fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: U
 
 struct Search<'a, C: Client> {
     table: &'a WaitTable<C>,
+    undelivered: &'a [Undelivered],
     asking: &'a Asking<'a>,
     steps: Vec<Step>,
     /// The owners whose waits are followed.
@@ -135,7 +139,8 @@ impl<C: Client> Search<'_, C> {
                 .cloned();
             if wait.place.is_none() || before.is_none() {
                 for holder in self.holders(&wait, keys) {
-                    if self.lead_to(&wait, &holder, false) {
+                    if !self.is_returned(&wait.lock, &holder) && self.lead_to(&wait, &holder, false)
+                    {
                         return Some(self.describe());
                     }
                 }
@@ -145,6 +150,12 @@ impl<C: Client> Search<'_, C> {
             }
         }
         None
+    }
+
+    /// Whether the hold of an owner is about to be passed on, because its grant reached nobody.
+    fn is_returned(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
+        let mut holds = self.undelivered.iter();
+        holds.any(|hold| hold.place.is_none() && hold.lock == *lock && hold.owner == *owner)
     }
 
     /// The holders of the lock that could be part of a cycle.

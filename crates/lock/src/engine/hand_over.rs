@@ -82,6 +82,7 @@ impl<C: Client> Engine<C> {
                 Next::HeadIsGone => {}
             }
         }
+        self.waits.note_state(&name, &LockState::Free);
         keys.delete(lock);
     }
 

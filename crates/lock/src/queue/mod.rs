@@ -268,8 +268,9 @@ impl<C: Client> WaitTable<C> {
     /// Who held a lock when it was last looked at, if somebody waits for it and that lease runs on.
     pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&Holder> {
         let queue = self.queue(name.as_lock())?;
-        let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
-        (!is_over).then_some(&queue.holder)
+        // A release, and any change by others, resets the deadline until the key is read again.
+        let runs_on = queue.deadline.is_some_and(|end| !end.has_expired(now));
+        (runs_on && self.sweep.is_none()).then_some(&queue.holder)
     }
 
     /// Who holds the locks that somebody waits for.
