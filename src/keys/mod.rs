@@ -15,7 +15,7 @@ use lock::fence::Token;
 use lock::keyspace::{Keyspace, LockEvent};
 use lock::lease::Deadline;
 use lock::name::Lock;
-use lock::record::{Owner, RequestId, RequestIdBuf};
+use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{Asker, LockState, Put, Write};
 use lock::time::UnixMillis;
@@ -175,6 +175,10 @@ impl Keyspace for Keys<'_> {
 
     fn is_exclusive(&mut self, lock: Lock<'_>) -> bool {
         self.key(lock).kind() == Some(Kind::String)
+    }
+
+    fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
+        share_set::sharers(self.key(lock), limit, now)
     }
 
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline> {

@@ -6,7 +6,7 @@
 use super::key::{Holder, Holders, deadline};
 use lock::fence::Token;
 use lock::lease::Deadline;
-use lock::record::{Owner, RequestId, RequestIdBuf};
+use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{Asker, LockState, Share, Shares};
 use lock::share::{self, MARK, MAX_DEADLINE, Member};
@@ -203,6 +203,17 @@ pub(super) fn holders(
         is_shared: true,
         layout: "module",
     })
+}
+
+/// The owners that share the lock now. `None` if they are more than `limit`.
+pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
+    let (mut owners, mut seen) = (Vec::new(), 0);
+    set.walk(lasting(now), Side::Lowest, |member, _| {
+        owners.extend(share::owner_of_holder(member).map(OwnerBuf::from));
+        seen += 1;
+        seen <= limit
+    });
+    (seen <= limit).then_some(owners)
 }
 
 /// Gives an owner a share, like `ZADD`. What is no set of shares, a lock that was held alone

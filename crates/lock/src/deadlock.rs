@@ -27,6 +27,9 @@ use std::collections::{HashSet, VecDeque};
 /// The most keys and waits that a search visits.
 const MAX_STEPS: usize = 500;
 
+/// The most shared locks that are read to avoid a search.
+const MAX_SHARED_CHECKED: usize = 2;
+
 /// The most steps of a cycle that an error shows.
 const MAX_STEPS_SHOWN: usize = 8;
 
@@ -66,7 +69,7 @@ pub(super) fn cycle<C: Client>(
     asking: &Asking<'_>,
     locks: &[LockName],
 ) -> Option<String> {
-    if !is_waited_for(table, keys, asking) {
+    if !may_be_waited_for(table, keys, asking) {
         return None;
     }
     let mut search = Search {
@@ -94,18 +97,17 @@ pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
     format!("{owner} waits for {} held by {owner}", printable(lock))
 }
 
-/// Whether the asker holds a lock that somebody waits for.
-fn is_waited_for<C: Client>(
+/// False if the asker is known to hold no lock that somebody waits for. Among many shared locks, finding that out
+/// costs more than the search.
+fn may_be_waited_for<C: Client>(
     table: &WaitTable<C>,
     keys: &mut impl Keyspace,
     asking: &Asking<'_>,
 ) -> bool {
+    let mut shared = table.holders().shared();
     table.holders().has(asking.owner)
-        || table
-            .holders()
-            .shared()
-            .take(MAX_STEPS)
-            .any(|lock| has_share(keys, lock, asking.owner, asking.now))
+        || shared.len() > MAX_SHARED_CHECKED
+        || shared.any(|lock| has_share(keys, lock, asking.owner, asking.now))
 }
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
@@ -182,6 +184,12 @@ impl<C: Client> Search<'_, C> {
                 }
                 if shares.own.is_some() {
                     return vec![self.asking.owner.clone()];
+                }
+                // Only holders that wait matter. Go through the shorter list: holders, or waiters.
+                let limit = self.left.min(self.table.len());
+                if let Some(holders) = keys.sharers(wait.lock.as_lock(), limit, self.asking.now) {
+                    self.left -= holders.len();
+                    return holders;
                 }
                 let mut sharing = Vec::new();
                 for owner in self.table.owners() {

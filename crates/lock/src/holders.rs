@@ -6,8 +6,7 @@
 use super::name::LockName;
 use super::record::{Owner, OwnerBuf};
 use super::rules::LockState;
-use foldhash::HashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Who holds one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,8 +51,8 @@ impl Holder {
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
-    alone: HashMap<OwnerBuf, usize>,
-    /// The contended locks that are shared.
+    alone: BTreeMap<OwnerBuf, usize>,
+    /// The shared locks that an exclusive request waits for. Other requests wait for no holder in particular.
     shared: BTreeSet<LockName>,
 }
 
@@ -63,19 +62,30 @@ impl Holders {
         self.alone.contains_key(owner)
     }
 
-    /// The contended locks that are shared.
-    pub(super) fn shared(&self) -> impl Iterator<Item = &LockName> {
+    /// The shared locks that an exclusive request waits for.
+    pub(super) fn shared(&self) -> impl ExactSizeIterator<Item = &LockName> {
         self.shared.iter()
     }
 
-    pub(super) fn add(&mut self, name: &LockName, holder: &Holder) {
+    pub(super) fn add(&mut self, name: &LockName, holder: &Holder, has_exclusive_waiter: bool) {
         match holder {
-            Holder::Unknown => {}
             Holder::One(owner) => *self.alone.entry(owner.clone()).or_default() += 1,
-            Holder::Shared => {
-                self.shared.insert(name.clone());
-            }
+            _ => self.note_waiters(name, holder, has_exclusive_waiter),
         }
+    }
+
+    /// Notes a change in the queue of a lock.
+    pub(super) fn note_waiters(
+        &mut self,
+        name: &LockName,
+        holder: &Holder,
+        has_exclusive_waiter: bool,
+    ) {
+        match holder {
+            Holder::Shared if has_exclusive_waiter => self.shared.insert(name.clone()),
+            Holder::Shared => self.shared.remove(name),
+            _ => return,
+        };
     }
 
     pub(super) fn remove(&mut self, name: &LockName, holder: &Holder) {

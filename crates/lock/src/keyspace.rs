@@ -3,7 +3,7 @@
 use super::fence::Token;
 use super::lease::Deadline;
 use super::name::Lock;
-use super::record::{Owner, RequestId};
+use super::record::{Owner, OwnerBuf, RequestId};
 use super::refusal::Refusal;
 use super::rules::{Asker, LockState, Put, Write};
 use super::time::UnixMillis;
@@ -53,6 +53,9 @@ pub trait Keyspace {
 
     /// Whether the key holds a string: then one owner has the lock alone.
     fn is_exclusive(&mut self, lock: Lock<'_>) -> bool;
+
+    /// The owners that share a lock whose state is shared. `None` if they are more than `limit`.
+    fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;
 
     /// Writes what makes `owner` a holder.
     fn grant(

@@ -106,6 +106,15 @@ impl Keyspace for Memory {
         matches!(self.get(lock), Some(Value::Text(..)))
     }
 
+    fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
+        let Value::Shares(rows) = self.get(lock)? else {
+            return None;
+        };
+        let lasting = rows.iter().filter(|row| !row.deadline.has_expired(now));
+        let owners: Vec<OwnerBuf> = lasting.map(|row| row.owner.clone()).collect();
+        (owners.len() <= limit).then_some(owners)
+    }
+
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline> {
         match self.get(lock)? {
             Value::Text(_, deadline) => *deadline,

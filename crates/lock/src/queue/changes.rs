@@ -31,6 +31,7 @@ impl<C: Client> WaitTable<C> {
             queue.tickets.insert(ticket);
             if is_alone {
                 queue.alone.insert(ticket);
+                self.holders.note_waiters(name, &queue.holder, true);
             }
             if locks.len() > 1 {
                 queue.several.insert(ticket);
@@ -211,12 +212,15 @@ impl<C: Client> WaitTable<C> {
         self.held_back.remove(&ticket);
         for name in &entry.locks {
             self.owners.remove(&entry.waiter.owner, name, ticket);
-            let Some(queue) = self.queue_mut(name) else {
+            let queues = self.queues.get_mut(&name.db);
+            let Some(queue) = queues.and_then(|queues| queues.get_mut(&name.key)) else {
                 continue;
             };
             queue.tickets.remove(&ticket);
             queue.several.remove(&ticket);
-            queue.alone.remove(&ticket);
+            if queue.alone.remove(&ticket) && queue.alone.is_empty() {
+                self.holders.note_waiters(name, &queue.holder, false);
+            }
             let len = queue.tickets.len();
             self.note_len(name, len + 1, len);
             if len == 0 {
@@ -287,22 +291,8 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Frees memory that is no longer needed after many have waited. Call it from time to time.
-    ///
-    /// Shrinking a table moves its entries, so it waits until there are few.
     pub fn give_back(&mut self) {
         self.spare = None;
-        self.queues.retain(|_, queues| {
-            let len = queues.len();
-            if len <= MOVED_AT_ONCE && queues.capacity() > SPARE_PLACES + 4 * len {
-                queues.shrink_to(2 * len);
-            }
-            len > 0
-        });
+        self.queues.retain(|_, queues| !queues.is_empty());
     }
 }
-
-/// How much spare capacity a table of queues may keep.
-const SPARE_PLACES: usize = 64;
-
-/// The most entries that are moved at once to free memory.
-const MOVED_AT_ONCE: usize = 1_000;

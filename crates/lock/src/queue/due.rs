@@ -36,7 +36,7 @@ impl<C: Client> WaitTable<C> {
             && queue.holder != holder
         {
             self.holders.remove(name, &queue.holder);
-            self.holders.add(name, &holder);
+            self.holders.add(name, &holder, !queue.alone.is_empty());
             queue.holder = holder;
         }
     }

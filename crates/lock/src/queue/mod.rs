@@ -37,7 +37,6 @@ use crate::time::{SteadyMillis, UnixMicros, UnixMillis};
 use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
-use foldhash::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
@@ -111,8 +110,8 @@ pub struct WaitTable<C: Client> {
     /// Ordered, so that neighbours in a queue are neighbours in memory. Boxed, because nearly half
     /// of the map's slots are empty.
     waiters: BTreeMap<Ticket, Box<Entry<C>>>,
-    /// Boxed, so that a growing table moves little memory.
-    queues: BTreeMap<i32, HashMap<Rc<[u8]>, Box<Queue>>>,
+    /// Trees, because a hash table grows in one step and would stall the server.
+    queues: BTreeMap<i32, BTreeMap<Rc<[u8]>, Box<Queue>>>,
     /// The last queue that became empty, for the next one: a lock that passes between two clients has a new queue each
     /// time.
     spare: Option<Box<Queue>>,
@@ -123,7 +122,7 @@ pub struct WaitTable<C: Client> {
     /// The waiters whose clients are blocked.
     blocked: BTreeMap<C::Handle, Ticket>,
     /// How many kept places each connection has asked for.
-    kept_by: HashMap<ClientId, usize>,
+    kept_by: BTreeMap<ClientId, usize>,
     /// Queues with at least two requests, by the binary logarithm of their length.
     long: BTreeMap<u32, BTreeSet<LockName>>,
     /// When each lock is checked.
@@ -149,7 +148,7 @@ impl<C: Client> Default for WaitTable<C> {
             owners: Owners::default(),
             holders: Holders::default(),
             blocked: BTreeMap::new(),
-            kept_by: HashMap::default(),
+            kept_by: BTreeMap::default(),
             long: BTreeMap::new(),
             rechecks: BTreeSet::new(),
             timeouts: BTreeSet::new(),
@@ -198,7 +197,7 @@ impl<C: Client> WaitTable<C> {
 
     /// How many locks are contended.
     pub fn contended_len(&self) -> usize {
-        self.queues.values().map(HashMap::len).sum()
+        self.queues.values().map(BTreeMap::len).sum()
     }
 
     /// How many requests wait for a lock.
