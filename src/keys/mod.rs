@@ -263,6 +263,10 @@ impl Keyspace for Keys<'_> {
             .then(|| redirection(self.ctx, lock.key))
     }
 
+    fn is_enabled(&mut self, user: &[u8]) -> bool {
+        self.ctx.is_enabled(user)
+    }
+
     fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool {
         self.ctx.may_write(user, self.key(lock).name())
     }

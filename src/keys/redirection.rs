@@ -11,13 +11,14 @@ pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let slot = slot_of(key);
     let nodes = call(ctx, c"CLUSTER", c"", &[b"NODES"]);
     let nodes = from_utf8(nodes.text()).unwrap_or_default();
+    let preferred = ctx.setting("cluster-preferred-endpoint-type");
     // If nothing is found, the client sends the command again, and the server redirects it.
-    find(nodes, slot).unwrap_or(Refusal::TryAgain)
+    find(nodes, slot, &preferred).unwrap_or(Refusal::TryAgain)
 }
 
 /// Where a slot is, or goes, by the lines of `CLUSTER NODES`:
 /// `<id> <ip:port@cport[,hostname]> <flags> <primary> <ping> <pong> <epoch> <state> <slot> ...`
-fn find(nodes: &str, slot: u16) -> Option<Refusal> {
+fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     let fields = nodes.lines().map(|line| line.split(' ').collect());
     let nodes: Vec<Vec<&str>> = fields.collect();
     let is_own = |node: &&Vec<&str>| node.get(2).is_some_and(|flags| flags.contains("myself"));
@@ -29,7 +30,7 @@ fn find(nodes: &str, slot: u16) -> Option<Refusal> {
         .find_map(|field| field.strip_prefix(&moving)?.strip_suffix(']'));
     if let Some(id) = target {
         let node = nodes.iter().find(|node| node.first() == Some(&id))?;
-        let address = endpoint(node.get(1)?)?;
+        let address = endpoint(node.get(1)?, preferred)?;
         return Some(Refusal::Ask(format!("{slot} {address}")));
     }
     let node = nodes.iter().find(|node| {
@@ -37,16 +38,20 @@ fn find(nodes: &str, slot: u16) -> Option<Refusal> {
         slots.iter().any(|range| covers(range, slot))
     })?;
     (!is_own(&node)).then_some(())?;
-    let address = endpoint(node.get(1)?)?;
+    let address = endpoint(node.get(1)?, preferred)?;
     Some(Refusal::Moved(format!("{slot} {address}")))
 }
 
-/// The address that clients connect to.
-fn endpoint(address: &str) -> Option<&str> {
-    address
-        .split('@')
-        .next()
-        .filter(|address| !address.starts_with(':'))
+/// The address that clients connect to, as the server words it for `cluster-preferred-endpoint-type`.
+fn endpoint(address: &str, preferred: &str) -> Option<String> {
+    let (ip, port) = address.split('@').next()?.rsplit_once(':')?;
+    let hostname = address.split(',').nth(1).filter(|name| !name.is_empty());
+    let host = match preferred {
+        "hostname" => hostname.unwrap_or("?"),
+        "unknown-endpoint" => "",
+        _ => ip,
+    };
+    (!ip.is_empty()).then(|| format!("{host}:{port}"))
 }
 
 /// Whether a slot is in `<slot>` or `<first>-<last>`.
@@ -66,7 +71,25 @@ c :0@0 master,noaddr - 0 1 3 connected 102
 ";
 
     #[test]
+    fn an_endpoint_is_of_the_preferred_type() {
+        for (address, preferred, expected) in [
+            ("::1:7002@17002,host.example", "ip", "::1:7002"),
+            (
+                "::1:7002@17002,host.example,shard-id=1",
+                "hostname",
+                "host.example:7002",
+            ),
+            ("::1:7002@17002,,shard-id=1", "hostname", "?:7002"),
+            ("::1:7002@17002", "hostname", "?:7002"),
+            ("::1:7002@17002,host.example", "unknown-endpoint", ":7002"),
+        ] {
+            assert_eq!(endpoint(address, preferred).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
     fn a_slot_is_where_the_cluster_says() {
+        let find = |nodes, slot| find(nodes, slot, "ip");
         let moved = |text: &str| Some(Refusal::Moved(text.to_owned()));
         assert_eq!(find(NODES, 100), moved("100 127.0.0.1:7002"));
         assert_eq!(find(NODES, 300), moved("300 127.0.0.1:7002"));

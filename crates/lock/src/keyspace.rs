@@ -103,6 +103,9 @@ pub trait Keyspace {
     /// Where a lock is if it is another server's, as an error for those who wait for it here.
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal>;
 
+    /// Whether a user can still log in.
+    fn is_enabled(&mut self, user: &[u8]) -> bool;
+
     /// Whether a user may still use a lock that it was allowed to wait for.
     fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool;
 }

@@ -212,6 +212,10 @@ impl Keyspace for Memory {
         None
     }
 
+    fn is_enabled(&mut self, _user: &[u8]) -> bool {
+        true
+    }
+
     fn permits(&mut self, _user: &[u8], _lock: Lock<'_>) -> bool {
         !self.permits_nobody
     }

@@ -1,11 +1,61 @@
 //! What the server would let an ACL user do, asked where it does not ask itself.
 
-use super::api::{OK, api};
+use super::api::{ERR, OK, api};
 use super::context::Context;
 use super::string::{OwnedStr, Str};
 use redis_module::raw;
+use std::io::{self, ErrorKind};
+use std::ptr::NonNull;
 
 impl Context<'_> {
+    /// Runs `look` with the name of the ACL user whose command this is. The name is empty for a call of another module
+    /// that has no user, and that the server therefore allows everything.
+    pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
+        // SAFETY: the context is alive, and frees no strings by itself. This one is the caller's.
+        // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if there is one.
+        let name = unsafe {
+            let mut name = api!(RedisModule_GetClientUserNameById(
+                self.as_raw(),
+                self.client_id()
+            ));
+            if name.is_null() && self.internal_client_has_user() {
+                name = api!(RedisModule_GetCurrentUserName(self.as_raw()));
+            }
+            NonNull::new(name).map(|name| OwnedStr::from_raw(name.as_ptr()))
+        };
+        look(name.as_ref().map_or(&[], |name| name.as_str().bytes()))
+    }
+
+    /// Whether the client of a script or of a module's call has a user. A call "as the user" is the only way to ask:
+    /// without one it fails before the command is looked up. Redis before 7.0.6 looks it up first.
+    fn internal_client_has_user(self) -> bool {
+        // SAFETY: the context is alive and the format takes no arguments. No command has this name, so no key is
+        // touched and there is no reply to free.
+        unsafe {
+            if api!(RedisModule_GetServerVersion()) < 0x0007_0006 {
+                return self.has_flag(raw::REDISMODULE_CTX_FLAGS_LUA);
+            }
+            api!(RedisModule_Call(
+                self.as_raw(),
+                c"no such command".as_ptr(),
+                c"C".as_ptr()
+            ));
+        }
+        io::Error::last_os_error().kind() == ErrorKind::NotFound
+    }
+
+    /// Whether an ACL user exists and is not `off`. Redis before 7.0.6 tells only the former.
+    pub fn is_enabled(self, user: &[u8]) -> bool {
+        // SAFETY: reading a pointer that the server set while loading the module, and calling it with a user that
+        // lives until this returns. The caller owns a reference to the string.
+        with_acl_user(user, |user| unsafe {
+            let rules = raw::RedisModule_GetModuleUserACLString
+                .map(|describe| OwnedStr::from_raw(describe(user)));
+            let is_off = rules.is_some_and(|rules| rules.as_str().bytes().starts_with(b"off "));
+            if is_off { ERR } else { OK }
+        })
+    }
+
     /// Whether an ACL user may write a key.
     pub fn may_write(self, user: &[u8], key: Str<'_>) -> bool {
         let flags = raw::REDISMODULE_CMD_KEY_ACCESS | raw::REDISMODULE_CMD_KEY_INSERT;
@@ -45,7 +95,8 @@ fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32
             name.as_str().as_raw()
         ));
         if user.is_null() {
-            return false;
+            // No user means no restrictions, see `with_user`.
+            return name.as_str().bytes().is_empty();
         }
         let answer = ask(user);
         api!(RedisModule_FreeModuleUser(user));

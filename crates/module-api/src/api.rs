@@ -74,6 +74,7 @@ required! {
     RedisModule_GetBlockedClientPrivateData,
     RedisModule_GetClientId,
     RedisModule_GetClientInfoById,
+    RedisModule_GetClientUserNameById,
     RedisModule_GetCommand,
     RedisModule_GetCommandKeysWithFlags,
     RedisModule_GetContextFlags,

@@ -1,7 +1,6 @@
 //! The context that the server passes to every callback.
 
 use super::api::api;
-use super::string::OwnedStr;
 use redis_module::raw;
 use scopeguard::defer;
 use std::ffi::CStr;
@@ -63,16 +62,6 @@ impl Context<'_> {
     pub fn close_client(self, id: u64) {
         // SAFETY: the context is alive. The server only marks the client here, and frees it later.
         unsafe { api!(RedisModule_DeauthenticateAndCloseClient(self.as_raw(), id)) };
-    }
-
-    /// Runs `look` with the name of the ACL user whose command this is; empty where the server knows of none.
-    pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
-        // SAFETY: the context is alive, and frees no strings by itself. This one is the caller's.
-        let name = unsafe {
-            let name = api!(RedisModule_GetCurrentUserName(self.as_raw()));
-            NonNull::new(name).map(|name| OwnedStr::from_raw(name.as_ptr()))
-        };
-        look(name.as_ref().map_or(&[], |name| name.as_str().bytes()))
     }
 
     /// A field of a section of `INFO`, if the server has it.

@@ -123,7 +123,10 @@ impl<C: Client> Engine<C> {
         waiter: &Waiter<C>,
     ) -> Result<(), Refusal> {
         self.check_ttl(waiter.ttl)?;
-        if !keys.permits(waiter.user.name(), lock) {
+        let user = waiter.user.name();
+        // The server lets the open connections of a disabled user go on. A kept place outlives them.
+        let is_disabled = waiter.patience.unattended().is_some() && !keys.is_enabled(user);
+        if is_disabled || !keys.permits(user, lock) {
             return Err(Refusal::NotPermitted);
         }
         if waiter.watch {
