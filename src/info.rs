@@ -35,6 +35,11 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"waiters_peak", stats.waiters_peak as u64),
         (c"contended_keys", waits.contended_len() as u64),
         (c"quiet_ms", engine.quiet.left(clocks())),
+        (c"request_memory", engine.replays.bytes() as u64),
+        (
+            c"request_window_ms",
+            engine.replays.window_ms(clocks().steady.as_millis()),
+        ),
         (c"undelivered_grants", stats.undelivered),
         (c"wait_ms_p50", stats.waits.percentile(50.0)),
         (c"wait_ms_p90", stats.waits.percentile(90.0)),

@@ -16,6 +16,8 @@ pub(crate) struct Locks {
     pub(crate) engine: Engine<Waiter>,
     /// The longest ttl, in milliseconds; 0 for any. The engine keeps the former one too.
     pub(crate) max_ttl_ms: u64,
+    /// The most bytes for remembering requests. The engine gets less where `maxmemory` is small.
+    pub(crate) max_request_bytes: u64,
     /// The most keys that one command may name.
     pub(crate) max_keys: u64,
     /// The longest time, in milliseconds, for which a place in a queue is kept.

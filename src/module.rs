@@ -180,6 +180,7 @@ impl Locks {
         self.engine.max_ttl.set(self.max_ttl_ms, now);
         self.eviction.check(ctx);
         self.note_max_clients(ctx);
+        self.note_max_memory(ctx);
         self.check_replicas(ctx);
     }
 
@@ -255,6 +256,15 @@ impl Locks {
     fn note_max_clients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.engine.limits.blocked = max - max / 10;
+    }
+
+    /// Limits the memory of requests to an eighth of `maxmemory`: it counts there, and the server cannot evict it.
+    fn note_max_memory(&mut self, ctx: Context<'_>) {
+        let bytes = match ctx.setting("maxmemory").parse::<u64>() {
+            Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),
+            _ => self.max_request_bytes,
+        };
+        self.engine.replays.max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
     /// What the module has to hear of now.

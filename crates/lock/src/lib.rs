@@ -24,7 +24,7 @@ pub mod queue;
 pub mod quiet;
 pub mod record;
 pub mod refusal;
-mod replays;
+pub mod replays;
 pub mod rules;
 pub mod share;
 pub mod stats;

@@ -29,7 +29,7 @@ impl<C: Client> Engine<C> {
         }
         self.catch_up(keys, lock, now);
         if let Some(id) = asked.request {
-            match self.replays.acquire(lock, owner, id, steady) {
+            match self.replays.acquire(lock, owner, id) {
                 Some(Did::Acquire(token)) => asked.granted = Some(token),
                 Some(_) => return Err(Refusal::Ended),
                 None => {}

@@ -56,7 +56,7 @@ pub struct Engine<C: Client> {
     pub quiet: Quiet,
     pub stats: Stats,
     users: Users,
-    replays: Replays,
+    pub replays: Replays,
     unclaimed: Unclaimed,
     in_flight: InFlight,
     undelivered: Vec<Undelivered>,

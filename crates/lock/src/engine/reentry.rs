@@ -101,7 +101,7 @@ impl<C: Client> Engine<C> {
         };
         let mut asked = waiter.asked();
         if let Some(id) = asked.request
-            && let Some(Did::Acquire(token)) = self.replays.acquire(lock, asked.owner, id, steady)
+            && let Some(Did::Acquire(token)) = self.replays.acquire(lock, asked.owner, id)
         {
             asked.granted = Some(token);
         }

@@ -51,8 +51,7 @@ impl<C: Client> Engine<C> {
     ) -> Result<Done, Refusal> {
         let steady = now.steady.as_millis();
         if let Some(id) = request
-            && let Some(Did::Release(done)) =
-                self.replays.find(lock, owner, Subject::Release(id), steady)
+            && let Some(Did::Release(done)) = self.replays.find(lock, owner, Subject::Release(id))
         {
             self.stats.repetitions += 1;
             return Ok(done);
@@ -67,8 +66,7 @@ impl<C: Client> Engine<C> {
                 // A copy of a request can only come where there was an id or a token to know it by.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
-                    let hold = Subject::Hold(ended);
-                    self.replays.note(lock, owner, hold, Did::End, steady);
+                    self.replays.note_ended(lock, owner, ended, steady);
                 }
                 keys.notify(lock, LockEvent::Released);
                 self.end_hold(keys, lock, owner, ended, remainder, now);
@@ -78,7 +76,7 @@ impl<C: Client> Engine<C> {
                 // A release of this very grant that arrives twice has been done.
                 let is_done = token
                     .filter(|_| request.is_none())
-                    .is_some_and(|token| self.replays.has_ended(lock, owner, token, steady));
+                    .is_some_and(|token| self.replays.has_ended(lock, owner, token));
                 if is_done {
                     self.stats.repetitions += 1;
                     return Ok(Done::Yes);
