@@ -13,7 +13,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 /// All settings.
 pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::number(c"max-ttl", 0, 0..=MAX_TTL_MS, |locks| &mut locks.max_ttl_ms),
-    Setting::number(c"max-keys", 256, 1..=MAX_WAITERS, |locks| {
+    Setting::number(c"max-keys", MAX_WAITERS, 1..=MAX_WAITERS, |locks| {
         &mut locks.max_keys
     }),
     Setting::number(c"max-waiters", 100_000, 0..=MAX_WAITERS, |locks| {
@@ -40,13 +40,25 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         (64 << 10)..=(1 << 30),
         |locks| &mut locks.max_request_bytes,
     ),
-    Setting::number(c"max-watches-per-client", 1_000, 0..=MAX_WAITERS, |locks| {
-        &mut locks.engine.watches.limits.per_client
-    }),
-    Setting::number(c"max-watches-per-user", 10_000, 0..=MAX_WAITERS, |locks| {
-        &mut locks.engine.watches.limits.per_user
-    }),
-    Setting::number(c"watchdog-min-ttl", 1_000, 1..=DAY_MS, |locks| {
+    Setting::number(
+        c"max-watches-per-client",
+        MAX_WAITERS,
+        0..=MAX_WAITERS,
+        |locks| &mut locks.engine.watches.limits.per_client,
+    ),
+    Setting::number(
+        c"max-watches-per-user",
+        MAX_WAITERS,
+        0..=MAX_WAITERS,
+        |locks| &mut locks.engine.watches.limits.per_user,
+    ),
+    Setting::number(
+        c"max-renewals-per-user",
+        100_000,
+        0..=MAX_WAITERS,
+        |locks| &mut locks.engine.watches.limits.renewals_per_user,
+    ),
+    Setting::number(c"watchdog-min-ttl", 1, 1..=DAY_MS, |locks| {
         &mut locks.engine.watches.limits.min_ttl_ms
     }),
     Setting::number(c"watchdog-max-hold", DAY_MS, 1..=MAX_TTL_MS, |locks| {

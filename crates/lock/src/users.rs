@@ -12,6 +12,8 @@ pub struct User {
     pub(super) places: Cell<usize>,
     /// Leases that the watchdog renews.
     pub(super) watches: Cell<usize>,
+    /// Their renewals in 1,000 seconds.
+    pub(super) renewals: Cell<u64>,
 }
 
 impl User {
@@ -39,6 +41,7 @@ impl Users {
             name: name.into(),
             places: Cell::new(0),
             watches: Cell::new(0),
+            renewals: Cell::new(0),
         });
         self.named.insert(name.into(), Rc::clone(&user));
         user

@@ -76,7 +76,16 @@ pub struct Lost;
 
 /// The renewal after one at `now`: a third of the ttl later.
 fn next_due(ttl: Ttl, now: SteadyMillis) -> SteadyMillis {
-    SteadyMillis(now.0.saturating_add((ttl.millis() / 3).max(1)))
+    SteadyMillis(now.0.saturating_add(period_ms(ttl)))
+}
+
+fn period_ms(ttl: Ttl) -> u64 {
+    (ttl.millis() / 3).max(1)
+}
+
+/// What a watch costs: its renewals in 1,000 seconds, so that long leases count too.
+fn renewals(ttl: Ttl) -> u64 {
+    1_000_000_u64.div_ceil(period_ms(ttl))
 }
 
 /// The keys of all watches over one hold of a lock.
@@ -106,6 +115,8 @@ pub struct WatchLimits {
     pub per_client: u64,
     /// Watches of one user.
     pub per_user: u64,
+    /// Renewals a second for one user.
+    pub renewals_per_user: u64,
     /// The shortest ttl in milliseconds, since each third of it costs a renewal.
     pub min_ttl_ms: u64,
     /// How long one hold is renewed, in milliseconds.
@@ -159,18 +170,50 @@ impl WatchTable {
         ttl: Ttl,
         locks: &[Lock<'_>],
     ) -> Result<(), Refusal> {
-        let watched = self.clients.get(&client);
-        let is_new = |lock: &&Lock<'_>| {
-            watched.is_none_or(|watched| {
-                let next = watched.range((LockName::from(**lock), Token::MIN)..).next();
-                next.is_none_or(|(name, _)| name.as_lock() != **lock)
-            })
-        };
-        self.check_limits(client, user, ttl, locks.iter().filter(is_new).count())
+        let (mut more, mut replaced) = (0, 0);
+        for lock in locks {
+            match self.latest(client, *lock) {
+                Some(watch) if watch.user.name() == user.name() => replaced += renewals(watch.ttl),
+                Some(_) => {}
+                None => more += 1,
+            }
+        }
+        self.check_counts(client, user, ttl, more)?;
+        self.check_rate(
+            user,
+            (renewals(ttl) * locks.len() as u64).saturating_sub(replaced),
+        )
     }
 
     /// Checks the limits for a connection that wants to watch so many locks more.
     pub fn check_limits(
+        &self,
+        client: ClientId,
+        user: &User,
+        ttl: Ttl,
+        more: usize,
+    ) -> Result<(), Refusal> {
+        self.check_counts(client, user, ttl, more)?;
+        self.check_rate(user, renewals(ttl) * more as u64)
+    }
+
+    /// The watch of a connection on the latest hold of a lock.
+    fn latest(&self, client: ClientId, lock: Lock<'_>) -> Option<&Watch> {
+        let watched = self.clients.get(&client)?;
+        let name = LockName::from(lock);
+        let holds = (name.clone(), Token::MIN)..=(name.clone(), Token::new(Token::MAX)?);
+        let (_, token) = watched.range(holds).next_back()?;
+        self.watches.get(&(name, *token, client))
+    }
+
+    fn check_rate(&self, user: &User, more: u64) -> Result<(), Refusal> {
+        if more > 0 && user.renewals.get() + more > self.limits.renewals_per_user * 1_000 {
+            return Err(Refusal::TooManyWatches("lock.max-renewals-per-user"));
+        }
+        Ok(())
+    }
+
+    fn check_counts(
         &self,
         client: ClientId,
         user: &User,
@@ -220,6 +263,7 @@ impl WatchTable {
             .or_default()
             .insert((key.0.clone(), watch.token));
         watch.user.watches.update(|watches| watches + 1);
+        watch.user.renewals.update(|sum| sum + renewals(watch.ttl));
         self.due.insert((watch.due, key.clone()));
         self.watches.insert(key, watch);
     }
@@ -304,6 +348,7 @@ impl WatchTable {
             return;
         };
         watch.user.watches.update(|watches| watches - 1);
+        watch.user.renewals.update(|sum| sum - renewals(watch.ttl));
         let (lock, token, client) = key.clone();
         if let Some(holds) = self.clients.get_mut(&client) {
             holds.remove(&(lock, token));
@@ -345,7 +390,12 @@ impl WatchTable {
             return Some((key.0, watch, end));
         }
         self.due.remove(&(watch.due, key.clone()));
-        watch.ttl = max_ttl.clamp(watch.ttl);
+        let ttl = max_ttl.clamp(watch.ttl);
+        watch
+            .user
+            .renewals
+            .update(|sum| sum + renewals(ttl) - renewals(watch.ttl));
+        watch.ttl = ttl;
         watch.due = next_due(watch.ttl, now);
         self.due.insert((watch.due, key.clone()));
         Some((key.0, watch.clone(), Due::Renewal))
@@ -382,6 +432,7 @@ mod tests {
             limits: WatchLimits {
                 per_client: 2,
                 per_user: 3,
+                renewals_per_user: 100_000,
                 min_ttl_ms: 10,
                 max_hold_ms,
             },

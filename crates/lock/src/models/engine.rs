@@ -1194,6 +1194,7 @@ mod tests {
         server.engine.watches.limits = WatchLimits {
             per_client: 1,
             per_user: 1,
+            renewals_per_user: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 1_000,
         };
@@ -1403,6 +1404,7 @@ mod tests {
         server.engine.watches.limits = WatchLimits {
             per_client: 1,
             per_user: 1_000,
+            renewals_per_user: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 10_000,
         };
@@ -1423,6 +1425,7 @@ mod tests {
         server.engine.watches.limits = WatchLimits {
             per_client: 100,
             per_user: 10_000,
+            renewals_per_user: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 10_000,
         };
@@ -1475,6 +1478,7 @@ mod tests {
         server.engine.watches.limits = WatchLimits {
             per_client: 100,
             per_user: 100,
+            renewals_per_user: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 1_000,
         };
@@ -1500,6 +1504,7 @@ mod tests {
         server.engine.watches.limits = WatchLimits {
             per_client: 10,
             per_user: 2,
+            renewals_per_user: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 1_000,
         };
