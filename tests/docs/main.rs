@@ -615,7 +615,7 @@ on_every_server! {
     /// The operating guide says what each setting and each figure is.
     fn the_operating_guide_is_complete(flavour) {
         // Other tests have leases renewed more often.
-        let server = Server::build(flavour).config("lock.watchdog-min-ttl", "1000").start();
+        let server = Server::start(flavour);
         let text = Page::read("docs/operations.md").text;
 
         let settings = server.call("CONFIG GET lock.* quorum.*");

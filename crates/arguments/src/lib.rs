@@ -23,9 +23,6 @@ use uuid::Uuid;
 /// How many lines a command shows that was not told.
 pub const DEFAULT_COUNT: usize = 10;
 
-/// The most lines that a command shows, so that it takes no time to speak of.
-pub const MAX_COUNT: usize = 1_000;
-
 /// The longest name of a channel, in bytes.
 const MAX_CHANNEL_LEN: usize = 512;
 
@@ -324,10 +321,7 @@ fn timeout(bytes: &[u8]) -> Result<Timeout, Error> {
 
 /// How many lines to show at most.
 fn count(bytes: &[u8]) -> Result<usize, Error> {
-    usize::try_from(positive(bytes, "COUNT")?)
-        .ok()
-        .filter(|count| *count <= MAX_COUNT)
-        .ok_or(Error::NotAnInteger("COUNT"))
+    usize::try_from(positive(bytes, "COUNT")?).map_err(|_| Error::NotAnInteger("COUNT"))
 }
 
 /// The most holders that a shared lock may have.

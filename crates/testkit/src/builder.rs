@@ -212,7 +212,7 @@ impl ServerBuilder {
         if let Some(args) = &self.module {
             // Tests of the watchdog do not wait for seconds.
             lines.push(format!(
-                "loadmodule \"{}\" watchdog-min-ttl 1 {}",
+                "loadmodule \"{}\" {}",
                 module_path().display(),
                 args.join(" ")
             ));

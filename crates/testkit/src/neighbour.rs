@@ -17,6 +17,13 @@ pub(super) fn library() -> &'static Path {
 }
 
 impl Server {
+    /// Loads a module with the command `RELAY command [arg ...]`.
+    pub fn load_relay(&self) {
+        let library = preload::build(self.dir(), "relay", include_str!("relay.c"));
+        let path = library.to_str().expect("a path of text");
+        assert_eq!(self.call(("MODULE", "LOAD", path)), "OK");
+    }
+
     /// Loads [`library`], unless every server of the run has it.
     pub fn load_neighbour(&self) {
         let path = library().to_str().expect("a path of text");

@@ -45,6 +45,21 @@ const ODD_NAMES: [&[u8]; 16] = [
 ];
 
 on_every_server! {
+    fn a_reentry_with_a_token_never_grants_or_waits(flavour) {
+        let server = Server::start(flavour);
+        let token = server.call("LOCK.ACQUIRE k a 100000").as_int();
+        let share = server.call("LOCK.ACQUIRE shared a 100000 SHARED").as_int();
+        for (hold, token) in [("free a", token), ("k b", token), ("k a", token - 1), ("shared a", share)] {
+            for wait in ["", " BLOCK 0", " REQID r QUEUE 60000"] {
+                let request = format!("LOCK.RACQUIRE {hold} 100000 TOKEN {token}{wait}");
+                assert!(server.call(&request).is_nil(), "{request}");
+            }
+        }
+        assert_eq!((server.dbsize(), server.info_number("lock", "lock_waiters")), (2, 0));
+        assert_eq!(server.call(format!("LOCK.RACQUIRE k a 100000 TOKEN {token}")), token);
+        assert_eq!(server.info_number("lock", "lock_reentries"), 1);
+    }
+
     fn a_free_lock_is_granted_with_a_lease_and_a_token(flavour) {
         let server = Server::start(flavour);
         for command in ["LOCK.ACQUIRE k o 100000", "LOCK.RACQUIRE k o 100000"] {
@@ -667,7 +682,7 @@ on_every_server! {
             "LOCK.ACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
              [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
             "LOCK.RACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
-             [WATCHDOG] [REQID id]",
+             [WATCHDOG] [REQID id] [TOKEN token]",
             "LOCK.RELEASE key owner [TOKEN token] [REQID id]",
             "LOCK.RENEW key owner ttl [TOKEN token] [WATCHDOG]",
             "LOCK.MACQUIRE numkeys key [key ...] owner ttl [BLOCK timeout] [WATCHDOG]",

@@ -366,6 +366,8 @@ on_every_server! {
         // Nobody is at that address, so the keys stay as they are.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         assert_eq!(watchdogs(&server), 0);
+        holder.wait_until_closed();
+        let mut holder = server.raw();
         let renew = format!("LOCK.RENEW k o {TTL} WATCHDOG");
         assert_eq!(holder.call(&renew).error_code(), Some("READONLY"));
         wait_until("the lease to expire", || server.call("PTTL k") == -2);
@@ -827,6 +829,25 @@ on_every_server! {
         assert_eq!(server.call(halt), "OK");
         wait_until("the lease to be lost", || (watchdogs(&server), lost(&server)) == (0, 1));
         assert_eq!(server.call(go_on), "OK");
-        assert_eq!(server.call("EXISTS k"), 0);
+        wait_until("the lease to expire", || server.call("EXISTS k") == 0);
+    }
+
+    /// Also while the timer has a hand-over that it cannot write.
+    fn a_connection_is_closed_before_its_lease_ends_when_renewals_stay_refused(flavour) {
+        for (halt, go_on) in HALTS {
+            let server = Server::start(flavour);
+            let mut holder = server.raw();
+            let replies = holder.pipeline([
+                "LOCK.ACQUIRE k o 3000 WATCHDOG",
+                "LOCK.ACQUIRE other a 500",
+                "LOCK.ACQUIRE other b 500 REQID r QUEUE 60000",
+            ]);
+            assert!(replies[0].as_int() > 0);
+            assert_eq!(server.call(halt), "OK");
+            holder.wait_until_closed();
+            assert!(server.call("PTTL k").as_int() > 0, "{halt}");
+            assert!(server.log().contains("WATCHDOG: the server refuses writes"));
+            assert_eq!(server.call(go_on), "OK");
+        }
     }
 }

@@ -217,7 +217,7 @@ on_every_server! {
             assert_eq!(waiters(&server), expected, "{args:?}");
             let [total, per_key, hold] = expected;
             for line in [
-                format!(", max-keys 256, max-waiters {total}, max-waiters-per-key {per_key}, "),
+                format!(", max-keys 10000000, max-waiters {total}, max-waiters-per-key {per_key}, "),
                 format!(", watchdog-max-hold {hold}, "),
             ] {
                 assert!(server.log().contains(&line), "{line}");

@@ -11,6 +11,51 @@ fn full(limit: &str) -> Reply {
 }
 
 on_every_server! {
+    fn the_default_limits_admit_ordinary_programs(flavour) {
+        let server = Server::start(flavour);
+        let mut client = server.raw();
+        for ttl in [300, 900] {
+            assert!(client.call(format!("LOCK.ACQUIRE short{ttl} o {ttl} WATCHDOG")).as_int() > 0);
+        }
+        for tag in ["{a}", "{b}"] {
+            let keys: Vec<String> = (0..1_000).map(|number| format!("{tag}{number}")).collect();
+            assert!(client.call(format!("LOCK.MACQUIRE 1000 {} o {LONG} WATCHDOG", keys.join(" "))).as_int() > 0);
+        }
+        assert!(client.call("LOCK.WATCHED COUNT 5000").items().len() >= 2_000);
+    }
+
+    fn a_user_gets_only_so_many_renewals_a_second(flavour) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("CONFIG SET lock.max-renewals-per-user 1"), "OK");
+        let mut client = server.raw();
+        for key in ["a", "b"] {
+            assert!(client.call(format!("LOCK.ACQUIRE {key} o 6000 WATCHDOG")).as_int() > 0);
+        }
+        let error = "ERR as many leases are renewed here as lock.max-renewals-per-user allows";
+        for request in ["LOCK.ACQUIRE c o 600000 WATCHDOG", "LOCK.RENEW a o 3000 WATCHDOG"] {
+            assert_eq!(client.call(request), Reply::Error(error.to_owned()), "{request}");
+        }
+        assert_eq!(client.call("LOCK.RENEW a o 6000 WATCHDOG"), 1);
+        assert_eq!(client.call("LOCK.RELEASE b o"), 1);
+        assert_eq!(client.call("LOCK.RENEW a o 3000 WATCHDOG"), 1);
+    }
+
+    fn the_memory_of_requests_follows_its_setting_and_maxmemory(flavour) {
+        const CYCLES: &str = "for id = 1, 3000 do redis.call('LOCK.ACQUIRE', KEYS[1], 'o', 100000, 'REQID', id) \
+                              redis.call('LOCK.RELEASE', KEYS[1], 'o') end";
+        for limit in ["lock.max-request-memory 100000", "maxmemory 800000"] {
+            let server = Server::start(flavour);
+            let field = |name| server.info_number("lock", name);
+            assert!(server.call(("EVAL", CYCLES, 1, "k")).is_nil());
+            assert!(field("lock_request_memory") > 100_000);
+            assert_eq!(field("lock_request_window_ms"), 30_000);
+            assert_eq!(server.call(format!("CONFIG SET {limit}")), "OK");
+            wait_until("memory to be freed", || field("lock_request_memory") <= 100_000);
+            assert!(field("lock_request_window_ms") < 30_000, "{limit}");
+            assert_eq!(server.call("LOCK.ACQUIRE k o 1000 REQID 3000").error_code(), Some("ENDED"));
+        }
+    }
+
     /// Servers replace the value of a key that somebody reads in his event handler. A module that has the key
     /// open meanwhile goes on with memory that is freed.
     fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot) {

@@ -129,17 +129,18 @@ const COUNTED: [(&str, &str); 72] = [
 ];
 
 /// The settings with their defaults and their ranges.
-const SETTINGS: [(&str, i64, i64, i64); 17] = [
+const SETTINGS: [(&str, i64, i64, i64); 19] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
-    ("lock.max-keys", 256, 1, 10_000_000),
+    ("lock.max-keys", 10_000_000, 1, 10_000_000),
     ("lock.max-waiters", 100_000, 0, 10_000_000),
     ("lock.max-waiters-per-key", 10_000, 0, 10_000_000),
     ("lock.max-waiters-per-user", 100_000, 0, 10_000_000),
     ("lock.max-waiters-per-client", 10_000, 0, 10_000_000),
     ("lock.max-keep", 60_000, 1, 86_400_000),
-    ("lock.max-watches-per-client", 1_000, 0, 10_000_000),
-    ("lock.max-watches-per-user", 10_000, 0, 10_000_000),
-    // The servers of the tests are loaded with this one.
+    ("lock.max-request-memory", 64 << 20, 64 << 10, 1 << 30),
+    ("lock.max-watches-per-client", 10_000_000, 0, 10_000_000),
+    ("lock.max-watches-per-user", 10_000_000, 0, 10_000_000),
+    ("lock.max-renewals-per-user", 100_000, 0, 10_000_000),
     ("lock.watchdog-min-ttl", 1, 1, 86_400_000),
     (
         "lock.watchdog-max-hold",

@@ -1,6 +1,7 @@
 //! Waiting for a lock.
 
 mod blocking;
+mod claims;
 mod deadlock;
 mod disconnects;
 mod kept_places;

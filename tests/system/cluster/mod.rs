@@ -1,5 +1,7 @@
 //! Locks in a cluster: a lock lives where its slot does.
 
+mod migration;
+
 use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
 
 /// A server of a cluster, which does not mind that slots are not served.
@@ -86,6 +88,25 @@ on_every_server! {
         server.wait_for_blocked(2);
         let refused = server.call("LOCK.ACQUIRE x c 600000 BLOCK 0");
         assert_eq!(refused.error_code(), Some("DEADLOCK"));
+    }
+
+    fn a_former_holder_closes_no_cycle(flavour) {
+        let server = whole_cluster(flavour);
+        assert!(server.call("LOCK.ACQUIRE {t}y c 600000").as_int() > 0);
+        assert!(server.call("LOCK.ACQUIRE z b 600000").as_int() > 0);
+        for free in ["LOCK.RELEASE {t}x a", "DEL {t}x", "PEXPIREAT {t}x 1"] {
+            assert!(server.call("LOCK.ACQUIRE {t}x a 600000").as_int() > 0);
+            let mut waiter = server.raw();
+            waiter.send("LOCK.MACQUIRE 2 {t}x {t}y b 600000 BLOCK 0");
+            server.wait_for_blocked(1);
+            let wait = "LOCK.ACQUIRE z a 600000 BLOCK 1";
+            assert_eq!(server.call(wait).error_code(), Some("DEADLOCK"));
+            // Before the timer has seen the key, and after.
+            let replies = server.raw().pipeline([free, wait, wait]);
+            assert!(replies[1..].iter().all(Reply::is_nil), "{free}: {replies:?}");
+            waiter.close();
+            server.wait_for_blocked(0);
+        }
     }
 
     /// Nor does it see a lock whose new holder is gone, and that is to be passed on.

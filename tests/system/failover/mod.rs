@@ -6,6 +6,7 @@
 //!   stands still.
 //! - `cluster`: replicas that take over in a cluster, and slots that leave a server in its quiet time.
 //! - `quiet`: what is answered meanwhile.
+//! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
 //!
 //! After how many seconds a sentinel tells the old primary, and what `WAIT` did before Redis 7.0.12, is the servers'
 //! own, and not tried here.
@@ -13,5 +14,6 @@
 mod cluster;
 mod cut;
 mod failures;
+mod inherited;
 mod quiet;
 mod site;

@@ -40,7 +40,8 @@ on_every_server! {
         promote(&replica);
         assert_eq!(replica.call("SET other-software v NX"), "OK");
         assert_eq!(replica.call("LOCK.RENEW renewed a 1000"), 1);
-        assert!(replica.call("LOCK.RACQUIRE renewed a 1000").as_int() > 0);
+        let token = replica.call("LOCK.INFO renewed").field("token").as_int();
+        assert_eq!(replica.call(format!("LOCK.RACQUIRE renewed a 1000 TOKEN {token}")), token);
         assert!(replica.call("LOCK.ACQUIRE renewed b 1000").is_nil());
         assert_eq!(replica.call("LOCK.RENEW unknown a 1000"), -1);
         assert_eq!(replica.call("LOCK.RELEASE released a"), 1);

@@ -1,0 +1,113 @@
+//! From the grant to a kept place until its client claims it: the lease, the rank, and who may have it.
+
+use testkit::waiters::{nobody_waits, queue, take};
+use testkit::{Server, on_every_server, wait_until};
+
+/// The request of an owner whose id is its name.
+fn request(owner: &str, ttl: i64, options: &str) -> String {
+    format!("LOCK.ACQUIRE k {owner} {ttl} REQID {owner} QUEUE 60000 {options}")
+        .trim_end()
+        .to_owned()
+}
+
+/// A request of the owner `s` from a script.
+const SCRIPT: &str = "EVAL return(redis.call('LOCK.ACQUIRE',KEYS[1],unpack(ARGV))) 1 k s 1000 REQID s QUEUE 60000 NOTIFY grants";
+
+fn lease(server: &Server) -> i64 {
+    server.call("PTTL k").as_int()
+}
+
+/// Passes `k` to a kept place, and returns the token.
+fn pass_to(server: &Server, request: &str) -> i64 {
+    assert_eq!(server.call("SET k a"), "OK");
+    assert_eq!(server.call(request), 0);
+    assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+    server.call("LOCK.INFO k").field("token").as_int()
+}
+
+// The bounds of leases allow for Valkey's clock, which can be a millisecond ahead of the module's.
+on_every_server! {
+    fn a_place_gets_at_most_the_longest_lease_and_its_claim_sets_the_ttl(flavour) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("CONFIG SET lock.max-ttl 40000"), "OK");
+        for (owner, mode) in [("b", ""), ("c", "SHARED"), ("d", "LIMIT 2")] {
+            let token = pass_to(&server, &request(owner, 20_000, mode));
+            assert!((20_002..=40_001).contains(&lease(&server)), "{mode}");
+            for ttl in [20_000, 1_000] {
+                assert_eq!(server.call(request(owner, ttl, mode)), token);
+                assert!((1_002..=20_001).contains(&lease(&server)), "{mode} {ttl}");
+            }
+        }
+        let mut blocked = server.raw();
+        blocked.send(request("e", 20_000, "BLOCK 0"));
+        server.wait_for_blocked(1);
+        assert_eq!(server.call("LOCK.RELEASE k d"), 1);
+        assert!(blocked.read().as_int() > 0);
+        assert!((1..=20_001).contains(&lease(&server)));
+    }
+
+    fn a_claim_shortens_no_lease_that_the_owner_was_told_of(flavour) {
+        let server = Server::start(flavour);
+        for (owner, command) in [("b", "LOCK.RENEW k"), ("c", "LOCK.RACQUIRE k"), ("d", "LOCK.MRENEW 1 k")] {
+            let token = pass_to(&server, &request(owner, 1_000, ""));
+            assert_eq!(server.call(format!("{command} {owner} 30000")).error_code(), None);
+            assert_eq!(server.call(request(owner, 1_000, "")), token);
+            assert!(lease(&server) > 1_001, "{command}");
+        }
+    }
+
+    fn a_place_whose_capped_grant_expires_is_skipped_and_keeps_its_rank(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        for owner in ["slow", "next", "last"] {
+            assert_eq!(server.call(request(owner, 50, "")), 0);
+        }
+        // Only the first grant is short.
+        server.raw().pipeline(["CONFIG SET lock.max-ttl 50", "LOCK.RELEASE k a", "CONFIG SET lock.max-ttl 0"]);
+        wait_until("the grant to expire", || queue(&server) == ["last"]);
+        assert_eq!(server.call(request("slow", 50, "")), 0);
+        assert_eq!(queue(&server), ["slow", "last"]);
+        assert_eq!(server.call("LOCK.RELEASE k next"), 1);
+        assert!(server.call(request("slow", 50, "")).as_int() > 0);
+    }
+
+    fn a_full_server_lets_a_place_be_kept_claimed_and_given_up(flavour) {
+        let server = Server::start(flavour);
+        let token = pass_to(&server, &request("b", 90_000, ""));
+        assert_eq!(server.call(request("c", 1_000, "")), 0);
+        assert_eq!(server.call("CONFIG SET maxmemory 1"), "OK");
+        assert_eq!(server.call(request("new", 1_000, "")).error_code(), Some("OOM"));
+        assert_eq!(server.call(request("b", 90_000, "")), token);
+        assert_eq!(server.call(request("c", 1_000, "")), 0);
+        assert!(server.call("LOCK.ACQUIRE k c 1000 REQID c QUEUE 0").is_nil());
+        assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
+        nobody_waits(&server);
+    }
+
+    fn the_places_of_a_disabled_user_are_not_granted(flavour) {
+        let server = Server::start(flavour);
+        take(&server);
+        assert_eq!(server.call("ACL SETUSER gone on nopass ~* +@all"), "OK");
+        let mut client = server.raw();
+        assert_eq!(client.call("AUTH gone x"), "OK");
+        assert_eq!(client.call(request("b", 1_000, "")), 0);
+        assert_eq!(client.call(SCRIPT), 0);
+        assert_eq!(server.call("ACL SETUSER gone off"), "OK");
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert_eq!(server.call("EXISTS k"), 0);
+    }
+
+    /// redis#13619: such a call has no ACL user.
+    fn another_module_can_keep_a_place(flavour) {
+        let server = Server::start(flavour);
+        server.load_relay();
+        let mut subscriber = server.raw();
+        subscriber.call("SUBSCRIBE grants");
+        for (id, command) in [("b", request("b", 1_000, "NOTIFY grants")), ("s", SCRIPT.to_owned())] {
+            let relayed = format!("RELAY {command}");
+            let token = pass_to(&server, &relayed);
+            assert_eq!(subscriber.read().items()[2], id);
+            assert_eq!(server.call(relayed), token);
+        }
+    }
+}

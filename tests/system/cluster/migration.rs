@@ -1,0 +1,69 @@
+//! A slot that is half migrated: some of its keys are on the source, and others on the target.
+
+use super::two_nodes;
+use testkit::{Reply, Server, on_every_server, wait_until};
+
+/// Starts to migrate the slot of `{t}`, and moves one key.
+fn migrate(source: &Server, target: &Server, key: &str) {
+    let slot = source.call("CLUSTER KEYSLOT {t}").as_int();
+    for (node, state, other) in [(target, "IMPORTING", source), (source, "MIGRATING", target)] {
+        let id = other.call("CLUSTER MYID");
+        assert_eq!(
+            node.call(format!("CLUSTER SETSLOT {slot} {state} {}", id.as_text())),
+            "OK"
+        );
+    }
+    assert_eq!(
+        source.call(format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port())),
+        "OK"
+    );
+}
+
+fn asking(node: &Server, command: &str) -> Reply {
+    node.raw().pipeline(["ASKING", command]).remove(1)
+}
+
+on_every_server! {
+    fn a_command_with_keys_on_both_nodes_is_tried_again(flavour) {
+        let (source, target) = two_nodes(flavour);
+        let token = source.call("LOCK.MACQUIRE 2 {t}moved {t}stays a 600000").as_int();
+        assert_eq!(source.call("SET {t}balance 1000"), "OK");
+        migrate(&source, &target, "{t}moved");
+        for (node, here, there) in [(&target, "{t}moved", "{t}stays"), (&source, "{t}stays", "{t}moved")] {
+            for command in [
+                format!("EVAL return(1) 2 {here} {there}"),
+                format!("LOCK.MACQUIRE 2 {here} {there} b 1000"),
+                format!("LOCK.MRENEW 2 {here} {there} a 1000"),
+                format!("LOCK.MRELEASE 2 {here} {there} a"),
+                format!("LOCK.GUARD {here} {token} DEL {there}"),
+            ] {
+                assert_eq!(asking(node, &command).error_code(), Some("TRYAGAIN"), "{command}");
+            }
+        }
+        let deposit = format!("LOCK.GUARD {{t}}moved {token} INCRBY {{t}}balance 5");
+        for command in ["LOCK.MACQUIRE 2 {t}free {t}stays b 1000", &deposit] {
+            assert_eq!(asking(&target, command).error_code(), Some("TRYAGAIN"), "{command}");
+        }
+        migrate(&source, &target, "{t}balance");
+        assert_eq!(asking(&target, &deposit), 1005);
+    }
+
+    fn everybody_who_depends_on_a_lock_hears_that_it_moved(flavour) {
+        let (source, target) = two_nodes(flavour);
+        assert_eq!(target.call("CONFIG SET cluster-announce-hostname localhost"), "OK");
+        assert_eq!(source.call("CONFIG SET cluster-preferred-endpoint-type hostname"), "OK");
+        wait_until("the host name", || source.call("CLUSTER NODES").as_text().contains("localhost"));
+        let [mut holder, mut waiter, mut subscriber] = [(); 3].map(|()| source.raw());
+        subscriber.call("SUBSCRIBE grants");
+        assert!(holder.call("LOCK.ACQUIRE {t}k a 4500 WATCHDOG").as_int() > 0);
+        assert_eq!(source.call("LOCK.ACQUIRE {t}k b 1000 REQID r QUEUE 60000 NOTIFY grants"), 0);
+        waiter.send("LOCK.ACQUIRE {t}k c 1000 BLOCK 0");
+        source.wait_for_blocked(1);
+
+        migrate(&source, &target, "{t}k");
+        assert_eq!(waiter.read(), source.call("GET {t}k"));
+        assert_eq!(subscriber.read().items()[2], "r");
+        holder.wait_until_closed();
+        assert!(asking(&target, "PTTL {t}k").as_int() > 0);
+    }
+}

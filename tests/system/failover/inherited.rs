@@ -1,0 +1,116 @@
+//! What a server takes over: records that may be stale, and a quiet time that is not over.
+
+use testkit::waiters::{LONG, nobody_waits};
+use testkit::{Flavour, Server, on_every_server, wait_until};
+
+/// A server with `appendfsync always` that grants locks.
+fn start(flavour: Flavour, max_ttl: i64) -> Server {
+    let server = Server::build(flavour).without_follower().aof();
+    server
+        .config("lock.max-ttl", &max_ttl.to_string())
+        .start()
+        .into_new_node()
+}
+
+/// Nobody is at that address, so the keys stay as they are.
+fn demote(server: &Server) {
+    assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
+}
+
+fn fail_over(server: &Server) {
+    demote(server);
+    assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+}
+
+fn quiet_ms(server: &Server) -> u64 {
+    server.info_number("lock", "lock_quiet_ms")
+}
+
+on_every_server! {
+    fn only_a_token_proves_a_hold_in_a_quiet_time(flavour) needs(replicaof) {
+        let server = start(flavour, LONG);
+        let (exclusive, shared) = ("LOCK.ACQUIRE k a 90000 REQID r", "LOCK.ACQUIRE s a 90000 SHARED REQID r");
+        let token = server.call(exclusive).as_int();
+        assert!(server.call(shared).as_int() > 0);
+        fail_over(&server);
+        for request in [exclusive, shared, "LOCK.RACQUIRE k a 90000"] {
+            assert_eq!(server.call(request).error_code(), Some("QUIET"), "{request}");
+        }
+        assert!(server.call(format!("{shared} QUEUE 0")).is_nil());
+        for _ in 0..2 {
+            assert_eq!(server.call(format!("LOCK.RACQUIRE k a 90000 TOKEN {token} REQID inner")), token);
+        }
+        for reply in [1, 1, -1] {
+            assert_eq!(server.call("LOCK.RELEASE k a"), reply);
+        }
+    }
+
+    /// The queue waits for their owner, so they must not wait for the queue.
+    fn requests_that_were_held_back_are_granted_ahead_of_the_queue(flavour) needs(replicaof) {
+        let server = start(flavour, LONG);
+        let token = server.call("LOCK.ACQUIRE k a 90000 REQID r").as_int();
+        fail_over(&server);
+        let (other, kept) = ("LOCK.ACQUIRE k b 90000 REQID b QUEUE 60000", "LOCK.RACQUIRE k a 90000 REQID kept QUEUE 60000");
+        assert_eq!(server.call(other), 0);
+        assert_eq!(server.call(kept), 0);
+        let (mut copy, mut inner) = (server.raw(), server.raw());
+        copy.send("LOCK.ACQUIRE k a 90000 REQID r BLOCK 0");
+        inner.send("LOCK.RACQUIRE k a 90000 BLOCK 0");
+        server.wait_for_blocked(2);
+        assert_eq!(server.raw().pipeline(["LOCK.QUIET END", kept])[1], token);
+        assert_eq!(copy.read(), token);
+        assert_eq!(inner.read(), token);
+        for _ in 0..3 {
+            assert_eq!(server.call(other), 0);
+            assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        }
+        assert!(server.call(other).as_int() > token);
+        nobody_waits(&server);
+    }
+
+    fn a_quiet_time_counts_from_when_the_server_has_its_replicas(flavour) needs(replicaof, plaintext) {
+        let server = start(flavour, 100);
+        assert_eq!(server.call("CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 2"), "OK");
+        fail_over(&server);
+        let uptime = || server.info_number("server", "uptime_in_seconds");
+        let promoted_at = uptime();
+        wait_until("a second to pass", || uptime() > promoted_at + 1);
+        assert_eq!(quiet_ms(&server), 4_143);
+        let _replica = Server::build(flavour).replica_of(&server).start();
+        wait_until("the quiet time to end", || quiet_ms(&server) == 0);
+    }
+
+    fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
+        // The second is a replica that is promoted by a start without `replicaof`.
+        for change_role in [fail_over, demote] {
+            let mut server = start(flavour, LONG);
+            assert_eq!(server.call("SET other v"), "OK");
+            change_role(&server);
+            for _ in 0..2 {
+                server = server.kill().start();
+                assert_eq!(server.call("LOCK.ACQUIRE k a 1000").error_code(), Some("QUIET"));
+                assert_eq!(server.call("LOCK.NODE VOTE v o 1000 5 7").error_code(), Some("NOVOTE"));
+            }
+            assert_eq!(server.call("LOCK.QUIET END"), "OK");
+            assert_eq!(quiet_ms(&server.kill().start()), 0);
+        }
+    }
+
+    fn a_restart_after_a_quiet_time_has_no_pause(flavour) needs(replicaof) {
+        let server = start(flavour, 100);
+        assert_eq!(server.call("CONFIG SET min-replicas-max-lag 0"), "OK");
+        fail_over(&server);
+        assert!(server.call("LOCK.ACQUIRE k a 100 BLOCK 0").as_int() > 0);
+        assert_eq!(quiet_ms(&server.kill().start()), 0);
+    }
+
+    fn a_place_that_a_demotion_drops_gets_a_message(flavour) needs(replicaof) {
+        let server = start(flavour, LONG);
+        let mut subscriber = server.raw();
+        subscriber.call("SUBSCRIBE grants");
+        assert!(server.call("LOCK.ACQUIRE k a 90000").as_int() > 0);
+        assert_eq!(server.call("LOCK.ACQUIRE k b 1000 REQID r QUEUE 60000 NOTIFY grants"), 0);
+        demote(&server);
+        assert_eq!(subscriber.read().items()[2], "r");
+    }
+}
