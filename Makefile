@@ -113,7 +113,7 @@ fuzz: servers ## Fuzz for long: the parts that need no server, and all servers w
 # REDIS_LOCK_RESULTS names a file that gets a line for each tenth of the run on each server.
 soak: servers ## Run ten million operations on each server and see that memory is flat
 	cargo build --release --locked
-	cargo bench --locked --bench soak -- operations
+	python3 benches/run.py soak --server all
 
 # The tests of faults and random commands set their servers up themselves.
 WORKLOADS := system -k history:: -k cluster::a_ -k failover::

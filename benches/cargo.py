@@ -7,20 +7,17 @@ import subprocess
 from pathlib import Path
 
 from scale import sized
-from testkit import MODULE, ROOT
+from testkit import MODULE, ROOT, flavours
 
 
 @functools.cache
 def artifact(name: str, kind: str, *selection: str) -> Path:
     """Builds a target and returns its file. A smoke run shares the debug build of the tests."""
-    options = sized(["--release", *selection], ["--workspace", "--all-targets"])
+    options = sized(["--release", *selection], ["--workspace", "--lib", "--bench=*"])
     command = ["cargo", "build", "--locked", "--message-format=json-render-diagnostics", *options]
     for message in map(json.loads, subprocess.check_output(command, cwd=ROOT).splitlines()):
         target = message.get("target", {})
-        if target.get("name") != name or target["kind"] != [kind]:
-            continue
-        # A library is built a second time as the executable of its unit tests.
-        if kind == "bench" or not message["executable"]:
+        if target.get("name") == name and target["kind"] == [kind]:
             return Path(message["filenames"][0])
     raise LookupError(f"cargo built no {kind} named {name}")
 
@@ -30,10 +27,10 @@ def floor() -> Path:
     return artifact("redis_lock_floor", "cdylib", "--package", "redis-lock-floor")
 
 
-def bench(name: str, *arguments: str, **environment: str) -> None:
-    subprocess.run(
-        [artifact(name, "bench", "--bench", name), *arguments],
-        check=True,
-        cwd=ROOT,
-        env={**os.environ, "REDIS_LOCK_MODULE": str(MODULE), **environment},
-    )
+def bench(name: str, servers: list[str], *parts: str, **variables: str) -> None:
+    """Runs parts of a benchmark on each server."""
+    program = artifact(name, "bench", "--bench", name)
+    environment = {**os.environ, **variables, "REDIS_LOCK_MODULE": str(MODULE)}
+    for server in servers:
+        environment["REDIS_LOCK_SERVER"] = str(flavours.program(server))
+        subprocess.run([program, *parts], check=True, cwd=ROOT, env=environment)

@@ -37,6 +37,6 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "sharing": lambda servers, _: clients.sharing(servers),
     "cpu-per-lock": lambda servers, _: cpu_per_lock.main(servers[0]),
     "quorum-load": lambda servers, _: quorum.under_load(servers),
-    "soak": lambda servers, _: cargo.bench("soak", "operations", *servers),
-    "watchdog": lambda servers, _: cargo.bench("soak", "watchdog", *servers),
+    "soak": lambda servers, _: cargo.bench("soak", servers, "operations"),
+    "watchdog": lambda servers, _: cargo.bench("soak", servers, "watchdog"),
 }

@@ -6,6 +6,7 @@ module; the default is the release build.
 
 import argparse
 import os
+import resource
 import sys
 import time
 import traceback
@@ -21,7 +22,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--server",
         action="append",
-        help="an installed server to measure; default: the newest Redis and the newest Valkey",
+        help="a server's name or path, or `all`; default: the newest Redis and the newest Valkey",
     )
     modes = parser.add_mutually_exclusive_group()
     for mode, text in {
@@ -32,6 +33,14 @@ def parse_options() -> argparse.Namespace:
     }.items():
         modes.add_argument(mode, action="store_true", help=text)
     return parser.parse_args()
+
+
+def chosen_servers(options: argparse.Namespace) -> list[str]:
+    if options.server == ["all"]:
+        return flavours.installed()
+    # Instructions are counted on Valkey, so every benchmark can run there.
+    products = ["valkey"] if options.smoke else ["redis", "valkey"]
+    return list(dict.fromkeys(options.server or map(flavours.newest, products)))
 
 
 def main() -> None:
@@ -49,7 +58,12 @@ def main() -> None:
     known = [*PARTS, *STANDALONE]
     if unknown := [name for name in options.names if name not in known]:
         sys.exit(f"unknown benchmark: {', '.join(unknown)} (known: {', '.join(known)})")
-    servers = options.server or list(map(flavours.newest, sized(["redis", "valkey"], ["valkey"])))
+    servers = chosen_servers(options)
+    if options.smoke:
+        print("Smoke run: loads are far smaller than their labels say, and no figure counts.")
+    # Some loads open 10,000 connections, and the usual soft limit is 1,024 files.
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     failed = []
     for name in options.names or sized(list(PARTS), known):
         started = time.monotonic()

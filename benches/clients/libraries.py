@@ -26,7 +26,8 @@ GO = [HOME / "go"]
 CLASSES = ["-cp", f"{HOME}/java:{HOME}/java/*:{ROOT}/clients/java/target/classes"]
 # Ten virtual machines share the processors, and none has long to compile what it runs.
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *CLASSES, "Locks"]
-RUST = [HOME / "rust" / sized("release", "debug") / "redis-lock-bench-rust"]
+# The workspace has built many of the same crates in this folder.
+RUST = [ROOT / "target" / sized("release", "debug") / "redis-lock-bench-rust"]
 # By language, what each library is called, its program, and the name of the way there. The first one is the
 # client package.
 WAYS: dict[str, dict[str, list[object]]] = {
@@ -102,7 +103,7 @@ def install():
     (HOME / "java").mkdir(exist_ok=True)
     shutil.copy(SOURCES / "java/pom.xml", HOME / "java")
     pip = ["python3", "-m", "pip", "--python", PYTHON[0], "install", "--quiet", "--disable-pip-version-check"]
-    rust = ["--manifest-path", SOURCES / "rust/Cargo.toml", "--target-dir", HOME / "rust"]
+    rust = ["--manifest-path", SOURCES / "rust/Cargo.toml", "--target-dir", ROOT / "target"]
     profile = sized(["--release"], ["--config", "profile.dev.debug=false"])
     maven = ["mvn", "--quiet", "--batch-mode", "--file"]
     run_all(

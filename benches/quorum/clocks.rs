@@ -1,14 +1,15 @@
 //! Coordinators whose clocks are apart.
 
 use super::{Figures, NODES, start_nodes};
+use crate::scale::sized;
 use std::thread;
 use testkit::{Flavour, Server, SetClock};
 
 /// By how many milliseconds the clocks of the coordinators are ahead.
 const AHEAD: [i64; NODES] = [-5, 2, 0, 5, -2];
 /// Clients of each of them, and the locks that one takes.
-const CLIENTS: usize = 8;
-const LOCKS: usize = 200;
+const CLIENTS: usize = sized(8, 1);
+const LOCKS: usize = sized(200, 2);
 /// For how many milliseconds they wait for a node, and have a lock. Nobody is to run out of time, however busy the
 /// machine is.
 const PATIENCE: u64 = 60_000;

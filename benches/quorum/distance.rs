@@ -3,12 +3,13 @@
 use super::redlock::Redlock;
 use super::slow_network::{DELAY, slow_ports};
 use super::{Figures, TTL, configure, configure_all, percentile, ports, ratio};
+use crate::scale::sized;
 use rslock::LockManager;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use testkit::{Flavour, Server};
 
-const PAIRS: usize = 300;
+const PAIRS: usize = sized(300, 2);
 
 /// Compares a coordinator beside the client and one among the nodes with the locks that clients make. Pairs take turns,
 /// because other programs slow down this machine now and then.

@@ -1,6 +1,6 @@
 //! Two clients want a lock while a random node is killed, possibly the one that is asked, and started again.
 
-use super::{NODE_TIMEOUT, NODES, configure, ports, start};
+use super::{NODE_TIMEOUT, NODES, configure, configure_all, ports, start};
 use redis::{Client, Connection, RedisResult, Value, cmd};
 use std::hash::{BuildHasher, RandomState};
 use std::net::Ipv4Addr;
@@ -33,6 +33,7 @@ struct Tally {
 pub(crate) fn kills(flavour: Flavour, rounds: usize) {
     let mut nodes = start(flavour, true);
     let ports = ports(&nodes);
+    configure_all(&nodes, &ports, NODE_TIMEOUT);
     let mut tally = Tally::default();
     let mut keys = Vec::new();
     let start = Instant::now();

@@ -1,5 +1,4 @@
-//! What a lock over a quorum costs: `cargo bench --bench quorum [-- PART... SERVER...]`, on the newest server unless
-//! told otherwise. Build the modules before that: `cargo build --release`.
+//! What a lock over a quorum costs: `benches/run.py coordinator quorum-load`. The arguments name parts.
 //!
 //! There are five nodes on this machine.
 //!
@@ -42,10 +41,13 @@ mod kills;
 mod many_clients;
 mod one_client;
 mod redlock;
+#[path = "../scale.rs"]
+mod scale;
 mod slow_network;
 mod stalls;
 mod waiting;
 
+use crate::scale::sized;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use testkit::{Flavour, Reply, Server, ServerBuilder};
@@ -53,11 +55,11 @@ use testkit::{Flavour, Reply, Server, ServerBuilder};
 const NODES: usize = 5;
 /// Of the locks that are measured, and the longest of all: a node without an append only file does
 /// not vote before so many milliseconds are over.
-const TTL: u64 = 1_000;
+const TTL: u64 = sized(1_000, 10_000);
 /// The longest time to wait for a node, where nodes fail. Elsewhere a busy machine must not make them fail.
 const NODE_TIMEOUT: u64 = 100;
 /// Rounds with kills, unless told otherwise.
-const KILL_ROUNDS: usize = 1_000;
+const KILL_ROUNDS: usize = sized(1_000, 2);
 /// All that can be measured.
 const PARTS: [&str; 8] = [
     "pair", "many", "stopped", "waiting", "distance", "clocks", "stalls", "kills",
@@ -74,12 +76,7 @@ fn main() {
     let is_named = |name: &str| args.iter().any(|arg| arg == name);
     let has_parts = PARTS.into_iter().any(is_named);
     let is_wanted = |part: &str| !has_parts || is_named(part);
-    let mut flavours = Flavour::all();
-    flavours.retain(|flavour| is_named(flavour.name()));
-    if flavours.is_empty() {
-        flavours.push(Flavour::named("valkey-9.1"));
-    }
-    for flavour in flavours {
+    for flavour in scale::flavours() {
         for has_aof in [false, true] {
             if !["pair", "many", "stopped"].into_iter().any(is_wanted) {
                 break;
@@ -151,7 +148,7 @@ fn start(flavour: Flavour, has_aof: bool) -> Vec<Server> {
 /// The same of servers that are described here.
 fn start_nodes(builders: impl IntoIterator<Item = ServerBuilder>) -> Vec<Server> {
     let nodes: Vec<Server> = builders.into_iter().map(ServerBuilder::start).collect();
-    configure_all(&nodes, &ports(&nodes), NODE_TIMEOUT);
+    configure_all(&nodes, &ports(&nodes), sized(NODE_TIMEOUT, TTL));
     for node in &nodes {
         // It is new, and has no votes that it could have forgotten.
         assert_eq!(node.call("LOCK.QUIET END"), "OK");

@@ -2,6 +2,7 @@
 
 use super::redlock::Redlock;
 use super::{TTL, ports};
+use crate::scale::sized;
 use redis::{Client, cmd};
 use rslock::LockManager;
 use std::net::Ipv4Addr;
@@ -11,12 +12,12 @@ use std::time::{Duration, Instant};
 use testkit::Server;
 
 /// Clients at a time.
-const CLIENTS: usize = 64;
+const CLIENTS: usize = sized(64, 2);
 /// How often all are measured in turn, and for how long each.
-const ROUNDS: usize = 3;
-pub(crate) const TIME: Duration = Duration::from_secs(2);
+const ROUNDS: usize = sized(3, 1);
+pub(crate) const TIME: Duration = sized(Duration::from_secs(2), Duration::from_millis(50));
 /// Before that, for connections to be made.
-const WARM_UP: Duration = Duration::from_millis(300);
+const WARM_UP: Duration = sized(Duration::from_millis(300), Duration::from_millis(10));
 
 /// Acquires per second of 64 clients.
 pub(crate) fn many(nodes: &[Server]) {

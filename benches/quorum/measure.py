@@ -54,9 +54,9 @@ def beside_libraries(flavour: str, modules: list[Path]) -> object:
 def coordinator(flavour: str, _modules: list[Path]) -> object:
     with tempfile.NamedTemporaryFile() as results:
         parts = ("waiting", "distance", "clocks", "stalls")
-        cargo.bench("quorum", *parts, flavour, REDIS_LOCK_RESULTS=results.name)
+        cargo.bench("quorum", [flavour], *parts, REDIS_LOCK_RESULTS=results.name)
         return json.load(results)
 
 
 def under_load(flavours: list[str]) -> None:
-    cargo.bench("quorum", "pair", "many", "stopped", "kills", *flavours)
+    cargo.bench("quorum", flavours, "pair", "many", "stopped", "kills")

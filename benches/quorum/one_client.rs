@@ -1,15 +1,16 @@
 //! Pairs of one client: beside one server, beside the floor, and with a node that is stopped.
 
 use super::{NODE_TIMEOUT, NODES, TTL, granted, percentile, ratio};
+use crate::scale::{SMOKE, sized};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 use testkit::{Raw, Reply, Server, wait_until};
 
 /// How often one way and the other are measured in turn.
-const ROUNDS: usize = 10;
+const ROUNDS: usize = sized(10, 1);
 /// Pairs that one round measures.
-const PAIRS: usize = 500;
+const PAIRS: usize = sized(500, 5);
 
 /// One pair on one node after another, and over all nodes, in turns.
 pub(crate) fn pairs(nodes: &[Server]) {
@@ -125,7 +126,7 @@ pub(crate) fn stopped(nodes: &[Server]) {
         percentile(&all, 100),
         percentile(&fewer, 100),
     );
-    assert!(fewer_99.saturating_sub(all_99) <= Duration::from_millis(NODE_TIMEOUT));
+    assert!(SMOKE || fewer_99.saturating_sub(all_99) <= Duration::from_millis(NODE_TIMEOUT));
 }
 
 /// Stops or continues the process of a server.

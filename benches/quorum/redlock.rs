@@ -14,7 +14,7 @@ pub(crate) struct Redlock {
 }
 
 impl Redlock {
-    /// Installs them outside of the sources, by the lock file. None if that cannot be done.
+    /// Installs them outside of the sources, by the lock file. None without npm.
     pub(crate) fn install() -> Vec<Self> {
         let dir = Path::new(concat!(env!("CARGO_TARGET_TMPDIR"), "/rivals"));
         let sources = Path::new(concat!(
@@ -37,10 +37,7 @@ impl Redlock {
                 dir,
             })
             .into(),
-            Ok(_) => {
-                println!("  redlock for Node is left out: npm did not install it");
-                Vec::new()
-            }
+            Ok(output) => panic!("npm ci: {}", String::from_utf8_lossy(&output.stderr)),
             Err(error) => {
                 println!("  redlock for Node is left out: npm does not run: {error}");
                 Vec::new()

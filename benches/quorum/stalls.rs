@@ -1,11 +1,12 @@
 //! What others notice while a coordinator has nodes that do not answer.
 
 use super::Figures;
+use crate::scale::sized;
 use std::fs;
 use std::time::{Duration, Instant};
 use testkit::{Flavour, Server, SilentResolver};
 
-const TIME: Duration = Duration::from_secs(5);
+const TIME: Duration = sized(Duration::from_secs(5), Duration::from_millis(200));
 
 /// Finds the longest `PING` of a server that asks a node which stands still, one that is gone, and one whose name
 /// nobody looks up; and of a server that asks nobody, at the same time. The time in which there was no free processor
@@ -14,7 +15,13 @@ pub(crate) fn stalls(flavour: Flavour) -> Figures {
     let resolver = SilentResolver::new();
     let server = Server::build(flavour).resolver(&resolver).start();
     let still = Server::build(flavour).start();
-    let nodes = format!("silent.example:1,127.0.0.1:1,127.0.0.1:{}", still.port());
+    let gone = Server::start(flavour);
+    let nodes = format!(
+        "silent.example:1,127.0.0.1:{},127.0.0.1:{}",
+        gone.port(),
+        still.port()
+    );
+    let _killed = gone.kill();
     let set = format!("CONFIG SET quorum.node-timeout 50 quorum.nodes {nodes}");
     assert_eq!(server.call(set), "OK");
     let paused = still.pause();

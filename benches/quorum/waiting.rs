@@ -2,6 +2,7 @@
 
 use super::slow_network::{DELAY, slow_ports};
 use super::{Figures, TTL, configure_all, granted, percentile, ports};
+use crate::scale::sized;
 use rslock::LockManager;
 use std::net::Ipv4Addr;
 use std::sync::Mutex;
@@ -12,12 +13,12 @@ use testkit::{Server, wait_until};
 /// How many clients want the lock.
 const CROWD: usize = 8;
 /// How often they line up, and how long every node takes to hear of the last one.
-const LINES: usize = 25;
+const LINES: usize = sized(25, 1);
 const SETTLED: Duration = Duration::from_millis(5);
 /// For how long they come back at once.
-const TIME: Duration = Duration::from_secs(3);
+const TIME: Duration = sized(Duration::from_secs(3), Duration::from_millis(100));
 /// Hand-overs of a library that asks again after a while.
-const POLLED: usize = 10;
+const POLLED: usize = sized(10, 1);
 
 /// Measures all of it on this machine and over a slow network.
 pub(crate) fn waiting(nodes: &[Server]) -> Figures {

@@ -233,6 +233,10 @@ def by_function(module, load):
 
 def of_a_turn(loads, count=instructions, at_once=os.cpu_count()):
     """What one turn of each load counts, which is given with the modules of its server."""
+    if SMOKE:
+        # Starting a server under callgrind is most of the cost, so the short runs are left out.
+        with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+            return dict(zip(loads, pool.map(lambda load: count(*load, TURNS) // TURNS, loads.values())))
     runs = [(*load, turns) for load in loads.values() for turns in (BATCH, BATCH + TURNS)]
     with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
         found = list(pool.map(lambda run: count(*run), runs))

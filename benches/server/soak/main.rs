@@ -1,10 +1,9 @@
-//! Runs that are long enough to show what adds up: `cargo bench --bench soak [-- PART... SERVER...
-//! [NUMBER]]`. Build the module before that: `cargo build --release`.
+//! Runs that are long enough to show what adds up: `benches/run.py soak watchdog`.
 //!
 //! - `operations`: ten million lock operations with waiters, timeouts and kills. Memory must be flat.
 //! - `watchdog`: a million cycles of watched locks whose clients die, and what watching costs.
 //!
-//! Without a part or a server it is all of them; the number is that of the operations or the cycles.
+//! The arguments name parts; a number is that of the operations or the cycles.
 
 #![allow(
     missing_docs,
@@ -19,6 +18,8 @@
 )]
 
 mod operations;
+#[path = "../../scale.rs"]
+mod scale;
 mod watchdog;
 
 use std::thread;
@@ -35,12 +36,8 @@ fn main() {
     let wants = |name: &str, all: &[&str]| {
         !args.iter().any(|arg| all.contains(&arg.as_str())) || args.iter().any(|arg| arg == name)
     };
-    let servers: Vec<_> = Flavour::all().into_iter().map(Flavour::name).collect();
     let parts = ["operations", "watchdog"];
-    for flavour in Flavour::all() {
-        if !wants(flavour.name(), &servers) {
-            continue;
-        }
+    for flavour in scale::flavours() {
         println!("{}", flavour.name());
         if wants("operations", &parts) {
             operations::run(flavour, number.unwrap_or(operations::OPERATIONS));
@@ -99,6 +96,9 @@ fn at_rest(server: &Server) -> Memory {
         let number = |field| server.info_number("memory", field);
         least.used = least.used.min(number("used_memory"));
         least.resident = least.resident.min(number("used_memory_rss"));
+        if scale::SMOKE {
+            break;
+        }
         thread::sleep(Duration::from_millis(100));
     }
     least

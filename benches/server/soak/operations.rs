@@ -7,11 +7,12 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Instant;
 
+use crate::scale::{SMOKE, sized};
 use crate::{Memory, at_rest, figure, leave, start};
 use testkit::{Flavour, Raw, Server, wait_until};
 
 /// Operations unless told otherwise.
-pub(crate) const OPERATIONS: usize = 10_000_000;
+pub(crate) const OPERATIONS: usize = sized(10_000_000, 1);
 /// Locks of a round that nobody waits for.
 const LOCKS: usize = 500;
 /// Locks of a round of each kind that somebody waits for.
@@ -26,7 +27,7 @@ const FLAT: u64 = 50_000;
 /// and takes it by pages, so it goes up and down: what counts is the least of several samples.
 const FLAT_RESIDENT: u64 = 1024 * 1024;
 /// How often memory is looked at.
-const SAMPLES: usize = 10;
+const SAMPLES: usize = sized(10, 2);
 
 /// What came of requests that waited.
 #[derive(Default)]
@@ -67,8 +68,8 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
     });
     let resident = end.saturating_sub(middle);
     println!("  second half: used_memory within {used} bytes, resident {resident} bytes more");
-    assert!(used <= FLAT, "used_memory is not flat");
-    assert!(resident <= FLAT_RESIDENT, "resident memory grows");
+    assert!(SMOKE || used <= FLAT, "used_memory is not flat");
+    assert!(SMOKE || resident <= FLAT_RESIDENT, "resident memory grows");
     // The server refuses that as long as a timer or a blocked client is left.
     wait_until("the module to be unloaded", || {
         server.call("MODULE UNLOAD lock") == "OK"

@@ -7,27 +7,28 @@
 //! - A client that holds a lock with a ttl of 2 s for a minute and then dies: how long the next one
 //!   waits for it.
 
+use crate::scale::{SMOKE, sized};
 use crate::{at_rest, figure, leave, start};
 use std::thread;
 use std::time::{Duration, Instant};
 use testkit::{Flavour, Raw, Server, wait_until};
 
 /// Cycles unless told otherwise.
-pub(crate) const CYCLES: usize = 1_000_000;
+pub(crate) const CYCLES: usize = sized(1_000_000, 20);
 /// Connections at a time: half of them hold, half of them wait.
-const BATCH: usize = 400;
+const BATCH: usize = sized(400, 20);
 /// The ttl of the locks of the cycles, in milliseconds.
 const BRIEF: u64 = 20;
 /// Memory that may come and go by itself, in bytes: less than the smallest leak of one cycle in a
 /// hundred.
 const NOISE: u64 = 128 * 1024;
 /// Locks that are watched to see what that costs, their ttl, and for how long.
-const WATCHED: usize = 10_000;
+const WATCHED: usize = sized(10_000, 10);
 const WATCHED_TTL: u64 = 10_000;
-const OBSERVED: Duration = Duration::from_secs(30);
+const OBSERVED: Duration = sized(Duration::from_secs(30), Duration::from_millis(50));
 /// The lock that is held for long.
 const HELD_TTL: u64 = 2_000;
-const HELD: Duration = Duration::from_secs(60);
+const HELD: Duration = sized(Duration::from_secs(60), Duration::from_millis(50));
 
 /// All of it.
 pub(crate) fn run(flavour: Flavour, cycles: usize) {
@@ -62,7 +63,7 @@ fn soak(flavour: Flavour, cycles: usize) {
         "  {done} cycles: {grants} grants, {handovers} hand-overs, {expiries} after expiry, {lost} \
          lost; tables empty; used_memory after a tenth {before}, at the end {after}"
     );
-    assert!(after <= before + NOISE, "memory grows");
+    assert!(SMOKE || after <= before + NOISE, "memory grows");
     // The server refuses that as long as a timer or a blocked client is left.
     wait_until("the module to be unloaded", || {
         server.call("MODULE UNLOAD lock") == "OK"
@@ -146,5 +147,8 @@ fn long_hold(flavour: Flavour) {
     println!(
         "  held for {HELD:?} with ttl {HELD_TTL}; the next holder had it {took:.1?} after the end"
     );
-    assert!(took <= Duration::from_millis(HELD_TTL + 50), "too late");
+    assert!(
+        SMOKE || took <= Duration::from_millis(HELD_TTL + 50),
+        "too late"
+    );
 }
