@@ -7,7 +7,7 @@ import cargo
 from clients import cpu_per_lock
 from clients import measure as clients
 from quorum import measure as quorum
-from server import count_instructions, stalls
+from server import count_instructions, joining, stalls
 from server import measure as server
 
 # The parts of the page. Each takes a server and the paths of the module and the floor, and
@@ -34,6 +34,7 @@ ON_FIRST_SERVER = ("libraries", "contention")
 STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
+    "joining": lambda servers, _: joining.main(servers),
     "sharing": lambda servers, _: clients.sharing(servers),
     "cpu-per-lock": lambda servers, _: cpu_per_lock.main(servers[0]),
     "quorum-load": lambda servers, _: quorum.under_load(servers),

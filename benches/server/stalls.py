@@ -9,6 +9,7 @@ longer than LIMIT_MS. `--update` writes the longest of each case to benches/base
 """
 
 import contextlib
+import itertools
 import json
 import pathlib
 import select
@@ -165,7 +166,43 @@ def shares_of_many_locks_have_expired(client):
     return f"LOCK.MRENEW 256 {' '.join(locks)} o {LONG}", None
 
 
+def step_by_step(client, commands, count):
+    """A case whose stall is in the growth of a table. Its commands go out a few at a time."""
+
+    def step():
+        part = list(itertools.islice(commands, count))
+        send_many(client, part, lambda answer: answer >= 0)
+        return bool(part)
+
+    return step, None
+
+
+def many_locks_become_contended(client):
+    send_many(client, (f"LOCK.ACQUIRE k{number} o{number} {LONG}" for number in range(MANY)), is_token)
+    requests = (f"LOCK.ACQUIRE k{number} w{number} {LONG} QUEUE 60000 REQID r" for number in range(MANY))
+    return step_by_step(client, requests, 20)
+
+
+def many_requests_are_remembered(client):
+    pairs = ((f"LOCK.ACQUIRE k o {LONG} REQID {number}", "LOCK.RELEASE k o") for number in range(5 * MANY))
+    return step_by_step(client, itertools.chain.from_iterable(pairs), 50)
+
+
+def a_server_with_watches_becomes_a_replica(client):
+    watch_many(client, LONG)
+    return "REPLICAOF 127.0.0.1 1", after_a_second()
+
+
+def after_a_second():
+    """For clean-ups that no figure shows."""
+    end = time.monotonic() + sized(1, 0)
+    return lambda: time.monotonic() > end
+
+
 CASES = {
+    "100,000 locks become contended, one after the other": many_locks_become_contended,
+    "500,000 locks with a request id are acquired and released": many_requests_are_remembered,
+    "a server that renews 100,000 leases becomes a replica": a_server_with_watches_becomes_a_replica,
     "100,000 locks that somebody waits for are deleted at once": many_locks_are_free_at_once,
     "100,000 readers get the lock that they wait for": many_readers_are_granted,
     "100,000 places that nobody asks for any more end": many_places_end,
@@ -188,11 +225,16 @@ def computed_ns(pid):
 
 def longest_stall(flavour, module, prepare):
     """The most milliseconds that the main thread computed between two answers. A case gives the command that
-    brings all of it about, and tells when it is over: None for the answer."""
+    brings all of it about, and tells when it is over: None for the answer. Or it gives a step to repeat."""
     with server_at(flavour, module) as (pid, path):
         client, observer = Client(path), Client(path)
         cause, is_over = prepare(client)
         longest, last = 0, computed_ns(pid)
+        if callable(cause):
+            while cause():
+                now = computed_ns(pid)
+                longest, last = max(longest, now - last), now
+            return longest / 1e6
         causing = Client(path)
         causing.send([cause])
         is_over = is_over or (lambda: select.select([causing.socket], [], [], 0)[0])
