@@ -128,10 +128,14 @@ def many_watched_locks_are_lost(client):
 def the_server_becomes_a_replica(client):
     client.call(f"LOCK.ACQUIRE k o {LONG}")
     places(client, lambda _: "k")
+    return demotion(client)
+
+
+def demotion(client):
     # A port that is reserved while the case runs, and refuses connections.
     client.primary = socket.socket()
     client.primary.bind(("127.0.0.1", 0))
-    return f"REPLICAOF 127.0.0.1 {client.primary.getsockname()[1]}", None
+    return f"REPLICAOF 127.0.0.1 {client.primary.getsockname()[1]}", after_a_second()
 
 
 def who_waits_is_shown(client):
@@ -190,7 +194,7 @@ def many_requests_are_remembered(client):
 
 def a_server_with_watches_becomes_a_replica(client):
     watch_many(client, LONG)
-    return "REPLICAOF 127.0.0.1 1", after_a_second()
+    return demotion(client)
 
 
 def after_a_second():

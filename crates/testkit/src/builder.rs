@@ -210,7 +210,6 @@ impl ServerBuilder {
             lines.push(format!("{name} {value}"));
         }
         if let Some(args) = &self.module {
-            // Tests of the watchdog do not wait for seconds.
             lines.push(format!(
                 "loadmodule \"{}\" {}",
                 module_path().display(),

@@ -9,7 +9,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`.
-const FIELDS: [&str; 32] = [
+const FIELDS: [&str; 34] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -27,6 +27,8 @@ const FIELDS: [&str; 32] = [
     "releases",
     "renewals",
     "repetitions",
+    "request_memory",
+    "request_window_ms",
     "stale_guards",
     "stale_releases",
     "stale_renewals",
@@ -343,7 +345,7 @@ impl<'s> Ledger<'s> {
             let change = value.wrapping_sub(self.fields[field]).cast_signed();
             if change != 0 {
                 self.changed.insert(field.clone());
-                if !field.starts_with("wait_ms") {
+                if !field.starts_with("wait_ms") && field != "request_memory" {
                     changes.push(format!("{field} {change}"));
                 }
             }
@@ -736,8 +738,8 @@ on_every_server! {
         count_renewals(&server, &mut client, &mut ledger);
         let is_seen = |field: &str| ledger.changed.contains(field) || field.starts_with("wait_ms");
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
-        // Their tests need a server that evicts, and one that is promoted.
-        assert_eq!(unseen, ["evicted_locks", "quiet_ms"]);
+        // Their tests need a server that evicts, one that is promoted, and one that is short of memory.
+        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "request_window_ms"]);
     }
 
     fn the_section_is_shown_wherever_modules_are(flavour) {
@@ -877,7 +879,7 @@ on_every_server! {
         for (name, expected) in [
             ("lock.max-waiters", "8"),
             ("lock.max-waiters-per-key", "10000"),
-            ("lock.watchdog-min-ttl", "1000"),
+            ("lock.watchdog-min-ttl", "1"),
             ("lock.watchdog-max-hold", "6"),
         ] {
             assert_eq!(all.field(name).as_text(), expected, "{name}");
