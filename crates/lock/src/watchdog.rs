@@ -55,6 +55,11 @@ impl Watch {
         }
     }
 
+    /// Whether its renewal is so late that the lease may have expired for that reason.
+    pub fn is_overdue(&self, now: SteadyMillis) -> bool {
+        now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
+    }
+
     /// The deadline to write, given the state of the lock as read for the owner. `Err`: the watched
     /// hold is gone. `Ok(None)`: the lease lasts longer anyway.
     pub fn renew(&self, state: &LockState<'_>, now: UnixMillis) -> Result<Option<Deadline>, Lost> {
@@ -396,9 +401,10 @@ impl WatchTable {
             .renewals
             .update(|sum| sum + renewals(ttl) - renewals(watch.ttl));
         watch.ttl = ttl;
+        let as_due = watch.clone();
         watch.due = next_due(watch.ttl, now);
         self.due.insert((watch.due, key.clone()));
-        Some((key.0, watch.clone(), Due::Renewal))
+        Some((key.0, as_due, Due::Renewal))
     }
 }
 

@@ -245,8 +245,8 @@ on_every_server! {
     /// tried with a longer one.
     fn a_client_that_is_silent_for_thirty_times_its_ttl_still_holds(flavour) {
         let server = Server::start(flavour);
-        let mut client = server.raw();
         let held = [200, 400, 800, 1_600].into_iter().any(|ttl| {
+            let mut client = server.raw();
             let mut stream = server.replication_stream();
             let token = client.call(("LOCK.ACQUIRE", "k", "o", ttl, "WATCHDOG")).as_int();
             let (mut renewals, mut deadline) = (0, 0);
@@ -473,9 +473,9 @@ on_every_server! {
     /// A lease that expired while the server stood still has expired, and the lock is the next one's.
     fn a_server_that_stood_still_renews_no_expired_lease(flavour) {
         let server = Server::start(flavour);
-        let mut holder = server.raw();
         let mut next = server.raw();
         for waits in [false, true] {
+            let mut holder = server.raw();
             let before = lost(&server);
             // Both commands in one go, so that the lease expires in the sleep on any machine.
             let acquire = format!("LOCK.ACQUIRE k o {} WATCHDOG", if waits { TTL } else { 30 });
@@ -486,8 +486,11 @@ on_every_server! {
                 assert_eq!(server.call("DEBUG SLEEP 1.1"), "OK");
                 assert!(is_after(next.read().as_int(), old / 1_000 + TTL));
             } else {
-                holder.pipeline([acquire.as_str(), "DEBUG SLEEP 0.05"]);
+                holder.send_all([acquire.as_str(), "DEBUG SLEEP 0.05"]);
             }
+            // The replies may or may not get out before the server closes the connection.
+            while holder.try_read().is_ok() {}
+            holder.wait_until_closed();
             wait_until("the loss", || lost(&server) == before + 1);
             assert_eq!((watchdogs(&server), server.dbsize()), (0, i64::from(waits)));
         }

@@ -68,6 +68,8 @@ impl<C: Client> Engine<C> {
             Err(Lost) => {
                 if !accepts_writes {
                     self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
+                } else if watch.is_overdue(now.steady.as_millis()) {
+                    self.disconnect_watchers(keys, lock, watch, "a renewal came too late");
                 } else if keys.redirection(lock).is_some() {
                     self.disconnect_watchers(keys, lock, watch, "a lock moved to another node");
                 }
