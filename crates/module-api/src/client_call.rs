@@ -62,7 +62,8 @@ impl<'c> Context<'c> {
             api!(RedisModule_Free(found.cast()));
             positions
         };
-        let key_at = |position: c_int| args.clone().nth(usize::try_from(position).ok()?);
+        let args: Vec<Arg<'c>> = args.clone().collect();
+        let key_at = |position: c_int| args.get(usize::try_from(position).ok()?).copied();
         positions.into_iter().filter_map(key_at).collect()
     }
 
