@@ -34,7 +34,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let text = |name| ctx.setting(name);
     let number = |name| text(name).parse().unwrap_or(0);
     let replicas = ctx.info(c"replication", c"connected_slaves");
-    advice(&Facts {
+    let mut lines = advice(&Facts {
         may_evict: ctx.may_evict(),
         evicted: locks.engine.stats.evicted,
         forgets: text("appendonly") != "yes" || text("appendfsync") != "always",
@@ -47,7 +47,9 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
         max_blocked: locks.engine.limits.blocked,
         has_event_db_bug: locks.listening.has_event_db_bug,
         clock_step_ms: step(locks.loaded_at, clocks()),
-    })
+    });
+    lines.extend(locks.deprecated.missing_coordinator(ctx));
+    lines
 }
 
 /// By how many milliseconds the wall clock was set between two moments.

@@ -47,10 +47,11 @@ impl Default for Listening {
 }
 
 /// What the module listens to for as long as it is loaded.
-const ALWAYS: [Topic; 4] = [
+const ALWAYS: [Topic; 5] = [
     Topic::Role,
     Topic::Replicas,
     Topic::Settings,
+    Topic::Modules,
     Topic::Loading,
 ];
 

@@ -4,6 +4,7 @@
 //! brings them together:
 //!
 //! * `commands/`: one file per command: arguments, request, reply.
+//! * `deprecated/`: names of earlier releases.
 //! * `keys/`: how locks are written in keys.
 //! * `module.rs`: what the module does when the server calls it.
 //! * `events.rs`, `eviction.rs`, `quiet.rs`: what the server tells, and what follows.
@@ -12,6 +13,7 @@
 
 mod clock;
 mod commands;
+mod deprecated;
 mod doctor;
 mod error;
 mod events;

@@ -1,5 +1,6 @@
 //! What the module remembers. Everything else is in the keyspace.
 
+use super::deprecated::state::Deprecated;
 use super::events::Listening;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
@@ -27,6 +28,7 @@ pub(crate) struct Locks {
     pub(crate) quiet: QuietTimes,
     /// What this server remembers as a node of a quorum.
     pub(crate) node: Node,
+    pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
     pub(crate) listening: Listening,
     /// Whether the alarm is to end subscriptions that there is no use for, because that cannot be done in the middle of

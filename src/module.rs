@@ -2,6 +2,7 @@
 
 use super::clock::{clocks, steady_clock};
 use super::commands::{COMMANDS, node};
+use super::deprecated;
 use super::error::Error;
 use super::events::{Change, Needs};
 use super::info;
@@ -31,12 +32,15 @@ impl Module for Locks {
     const CATEGORY: &'static CStr = c"lock";
     const COMMANDS: &'static [Entry<Self>] = COMMANDS;
     const SETTINGS: &'static [Setting<Self>] = SETTINGS;
+    const DEPRECATED_COMMANDS: &'static [Entry<Self>] = deprecated::commands::COMMANDS;
+    const DEPRECATED_SETTINGS: &'static [Setting<Self>] = deprecated::settings::SETTINGS;
 
     type Error = Error;
     type Message = Message;
 
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
         self.listening.begin::<Self>(ctx)?;
+        deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
         self.loaded_at = clocks();
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
@@ -74,6 +78,7 @@ impl Module for Locks {
     }
 
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool {
+        deprecated::settings::on_event(ctx, self, &event);
         match event {
             Event::DatabasesSwapped | Event::SlotsMoved => self.engine.waits.mark_all(),
             Event::Flushed(db) => {
@@ -96,7 +101,7 @@ impl Module for Locks {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
             }
             Event::Cron => self.on_cron(ctx),
-            Event::BeforeSleep => return false,
+            Event::BeforeSleep | Event::ModuleLoaded => return false,
             Event::SettingsChanged => {
                 self.settings_changed(ctx);
                 self.write_markers(ctx);
@@ -136,7 +141,7 @@ impl Module for Locks {
     }
 
     fn info(&self) -> Vec<(&'static CStr, u64)> {
-        info::fields(self)
+        [info::fields(self), deprecated::info::fields(self)].concat()
     }
 }
 
@@ -190,6 +195,7 @@ impl Locks {
         let now = clocks();
         self.engine.give_back(now);
         self.node.give_back(now, SLICE);
+        self.deprecated.warn_of_missing_coordinator(ctx);
         // Without replicas that it needs, it would notice nothing in that time.
         let can_be_replaced = self.engine.max_ttl.millis() > 0
             && self.quiet.replicas == Replicas::Needed

@@ -23,7 +23,7 @@ use crate::locks::Locks;
 use module_api::Entry;
 
 /// The first version of the module.
-const FIRST: &std::ffi::CStr = c"0.1.0";
+pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// All commands.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[

@@ -31,7 +31,9 @@ use std::process::{Command, Stdio};
 
 use testkit::commands::COMMANDS;
 use testkit::top::runs_once;
-use testkit::{Flavour, Raw, Reply, Server, Words, address, module_path, on_every_server, root};
+use testkit::{
+    Flavour, Raw, Reply, Server, Words, address, is_deprecated, module_path, on_every_server, root,
+};
 
 /// A page of the documentation.
 struct Page {
@@ -620,7 +622,7 @@ on_every_server! {
 
         let settings = server.call("CONFIG GET lock.* quorum.*");
         assert!(!settings.items().is_empty());
-        for setting in settings.items().chunks(2) {
+        for setting in settings.items().chunks(2).filter(|pair| !is_deprecated(pair[0].as_text())) {
             let default = match setting[1].as_text() {
                 "" => "empty",
                 value => value,
@@ -630,7 +632,7 @@ on_every_server! {
         }
 
         let figures = server.info("lock").into_iter().chain(server.info("quorum"));
-        for (figure, _) in figures {
+        for (figure, _) in figures.filter(|(name, _)| !is_deprecated(name)) {
             let (_, name) = figure.split_once('_').unwrap();
             // The percentiles share a row and the start of their names.
             let end = name.strip_prefix("wait_ms").filter(|end| *end != "_p50");

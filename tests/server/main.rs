@@ -9,6 +9,7 @@
 )]
 
 mod commands;
+mod compatibility;
 mod kit;
 mod leases;
 mod operations;

@@ -8,10 +8,10 @@ use super::error::Error;
 use super::link::Host;
 use super::network::Network;
 use super::places::Places;
-use super::settings::Settings;
 use lock::time::{SteadyMicros, UnixMicros};
 use module_api::{Blocked, Context, EventLoop, Handle, Reply, monotonic_clock, wall_clock};
 use quorum::round::Outcome;
+use quorum::settings::Settings;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io;
@@ -91,9 +91,6 @@ impl Host for EventLoop<Clients> {
     }
 }
 
-/// The database in which nodes keep the locks of a quorum: the one that new connections use.
-const DB: i32 = 0;
-
 /// The monotonic clock.
 fn now() -> SteadyMicros {
     SteadyMicros(monotonic_clock())
@@ -109,9 +106,6 @@ impl Clients {
     pub(crate) fn ask(&mut self, ctx: Context<'_>, job: Job) -> Result<Reply, Error> {
         if !ctx.may_block() {
             return Err(Error::WithoutConnection);
-        }
-        if ctx.db() != DB {
-            return Err(Error::Elsewhere);
         }
         self.network(ctx)?;
         let patient = job

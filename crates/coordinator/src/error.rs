@@ -13,8 +13,6 @@ pub(crate) enum Error {
     NoNodes,
     #[error("ERR a quorum can't be asked in a transaction or a script")]
     WithoutConnection,
-    #[error("ERR locks over a quorum are in database 0")]
-    Elsewhere,
     #[error("ERR LIMIT can't be kept over a quorum: two majorities can each see room")]
     Limit,
     #[error("ERR ttl is too short for a quorum: the clocks of its nodes may differ by as much")]

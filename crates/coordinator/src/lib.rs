@@ -20,7 +20,6 @@ mod module;
 mod network;
 mod places;
 mod requests;
-mod settings;
 mod transport;
 
 #[cfg(test)]

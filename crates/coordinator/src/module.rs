@@ -26,6 +26,10 @@ impl Module for Clients {
         if !ctx.listen::<Self>(Topic::Settings) || !ctx.listen::<Self>(Topic::EventLoop) {
             return Err("the server does not tell what this module has to hear".to_owned());
         }
+        // The lock module has deprecated names for them.
+        if !ctx.share_settings::<Self>() {
+            return Err("the server refuses to share the settings".to_owned());
+        }
         self.note_max_clients(ctx);
         Ok(())
     }

@@ -3,8 +3,8 @@
 use super::coordinator::{Coordinator, Job, Number, Tag};
 use super::link::{Host, Link, Login};
 use super::requests::call_of;
-use super::settings::{Settings, parse_nodes};
 use lock::time::{SteadyMicros, UnixMicros};
+use quorum::settings::{Settings, parse_nodes};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 

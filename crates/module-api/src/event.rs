@@ -35,6 +35,8 @@ pub enum Topic {
     Keys,
     /// Files that the server reads.
     Loading,
+    /// Modules that are loaded.
+    Modules,
     /// Replicas that are in sync.
     Replicas,
     /// Whether the server is a replica.
@@ -64,6 +66,7 @@ impl Topic {
             Self::Flushes => raw::REDISMODULE_EVENT_FLUSHDB,
             Self::Keys => raw::REDISMODULE_EVENT_KEY,
             Self::Loading => raw::REDISMODULE_EVENT_LOADING,
+            Self::Modules => raw::REDISMODULE_EVENT_MODULE_CHANGE,
             Self::Replicas => raw::REDISMODULE_EVENT_REPLICA_CHANGE,
             Self::Role => raw::REDISMODULE_EVENT_REPLICATION_ROLE_CHANGED,
             Self::Settings => raw::REDISMODULE_EVENT_CONFIG,
@@ -212,6 +215,9 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
             if step == raw::REDISMODULE_SUBEVENT_EVENTLOOP_BEFORE_SLEEP =>
         {
             Event::BeforeSleep
+        }
+        raw::REDISMODULE_EVENT_MODULE_CHANGE if step == raw::REDISMODULE_SUBEVENT_MODULE_LOADED => {
+            Event::ModuleLoaded
         }
         raw::REDISMODULE_EVENT_CONFIG => Event::SettingsChanged,
         raw::REDISMODULE_EVENT_REPLICA_CHANGE

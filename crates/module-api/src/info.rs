@@ -6,7 +6,8 @@ use super::module::Module;
 use super::panic::guard;
 use super::state::with_state;
 use redis_module::raw;
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
+use std::ptr;
 
 /// Adds the section to the server's `INFO`.
 pub(crate) fn register<M: Module>(ctx: Context<'_>) -> Result<(), String> {
@@ -54,4 +55,22 @@ unsafe extern "C" fn on_info<M: Module>(
             }
         });
     });
+}
+
+/// Reads numbers from a section of `INFO`; 0 for a field that is missing. It needs no context, so [`Module::info`] can
+/// call it for the section of another module.
+pub fn info_numbers<const N: usize>(section: &CStr, fields: [&CStr; N]) -> [u64; N] {
+    // SAFETY: the context and the place for an error may be null, names end with a NUL, and the data is freed last.
+    unsafe {
+        let data = api!(RedisModule_GetServerInfo(ptr::null_mut(), section.as_ptr()));
+        let numbers = fields.map(|field| {
+            api!(RedisModule_ServerInfoGetFieldUnsigned(
+                data,
+                field.as_ptr(),
+                ptr::null_mut()
+            ))
+        });
+        api!(RedisModule_FreeServerInfo(ptr::null_mut(), data));
+        numbers
+    }
 }

@@ -27,6 +27,10 @@ pub trait Module: Default + Stated {
     const CATEGORY: &'static CStr;
     const COMMANDS: &'static [Entry<Self>];
     const SETTINGS: &'static [Setting<Self>];
+    /// Commands that only programs of earlier releases use.
+    const DEPRECATED_COMMANDS: &'static [Entry<Self>] = &[];
+    /// Settings that only configurations of earlier releases use. The log does not list them.
+    const DEPRECATED_SETTINGS: &'static [Setting<Self>] = &[];
 
     /// An error that a command answers with.
     type Error: Failure;
@@ -189,6 +193,8 @@ pub enum Event<'e> {
         /// Whether it begins with an append only file.
         begins_aof: bool,
     },
+    /// Another module was loaded.
+    ModuleLoaded,
     ReplicaInSync,
     BecameReplica,
     BecamePrimary,

@@ -12,11 +12,60 @@ use redis_module::raw;
 use std::ffi::{CStr, c_char, c_int, c_longlong, c_void};
 use std::ptr;
 
+/// Values as text, the way `CONFIG` shows them.
+impl<M> Setting<M> {
+    /// The name, without that of the module.
+    pub fn name(&self) -> &'static CStr {
+        self.name
+    }
+
+    /// The value without a load argument or a line in the configuration.
+    pub fn default_value(&self) -> String {
+        match self.value {
+            SettingValue::Number { default, .. } => default.to_string(),
+            SettingValue::Text { .. } => String::new(),
+            SettingValue::Switch(_) => "no".to_owned(),
+        }
+    }
+
+    /// The present value.
+    pub fn get(&self, module: &mut M) -> String {
+        match self.value {
+            SettingValue::Number { field, .. } => field(module).to_string(),
+            SettingValue::Text { field, .. } => field(module).clone(),
+            SettingValue::Switch(field) => if *field(module) { "yes" } else { "no" }.to_owned(),
+        }
+    }
+
+    /// Changes the value, without an event. `None` if it is not valid.
+    pub fn set(&self, module: &mut M, value: &str) -> Option<()> {
+        match self.value {
+            SettingValue::Number {
+                min, max, field, ..
+            } => {
+                let number: i64 = value.parse().ok()?;
+                *field(module) = (min..=max)
+                    .contains(&number)
+                    .then_some(number.unsigned_abs())?;
+            }
+            SettingValue::Text { read, field, .. } => *field(module) = read(value).ok()?,
+            SettingValue::Switch(field) => {
+                *field(module) = matches!(value, "yes" | "no").then_some(value == "yes")?
+            }
+        }
+        Some(())
+    }
+}
+
+fn all<M: Module>() -> impl Iterator<Item = &'static Setting<M>> {
+    M::SETTINGS.iter().chain(M::DEPRECATED_SETTINGS)
+}
+
 /// Registers all settings with their defaults, over which go the load arguments, over which go
 /// the lines of the configuration file.
 pub(crate) fn register<M: Module>(ctx: Context<'_>, args: &mut Args<'_>) -> Result<(), String> {
     let given = load_arguments::<M>(args)?;
-    for setting in M::SETTINGS {
+    for setting in all::<M>() {
         let given = given.iter().rev().find(|(name, _)| *name == setting.name);
         if add(ctx, setting, given.map(|(_, value)| *value)) != OK {
             return Err(format!("the setting {:?} is taken", setting.name));
@@ -35,7 +84,7 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
     let mut given = Vec::new();
     while let Some(name) = args.next() {
         let name = name.bytes();
-        let number = M::SETTINGS.iter().find_map(|setting| match setting.value {
+        let number = all::<M>().find_map(|setting| match setting.value {
             SettingValue::Number { min, max, .. }
                 if setting.name.to_bytes().eq_ignore_ascii_case(name) =>
             {

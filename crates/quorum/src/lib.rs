@@ -6,6 +6,7 @@
 //! * `turn.rs`: whether the turn of a request that waits has come.
 //! * `attempt.rs`: how a node remembers which round brought a hold about.
 //! * `info.rs`: what a majority says of a lock.
+//! * `settings.rs`: the list of nodes, and how to reach them.
 //! * `reasons.rs`: why a request found no quorum, in words.
 
 #![forbid(unsafe_code)]
@@ -19,6 +20,7 @@ pub mod info;
 pub mod node;
 pub mod reasons;
 pub mod round;
+pub mod settings;
 pub mod turn;
 
 #[cfg(test)]

@@ -47,6 +47,7 @@ mod aof;
 mod builder;
 mod clock;
 mod cluster;
+mod deprecated;
 mod events;
 mod flavour;
 mod follower;
@@ -81,6 +82,7 @@ pub use self::{
     builder::{ServerBuilder, free_port},
     clock::{unix_micros, unix_millis},
     cluster::{Cluster, MASTERS},
+    deprecated::is_deprecated,
     events::Events,
     flavour::{Flavour, find_server},
     inspect::CommandStats,

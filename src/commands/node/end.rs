@@ -15,7 +15,7 @@ use quorum::node::{Holder, PartEnded};
 ///
 /// The reply is the attempt, as a string since it can be higher than any integer of the protocol;
 /// 0 if the lock is not the owner's by an attempt; -1 if nobody holds it.
-pub(super) fn run(
+pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,

@@ -8,6 +8,7 @@ use crate::reply;
 use arguments::{Options, Word, owner, required, ttl};
 use lock::record::RequestIdBuf;
 use lock::rules::{Asker, Done};
+use lock::time::{Now, SteadyMillis};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Extended, Holder};
 
@@ -17,10 +18,16 @@ use quorum::node::{Extended, Holder};
 /// The reply is `[token, attempt, mode]`, the attempt as a string since it can be higher than any
 /// integer of the protocol, and the mode `exclusive` or `shared`; 0 if the lock is not the owner's by an attempt; `[-1, time]` if
 /// nobody holds it, the time being that of this server's monotonic clock in milliseconds.
-pub(super) fn run(
+pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+    run_with_time(ctx, args, module, |at, _| at.0)
+}
+
+/// As [`run`], with the time in the reply chosen by the caller.
+pub(crate) fn run_with_time(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
+    time: fn(SteadyMillis, Now) -> u64,
 ) -> Result<Reply, Error> {
     let key = required(&mut args)?;
     let owner = owner(required(&mut args)?.bytes())?;
@@ -54,9 +61,10 @@ pub(super) fn run(
             ]));
         }
         Extended::NotYours => reply::done(Done::NotYours),
-        Extended::NoLock(at) => {
-            Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(at.0)])
-        }
+        Extended::NoLock(at) => Reply::Array(vec![
+            reply::done(Done::NoLock),
+            Reply::unsigned(time(at, part.now)),
+        ]),
     };
     part.module.engine.stats.stale_renewals += 1;
     Ok(missed)

@@ -2,13 +2,13 @@
 //!
 //! It is one command, so that its key is always found at the same place, and one right is enough for a coordinator.
 
-mod end;
-mod extend;
+pub(crate) mod end;
+pub(crate) mod extend;
 mod part;
-mod relock;
-mod settle;
-mod unvote;
-mod vote;
+pub(crate) mod relock;
+pub(crate) mod settle;
+pub(crate) mod unvote;
+pub(crate) mod vote;
 
 use crate::error::Error;
 use crate::locks::Locks;

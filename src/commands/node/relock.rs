@@ -4,16 +4,25 @@ use super::part::{Part, check_grant};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, millis, owner, required, token, ttl, unsigned};
-use lock::time::SteadyMillis;
+use lock::time::{Now, SteadyMillis};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::{Ballot, Window};
 
 /// Takes up again a lock that a majority of a quorum holds and this node lost.
-pub(super) fn run(
+pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+    run_with_window(ctx, args, module, |at, within, _| Window {
+        at: SteadyMillis(at),
+        within,
+    })
+}
+
+/// As [`run`], with the meaning of `at` and `within` chosen by the caller.
+pub(crate) fn run_with_window(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
+    window: fn(u64, u64, Now) -> Window,
 ) -> Result<Reply, Error> {
     let key = required(&mut args)?;
     let owner = owner(required(&mut args)?.bytes())?;
@@ -28,12 +37,9 @@ pub(super) fn run(
         return Err(Error::OutOfMemory);
     }
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
-    let window = Window {
-        at: SteadyMillis(at),
-        within,
-    };
 
     let mut part = Part::open(ctx, module, key);
+    let window = window(at, within, part.now);
     let decision = part.decide(ballot.asked().asker(), |node, found, fence| {
         node.relock(found, &ballot, token, window, fence)
     })?;

@@ -10,7 +10,7 @@ use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
 /// Takes back this node's part of a lock over a quorum that was not granted.
-pub(super) fn run(
+pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,

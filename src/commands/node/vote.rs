@@ -9,7 +9,7 @@ use quorum::attempt::Attempt;
 use quorum::node::Ballot;
 
 /// Grants this node's part of a lock over a quorum.
-pub(super) fn run(
+pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,

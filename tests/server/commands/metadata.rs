@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 use testkit::commands::COMMANDS;
-use testkit::{Raw, Reply, Server, on_every_server, wait_until};
+use testkit::{Raw, Reply, Server, is_deprecated, on_every_server, wait_until};
 
 /// A reply as one line, with brackets around what is inside another.
 fn text(reply: &Reply) -> String {
@@ -125,6 +125,7 @@ on_every_server! {
         let sorted = |reply: &Reply| {
             let mut names: Vec<String> =
                 reply.items().iter().map(|name| name.as_text().to_uppercase()).collect();
+            names.retain(|name| !is_deprecated(name));
             names.sort();
             names
         };
@@ -137,9 +138,8 @@ on_every_server! {
             let listed = server.call(("COMMAND", "LIST", "FILTERBY", "MODULE", module));
             assert_eq!(sorted(&listed), own);
         }
-        let count = |server: &Server| server.call("COMMAND COUNT").as_int();
-        let more = i64::try_from(COMMANDS.len()).unwrap();
-        assert_eq!(count(&server), count(&bare) + more);
+        let count = |server: &Server| sorted(&server.call("COMMAND LIST")).len();
+        assert_eq!(count(&server), count(&bare) + COMMANDS.len());
         if flavour.at_least_7_2() {
             assert_eq!(sorted(&server.call("ACL CAT lock")), names);
         }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use testkit::waiters::unload;
 use testkit::{
-    Events, Raw, Reply, Server, module_path, on_every_server, unix_millis, wait_for, wait_until,
+    Events, Raw, Reply, Server, is_deprecated, module_path, on_every_server, unix_millis, wait_for,
+    wait_until,
 };
 
 /// The fields of `INFO lock`.
@@ -154,8 +155,8 @@ const SETTINGS: [(&str, i64, i64, i64); 19] = [
     ("quorum.node-timeout", 100, 1, 86_400_000),
     ("quorum.retry-delay", 50, 1, 86_400_000),
     ("quorum.retry-jitter", 100, 0, 86_400_000),
-    ("quorum.max-waiters", 10_000, 0, 10_000_000),
-    ("quorum.max-waiters-per-user", 10_000, 0, 10_000_000),
+    ("quorum.max-waiters", 100_000, 0, 10_000_000),
+    ("quorum.max-waiters-per-user", 100_000, 0, 10_000_000),
 ];
 
 /// The settings that are no numbers, without the password: no pattern finds that.
@@ -310,7 +311,9 @@ const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
 fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     let lines = server.info(section);
     let own = lines.iter().filter_map(|(field, value)| {
-        let field = field.strip_prefix("lock_")?;
+        let field = field
+            .strip_prefix("lock_")
+            .filter(|_| !is_deprecated(field))?;
         let number = value.parse().unwrap_or_else(|_| panic!("{field}: {value}"));
         Some((field.to_owned(), number))
     });
@@ -755,7 +758,8 @@ on_every_server! {
             assert_eq!(info.matches("# lock\r\n").count(), 1, "{sections:?}");
             let section = info.split("# lock\r\n").nth(1).unwrap();
             let section = section.split("\r\n#").next().unwrap();
-            let lines: BTreeSet<_> = section.lines().filter(|line| !line.is_empty()).collect();
+            let mut lines: BTreeSet<_> = section.lines().filter(|line| !line.is_empty()).collect();
+            lines.retain(|line| !is_deprecated(line.split(':').next().unwrap()));
             let expected: Vec<_> =
                 own.iter().map(|(field, value)| format!("lock_{field}:{value}")).collect();
             let expected: BTreeSet<_> = expected.iter().map(String::as_str).collect();
@@ -848,7 +852,8 @@ on_every_server! {
         assert_eq!(get(&server, "lock.max-waiters"), 1);
         assert_eq!(server.call("CONFIG SET lock.nope 1").error_code(), Some("ERR"));
         let all = server.call("CONFIG GET LOCK.* QUORUM.*");
-        assert_eq!(all.items().len(), 2 * (SETTINGS.len() + OTHER_SETTINGS), "{all:?}");
+        let present = all.items().chunks(2).filter(|pair| !is_deprecated(pair[0].as_text()));
+        assert_eq!(present.count(), SETTINGS.len() + OTHER_SETTINGS, "{all:?}");
 
         // What is not written down is forgotten.
         let server = server.restart();
@@ -858,7 +863,7 @@ on_every_server! {
         }
         assert_eq!(server.call("CONFIG REWRITE"), "OK");
         let server = server.restart();
-        assert_eq!(SETTINGS.map(|(name, ..)| get(&server, name)), [77; 17]);
+        assert_eq!(SETTINGS.map(|(name, ..)| get(&server, name)), [77; SETTINGS.len()]);
         for module in ["lock.", "quorum."] {
             let names = SETTINGS.iter().filter_map(|(name, ..)| name.strip_prefix(module));
             let names: Vec<String> = names.map(|name| format!("{name} 77")).collect();
@@ -1031,7 +1036,7 @@ on_every_server! {
             }
         }
         let commands = Server::start(flavour).call("COMMAND LIST FILTERBY MODULE lock");
-        for command in commands.items() {
+        for command in commands.items().iter().filter(|name| !is_deprecated(name.as_text())) {
             let command = command.as_text().to_lowercase();
             assert!(called.contains(&command) || command == "lock.debug", "{command}");
         }

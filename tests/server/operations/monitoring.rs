@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use testkit::{Server, on_every_server};
+use testkit::{Server, is_deprecated, on_every_server};
 
 /// A file of the packaging.
 fn read(path: &str) -> String {
@@ -59,6 +59,8 @@ on_every_server! {
             .flat_map(|text| text.split("key=\"").skip(1))
             .map(|rest| rest.split('"').next().unwrap().to_owned())
             .collect();
-        assert_eq!(shown, figures(&Server::start(flavour)));
+        let mut figures = figures(&Server::start(flavour));
+        figures.retain(|name| !is_deprecated(name));
+        assert_eq!(shown, figures);
     }
 }

@@ -17,12 +17,12 @@ pub(crate) use job::{Done, Finished, Job, Number, Task};
 
 use super::link::{Outbound, Sent};
 use super::requests::{command_of, info_command, may_repeat};
-use super::settings::{Address, Settings};
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
 use quorum::attempt::Attempt;
 use quorum::node::{CHANNEL, Waiter};
 use quorum::round::{Counts, Message, Nodes, Outcome, Request, Step};
+use quorum::settings::{Address, Settings};
 use quorum::turn::Turn;
 use redis::Cmd;
 use running::Running;

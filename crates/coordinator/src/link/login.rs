@@ -1,7 +1,7 @@
 //! How a connection begins.
 
-use super::super::settings::Settings;
 use super::super::transport::Tls;
+use quorum::settings::Settings;
 use redis::cmd;
 
 /// What all connections of the same settings have in common.

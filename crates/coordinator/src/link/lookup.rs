@@ -1,7 +1,7 @@
 //! Looks up the addresses of a host on a thread, because the system's resolver blocks.
 
-use super::super::settings::Address;
 use super::host::Host;
+use quorum::settings::Address;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsRawFd, RawFd};

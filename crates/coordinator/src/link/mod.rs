@@ -3,11 +3,13 @@
 //! All requests share the connection, and go out without waiting for each other's answers. Nothing here blocks: the
 //! event loop of the server says when the connection is ready and when time has passed.
 //!
+//! * `aliases.rs`: the commands for nodes of an earlier release.
 //! * `host.rs`: what this needs of the event loop.
 //! * `lookup.rs`: the addresses of a host.
 //! * `login.rs`: the commands that come first.
 //! * `open.rs`: requests and answers over a connection that is open.
 
+mod aliases;
 mod host;
 mod login;
 mod lookup;
@@ -16,12 +18,13 @@ mod open;
 pub(crate) use host::Host;
 pub(super) use login::Login;
 
-use super::settings::Address;
 use super::transport::Transport;
+use aliases::{alias_of, rejects_name};
 use host::Socket;
 use lock::time::SteadyMicros;
 use lookup::Lookup;
 use open::{Expected, Open, Unanswered};
+use quorum::settings::Address;
 use redis::{Cmd, PushKind, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -73,7 +76,7 @@ pub(super) struct Link<T> {
     login: Rc<Login>,
     host: Rc<dyn Host>,
     state: State<T>,
-    /// Requests that wait for a connection.
+    /// Requests that wait for a connection, or for their turn after a rejected name. The oldest is first.
     waiting: VecDeque<Unanswered<T>>,
     /// What came of requests, until it is taken.
     answers: Vec<(T, Sent)>,
@@ -146,9 +149,13 @@ impl<T> Link<T> {
             request,
             due: self.time_out(now),
             was_sent: false,
+            rejection: None,
+            is_alias: false,
         };
         match &mut self.state {
-            State::Open(open) if open.is_logged_in() => open.post(request),
+            State::Open(open) if open.is_logged_in() && self.waiting.is_empty() => {
+                open.post(request)
+            }
             State::Closed { retry, reason } if *retry > request.due => {
                 let reason = reason.clone();
                 self.give_up(request, &reason);
@@ -313,6 +320,12 @@ impl<T> Link<T> {
             let value = match open.next_value() {
                 Ok(Some(value)) => value,
                 Ok(None) => {
+                    // Rejected requests go out again when no other can be rejected, so all keep their order.
+                    if open.expected.is_empty() {
+                        self.waiting
+                            .drain(..)
+                            .for_each(|request| open.post(request));
+                    }
                     // TLS may have to answer.
                     if let Err(error) = open.write() {
                         self.broke(&error, now);
@@ -336,7 +349,7 @@ impl<T> Link<T> {
             match open.next_expected() {
                 Some(Expected::Request(request)) => {
                     self.retry_after = 0;
-                    self.answers.push((request.request.tag, Sent::of(value)));
+                    self.answered(request, Sent::of(value));
                 }
                 Some(Expected::Late(_)) => self.retry_after = 0,
                 Some(Expected::Login(_)) => match Sent::of(value) {
@@ -350,6 +363,27 @@ impl<T> Link<T> {
                 None => return self.broke(&ErrorKind::InvalidData.into(), now),
             }
         }
+    }
+
+    /// Reports the reply to a request, or queues the request again if the node has rejected the name of its command.
+    fn answered(&mut self, mut request: Unanswered<T>, mut sent: Sent) {
+        if let (Sent::Failed(error), State::Open(open)) = (&sent, &mut self.state)
+            && rejects_name(error)
+            && alias_of(&request.request.command).is_some()
+        {
+            open.uses_aliases = !request.is_alias;
+            let Some(first) = request.rejection.replace(error.clone()) else {
+                let rejected = self
+                    .waiting
+                    .partition_point(|other| other.rejection.is_some());
+                return self.waiting.insert(rejected, request);
+            };
+            // The node accepts neither name. Report the error that is about the present one.
+            if request.is_alias {
+                sent = Sent::Failed(first);
+            }
+        }
+        self.answers.push((request.request.tag, sent));
     }
 
     /// Sends the requests that have waited for the node to let this server in.
@@ -382,6 +416,11 @@ impl<T> Link<T> {
             }
         }
         again.append(&mut self.waiting);
+        again.make_contiguous().sort_by_key(|request| request.due);
+        // The next connection may reach another release.
+        for request in &mut again {
+            request.rejection = None;
+        }
         self.waiting = again;
     }
 

@@ -1,6 +1,7 @@
 //! An open connection: requests go out one after another, and their answers come back in the same order.
 
 use super::super::transport::Transport;
+use super::aliases::alias_of;
 use super::host::Socket;
 use super::login::Login;
 use super::{Outbound, Sent, TIMED_OUT};
@@ -26,6 +27,10 @@ pub(super) struct Unanswered<T> {
     pub(super) request: Outbound<T>,
     pub(super) due: SteadyMicros,
     pub(super) was_sent: bool,
+    /// The error with which the node rejected the first of the command's two names.
+    pub(super) rejection: Option<String>,
+    /// Whether it was last sent under its deprecated name.
+    pub(super) is_alias: bool,
 }
 
 /// What the next answer belongs to.
@@ -52,6 +57,8 @@ impl<T> Expected<T> {
 /// See the [module](self).
 pub(super) struct Open<T> {
     pub(super) socket: Socket,
+    /// Whether requests are sent under their deprecated names.
+    pub(super) uses_aliases: bool,
     parser: Parser,
     /// What is still to be written, from `written` on.
     out: Vec<u8>,
@@ -73,6 +80,7 @@ impl<T> Open<T> {
     pub(super) fn new(socket: Socket, login: &Login, until: SteadyMicros) -> Self {
         Self {
             socket,
+            uses_aliases: false,
             parser: Parser::new(),
             out: login.commands.clone(),
             written: 0,
@@ -91,9 +99,14 @@ impl<T> Open<T> {
     /// Queues a request to be written.
     pub(super) fn post(&mut self, request: Unanswered<T>) {
         let command = &request.request.command;
-        command.write_packed_command(&mut self.out);
+        let alias = self.uses_aliases.then(|| alias_of(command)).flatten();
+        alias
+            .as_ref()
+            .unwrap_or(command)
+            .write_packed_command(&mut self.out);
         self.expected.push_back(Expected::Request(Unanswered {
             was_sent: true,
+            is_alias: alias.is_some(),
             ..request
         }));
     }

@@ -1,9 +1,9 @@
 //! The connection to a node, over real sockets to a node that the test plays.
 
 use crate::link::{Host, Link, Login, Outbound, Sent};
-use crate::settings::{Address, Settings};
 use lock::time::SteadyMicros;
-use redis::{Value, cmd};
+use quorum::settings::{Address, Settings};
+use redis::{Cmd, Value, cmd};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -411,4 +411,44 @@ fn what_is_watched_is_forgotten_before_it_is_closed() {
     let Play { link, host, .. } = play;
     drop(link);
     assert!(host.0.borrow().is_empty());
+}
+
+/// A release without a token must not arrive after a later vote for the same owner.
+#[test]
+fn requests_keep_their_order_when_a_node_needs_the_aliases() {
+    let command = |text: &str| Cmd::new().arg(Vec::from_iter(text.split(' '))).clone();
+    let packed = |text: &str| String::from_utf8(command(text).get_packed_command()).expect("text");
+    let send = |play: &mut Play, tag, text| {
+        let request = Outbound {
+            tag,
+            command: Rc::new(command(text)),
+            may_repeat: false,
+        };
+        play.link.send(request, play.now);
+    };
+    let unknown = "-ERR unknown command 'LOCK.NODE', with args beginning with: \r\n";
+    let first = ["LOCK.NODE EXTEND k o 9", "PING", "LOCK.NODE END k o"];
+    let mut play = Play::new("127.0.0.1", "");
+    for (tag, text) in (1..).zip(first) {
+        send(&mut play, tag, text);
+    }
+    let mut node = play.logged_in();
+    play.expect(&mut node, &first.map(packed).concat());
+    write!(node, "{unknown}:2\r\n").expect("replies");
+    play.wait_for(1);
+
+    send(&mut play, 4, "LOCK.NODE VOTE k o 9 5 6 SHARED PLACE 1:5:c");
+    play.turn();
+    write!(node, "{unknown}").expect("a reply");
+    let again = [
+        "LOCK.QEXTEND k o 9",
+        "LOCK.QEND k o",
+        "LOCK.QVOTE k o 9 5 6 SHARED",
+    ];
+    play.expect(&mut node, &again.map(packed).concat());
+    write!(node, ":1\r\n:3\r\n:4\r\n").expect("replies");
+    assert_eq!(
+        play.wait_for(4),
+        [2, 1, 3, 4].map(|tag| (tag, int(tag.into())))
+    );
 }

@@ -1,38 +1,47 @@
 //! What a coordinator has to know about its nodes.
 
-use quorum::round::MAX_NODES;
+use crate::round::MAX_NODES;
+
+/// The default of `quorum.node-timeout`.
+pub const NODE_TIMEOUT_MS: i64 = 100;
+/// The default of `quorum.retry-delay`.
+pub const RETRY_DELAY_MS: i64 = 50;
+/// The default of `quorum.retry-jitter`.
+pub const RETRY_JITTER_MS: i64 = 100;
+/// The maximum of these three: a day.
+pub const MAX_TIME_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The settings `quorum.*`, as far as they concern the nodes.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// All nodes, this server among them if it is one, as [`parse_nodes`] reads them. A majority is one of these.
-    pub(crate) nodes: String,
+    pub nodes: String,
     /// The longest time to wait for the answer of one node, in milliseconds.
-    pub(crate) node_timeout_ms: u64,
+    pub node_timeout_ms: u64,
     /// The shortest pause between two rounds of a request, in milliseconds.
-    pub(crate) retry_delay_ms: u64,
+    pub retry_delay_ms: u64,
     /// The most that is added to it at random.
-    pub(crate) retry_jitter_ms: u64,
+    pub retry_jitter_ms: u64,
     /// The user to log in as; `default` when it is empty and there is a password.
-    pub(crate) user: String,
-    pub(crate) password: String,
-    pub(crate) tls: bool,
+    pub user: String,
+    pub password: String,
+    pub tls: bool,
     /// Files in PEM format; none when empty.
-    pub(crate) tls_ca: String,
-    pub(crate) tls_cert: String,
-    pub(crate) tls_key: String,
+    pub tls_ca: String,
+    pub tls_cert: String,
+    pub tls_key: String,
 }
 
 /// Where a node listens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Address {
-    pub(crate) host: String,
-    pub(crate) port: u16,
+pub struct Address {
+    pub host: String,
+    pub port: u16,
 }
 
 /// Reads `host:port` of each node, separated by commas or spaces. An IPv6 address stands in brackets. An empty text
 /// means no nodes. The error says what is wrong.
-pub(crate) fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
+pub fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
     let mut nodes = Vec::new();
     for word in text.split([',', ' ']).filter(|word| !word.is_empty()) {
         let (host, port) = word
@@ -63,6 +72,16 @@ pub(crate) fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
         return Err(format!("there are more than {MAX_NODES} nodes"));
     }
     Ok(nodes)
+}
+
+/// The nodes as they are shown, with commas between them.
+pub fn normalize_nodes(text: &str) -> Result<String, String> {
+    let nodes = parse_nodes(text)?;
+    Ok(nodes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(","))
 }
 
 impl std::fmt::Display for Address {

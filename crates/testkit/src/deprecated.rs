@@ -1,0 +1,14 @@
+//! The deprecated names. They have tests of their own, and tests that go through all names leave them out.
+
+/// Whether `docs/compatibility.md` lists a command, a setting or an `INFO` field as deprecated.
+pub fn is_deprecated(name: &str) -> bool {
+    let page = include_str!("../../../docs/compatibility.md");
+    let (_, table) = page
+        .split_once("| deprecated | use |\n")
+        .expect("a table of deprecated names");
+    table
+        .lines()
+        .map_while(|row| row.split('|').nth(1))
+        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+        .any(|listed| listed.eq_ignore_ascii_case(name))
+}

@@ -1,0 +1,155 @@
+//! `LOCK.QVOTE` and its five relatives: one command for each message of `LOCK.NODE`.
+//!
+//! They are commands of their own, so ACL rules that name them keep their meaning. Their replies differ from those of
+//! the messages in one point: `LOCK.QEXTEND` tells the wall clock, and `LOCK.QRELOCK` gets that time back.
+
+use crate::commands::FIRST;
+use crate::commands::node::{end, extend, relock, settle, unvote, vote};
+use crate::error::Error;
+use crate::locks::Locks;
+use lock::time::Now;
+use module_api::{ArgKind, ArgSpec, Args, Command, Context, Entry, KeySpec, KeyUse, Reply, Spec};
+use quorum::node::Window;
+use std::ffi::CStr;
+
+/// The aliases.
+pub(crate) const COMMANDS: &[Entry<Locks>] = &[
+    Entry::of::<Vote>(FIRST),
+    Entry::of::<Settle>(FIRST),
+    Entry::of::<Unvote>(FIRST),
+    Entry::of::<Extend>(FIRST),
+    Entry::of::<Relock>(FIRST),
+    Entry::of::<End>(FIRST),
+];
+
+const KEY: ArgSpec = ArgSpec::new(c"key", ArgKind::Key);
+const OWNER: ArgSpec = ArgSpec::new(c"owner", ArgKind::Text);
+const TTL: ArgSpec = integer(c"ttl");
+const ATTEMPT: ArgSpec = integer(c"attempt");
+const SHARED: ArgSpec = ArgSpec::word(c"SHARED", c"shared");
+const TOKEN: ArgSpec = ArgSpec::option(c"TOKEN", c"token", ArgKind::Integer);
+
+const fn integer(name: &'static CStr) -> ArgSpec {
+    ArgSpec::new(name, ArgKind::Integer)
+}
+
+const fn spec(name: &'static CStr, arity: i32, key: KeyUse, args: &'static [ArgSpec]) -> Spec {
+    Spec {
+        name,
+        summary: c"Deprecated: use LOCK.NODE",
+        complexity: c"O(1), or O(log N) for a share, N being the number of holders",
+        arity,
+        flags: match key {
+            KeyUse::Insert => c"write deny-oom fast",
+            _ => c"write fast",
+        },
+        tips: None,
+        keys: KeySpec::First(key),
+        args,
+    }
+}
+
+fn wall_ms(now: Now) -> u64 {
+    now.wall.0 / 1_000
+}
+
+struct Vote;
+
+impl Command<Locks> for Vote {
+    const SPEC: &'static Spec = &spec(
+        c"LOCK.QVOTE",
+        -6,
+        KeyUse::Insert,
+        &[KEY, OWNER, TTL, integer(c"token"), ATTEMPT, SHARED],
+    );
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        vote::run(ctx, args, module)
+    }
+}
+
+struct Settle;
+
+impl Command<Locks> for Settle {
+    const SPEC: &'static Spec = &spec(
+        c"LOCK.QSETTLE",
+        -7,
+        KeyUse::Update,
+        &[
+            KEY,
+            OWNER,
+            TTL,
+            ATTEMPT,
+            integer(c"from"),
+            integer(c"to"),
+            SHARED,
+        ],
+    );
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        settle::run(ctx, args, module)
+    }
+}
+
+struct Unvote;
+
+impl Command<Locks> for Unvote {
+    const SPEC: &'static Spec = &spec(c"LOCK.QUNVOTE", 4, KeyUse::Delete, &[KEY, OWNER, ATTEMPT]);
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        unvote::run(ctx, args, module)
+    }
+}
+
+struct Extend;
+
+impl Command<Locks> for Extend {
+    const SPEC: &'static Spec = &spec(
+        c"LOCK.QEXTEND",
+        -4,
+        KeyUse::Update,
+        &[KEY, OWNER, TTL, TOKEN],
+    );
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        extend::run_with_time(ctx, args, module, |_, now| wall_ms(now))
+    }
+}
+
+struct Relock;
+
+impl Command<Locks> for Relock {
+    const SPEC: &'static Spec = &spec(
+        c"LOCK.QRELOCK",
+        -8,
+        KeyUse::Insert,
+        &[
+            KEY,
+            OWNER,
+            TTL,
+            integer(c"token"),
+            ATTEMPT,
+            integer(c"at"),
+            integer(c"within"),
+            SHARED,
+        ],
+    );
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        // A wall clock can be set back, so a distance in either direction counts as time that has passed.
+        relock::run_with_window(ctx, args, module, |at, within, now| Window {
+            at: now.steady.as_millis(),
+            within: within.saturating_sub(wall_ms(now).abs_diff(at)),
+        })
+    }
+}
+
+struct End;
+
+impl Command<Locks> for End {
+    const SPEC: &'static Spec = &spec(c"LOCK.QEND", -3, KeyUse::Delete, &[KEY, OWNER, TOKEN]);
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        end::run(ctx, args, module)
+    }
+}

@@ -1,0 +1,28 @@
+//! The deprecated fields of `INFO lock`.
+
+use super::coordinator;
+use crate::locks::Locks;
+use module_api::info_numbers;
+use std::ffi::CStr;
+
+/// Fields of `INFO quorum`. The server puts `lock_` before them here, which gives their former names.
+const OF_COORDINATOR: [&CStr; 7] = [
+    c"quorum_grants",
+    c"quorum_refusals",
+    c"quorum_renewals",
+    c"quorum_releases",
+    c"quorum_stale",
+    c"quorum_unavailable",
+    c"quorum_waiting",
+];
+
+/// The fields and their values.
+pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
+    let values = info_numbers(coordinator::MODULE, OF_COORDINATOR);
+    let unclaimed = (c"unclaimed_grants", locks.engine.stats.undelivered);
+    OF_COORDINATOR
+        .into_iter()
+        .zip(values)
+        .chain([unclaimed])
+        .collect()
+}

@@ -1,0 +1,9 @@
+//! Names of earlier releases, as aliases of the present ones. `docs/compatibility.md` lists them.
+//!
+//! Nearly all are from the time when this module was also the coordinator of a quorum.
+
+pub(crate) mod commands;
+pub(crate) mod coordinator;
+pub(crate) mod info;
+pub(crate) mod settings;
+pub(crate) mod state;

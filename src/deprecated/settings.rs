@@ -1,0 +1,104 @@
+//! `lock.quorum-NAME`: aliases of the coordinator module's `quorum.NAME`.
+//!
+//! A server gives each module only the settings that begin with its name. So this module stores the aliases, and keeps
+//! them equal to those of the coordinator. It starts doing so when the first alias is used: otherwise `CONFIG REWRITE`
+//! would write deprecated names into every coordinator's file.
+
+use crate::locks::Locks;
+use module_api::{Context, Event, Setting, SharedSettings};
+use quorum::settings::{
+    MAX_TIME_MS, NODE_TIMEOUT_MS, RETRY_DELAY_MS, RETRY_JITTER_MS, normalize_nodes,
+};
+use std::ffi::CStr;
+
+/// The aliases.
+pub(crate) const SETTINGS: &[Setting<Locks>] = &[
+    Setting::number(
+        c"quorum-node-timeout",
+        NODE_TIMEOUT_MS,
+        1..=MAX_TIME_MS,
+        |locks| &mut locks.deprecated.settings.node_timeout_ms,
+    ),
+    Setting::number(
+        c"quorum-retry-delay",
+        RETRY_DELAY_MS,
+        1..=MAX_TIME_MS,
+        |locks| &mut locks.deprecated.settings.retry_delay_ms,
+    ),
+    Setting::number(
+        c"quorum-retry-jitter",
+        RETRY_JITTER_MS,
+        0..=MAX_TIME_MS,
+        |locks| &mut locks.deprecated.settings.retry_jitter_ms,
+    ),
+    Setting::text_by(c"quorum-nodes", normalize_nodes, |locks| {
+        &mut locks.deprecated.settings.nodes
+    }),
+    Setting::text(c"quorum-user", |locks| &mut locks.deprecated.settings.user),
+    Setting::secret(c"quorum-password", |locks| {
+        &mut locks.deprecated.settings.password
+    }),
+    Setting::text(c"quorum-tls-ca-cert-file", |locks| {
+        &mut locks.deprecated.settings.tls_ca
+    }),
+    Setting::text(c"quorum-tls-cert-file", |locks| {
+        &mut locks.deprecated.settings.tls_cert
+    }),
+    Setting::text(c"quorum-tls-key-file", |locks| {
+        &mut locks.deprecated.settings.tls_key
+    }),
+    Setting::switch(c"quorum-tls", |locks| &mut locks.deprecated.settings.tls),
+];
+
+/// Gives both names of each setting the same value, when a setting has changed or a module was loaded.
+pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
+    let is_loading = match event {
+        Event::ModuleLoaded => true,
+        Event::SettingsChanged => false,
+        _ => return,
+    };
+    if !locks.deprecated.is_used {
+        let is_set = |alias: &&Setting<Locks>| alias.get(locks) != alias.default_value();
+        let Some(alias) = SETTINGS.iter().find(is_set) else {
+            return;
+        };
+        locks.deprecated.is_used = true;
+        ctx.log(&format!(
+            "redis-lock: lock.{} is a deprecated name for a setting of the module quorum, see docs/compatibility.md",
+            alias.name().to_string_lossy()
+        ));
+    }
+    if let Some(coordinator) = ctx.shared_settings() {
+        for alias in SETTINGS {
+            sync(ctx, locks, alias, &coordinator, is_loading);
+        }
+    }
+}
+
+/// The name that was set last counts. While a module is loading there is no such order, and the present name counts.
+fn sync(
+    ctx: Context<'_>,
+    locks: &mut Locks,
+    alias: &Setting<Locks>,
+    coordinator: &SharedSettings<'_>,
+    is_loading: bool,
+) -> Option<()> {
+    let name = alias.name().to_bytes_with_nul().strip_prefix(b"quorum-")?;
+    let name = CStr::from_bytes_with_nul(name).ok()?;
+    let (own, default) = (alias.get(locks), alias.default_value());
+    let mut value = coordinator.get(name)?;
+    let was_set = own != *locks.deprecated.synced.get(name).unwrap_or(&default);
+    if was_set && own != value {
+        if is_loading && value != default {
+            let name = name.to_string_lossy();
+            ctx.warn(&format!(
+                "redis-lock: lock.quorum-{name} is ignored, because quorum.{name} has another value"
+            ));
+        } else if coordinator.set(name, &own) {
+            value = own;
+        }
+    }
+    alias.set(locks, &value)?;
+    locks.deprecated.synced.insert(name, value);
+    Some(())
+}

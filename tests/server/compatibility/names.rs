@@ -1,0 +1,143 @@
+//! Every name that a release had is still there.
+
+use std::fs;
+
+use testkit::quorum_locking::{ask, take, wait_asking, wait_held};
+use testkit::{Quorum, Reply, Server, module_path, on_every_server, wait_until};
+
+use super::releases;
+
+/// The value of a name in a list of names and values.
+fn find<'r>(list: &'r Reply, name: &str) -> Option<&'r Reply> {
+    let pair = list.items().chunks(2).find(|pair| pair[0] == name)?;
+    Some(&pair[1])
+}
+
+/// Whether a command or an argument in `COMMAND DOCS` has an option, at any depth.
+fn has_option(docs: &Reply, option: &str) -> bool {
+    let arguments = find(docs, "arguments").map_or(&[][..], Reply::items);
+    find(docs, "token").is_some_and(|token| token == option)
+        || arguments
+            .iter()
+            .any(|argument| has_option(argument, option))
+}
+
+/// The command that a `call` line stands for.
+fn command_of(call: &str) -> String {
+    let keys: Vec<String> = (0..1_000).map(|number| format!("{{k}}{number}")).collect();
+    match call {
+        "MACQUIRE of 1000 keys" => format!("LOCK.MACQUIRE 1000 {} o 60000", keys.join(" ")),
+        "QUEUE" => "LOCK.ACQUIRE queued o 60000 QUEUE 1000 REQID r".to_owned(),
+        "WATCHDOG with ttl 300" => "LOCK.ACQUIRE watched o 300 WATCHDOG".to_owned(),
+        "owner *" => "LOCK.ACQUIRE anonymous * 60000".to_owned(),
+        "release of no lock" => "LOCK.RELEASE free o".to_owned(),
+        "ttl of a day" => "LOCK.ACQUIRE long o 86400000".to_owned(),
+        _ => panic!("unknown call: {call}"),
+    }
+}
+
+/// Whether the server offers what a line of `surface.txt` names.
+fn offers(server: &Server, line: &str) -> bool {
+    let docs = |command| {
+        server
+            .call(("COMMAND", "DOCS", command))
+            .items()
+            .get(1)
+            .cloned()
+    };
+    match line.split_once(' ').unwrap() {
+        ("INFO", field) => server
+            .info(field.split_once('_').unwrap().0)
+            .contains_key(field),
+        ("LOCK.INFO", field) => find(&server.call("LOCK.INFO free"), field).is_some(),
+        ("setting", name) => find(&server.call(("CONFIG", "GET", name)), name)
+            .is_some_and(|value| server.call(("CONFIG", "SET", name, value.as_text())) == "OK"),
+        ("command", name) => docs(name).is_some(),
+        ("option", rest) => {
+            let (command, option) = rest.split_once(' ').unwrap();
+            docs(command).is_some_and(|docs| has_option(&docs, option))
+        }
+        ("call", rest) => {
+            let (call, kind) = rest.split_once(": ").unwrap();
+            matches!(
+                (kind, server.call(command_of(call))),
+                ("int", Reply::Int(_)) | ("list", Reply::Array(_))
+            )
+        }
+        _ => panic!("unknown line: {line}"),
+    }
+}
+
+on_every_server! {
+    fn every_name_of_every_release_is_there(flavour) {
+        for release in releases() {
+            // Without load arguments: the calls have to work with the defaults.
+            let module = format!("\"{}\"", module_path().display());
+            let server = Server::build(flavour).coordinator_only().config("loadmodule", &module).start();
+            let surface = fs::read_to_string(release.join("surface.txt")).unwrap();
+            let lost: Vec<&str> = surface.lines().filter(|line| !offers(&server, line)).collect();
+            assert!(lost.is_empty(), "{}: {lost:#?}", release.display());
+        }
+    }
+
+    fn a_lost_name_is_noticed(flavour) {
+        let server = Server::start(flavour);
+        for line in [
+            "INFO lock_none",
+            "LOCK.INFO none",
+            "setting lock.none",
+            "command LOCK.NONE",
+            "option LOCK.RELEASE SHARED",
+            "call owner *: int",
+        ] {
+            assert!(!offers(&server, line), "{line}");
+        }
+    }
+
+    fn the_old_info_fields_count_what_the_coordinator_does(flavour) {
+        let quorum = Quorum::start(flavour, 1);
+        let node = &quorum[0];
+        take(node, "a");
+        assert_eq!(node.call("LOCK.QRELEASE k a"), 1);
+        take(node, "a");
+        for (times, command) in [
+            (3, "LOCK.QACQUIRE k b 60000"),
+            (4, "LOCK.QRENEW k a 60000"),
+            (5, "LOCK.QRELEASE k b"),
+            (6, "LOCK.QACQUIRE other b 9000000"),
+        ] {
+            node.raw().pipeline(vec![command; times]);
+        }
+        let mut waiter = node.raw();
+        waiter.send("LOCK.QACQUIRE k b 60000 BLOCK 0");
+        wait_asking(node, 1);
+        for section in ["lock", "modules", "everything"] {
+            let fields = ["releases", "grants", "refusals", "renewals", "stale", "unavailable", "waiting"];
+            let values = fields.map(|field| node.info_number(section, &format!("lock_quorum_{field}")));
+            assert_eq!(values, [1, 2, 3, 4, 5, 6, 1], "{section}");
+        }
+    }
+
+    fn the_old_info_fields_need_no_coordinator(flavour) {
+        let server = Server::build(flavour).without_coordinator().start();
+        server.call("LOCK.ACQUIRE k a 600000");
+        let mut waiter = server.raw();
+        let kill = format!("CLIENT KILL ID {}", waiter.id());
+        waiter.send("LOCK.ACQUIRE k b 600000 BLOCK 0");
+        server.wait_for_blocked(1);
+        server.raw().pipeline(["MULTI", "LOCK.RELEASE k a", &kill, "EXEC"]);
+        wait_until("the grant to be undone", || server.dbsize() == 0);
+        assert_eq!(server.info_number("lock", "lock_unclaimed_grants"), 1);
+        assert_eq!(server.info_number("lock", "lock_quorum_grants"), 0);
+    }
+
+    fn a_quorum_lock_is_the_same_from_every_database(flavour) needs(databases) {
+        let quorum = Quorum::start(flavour, 1);
+        let mut client = quorum[0].raw();
+        assert_eq!(client.call("SELECT 3"), "OK");
+        let grant = client.call("LOCK.QACQUIRE k a 600000");
+        wait_held(&quorum, "a", grant.items()[0].as_int());
+        assert!(ask(&quorum[0], "b").is_nil());
+        assert_eq!(client.call("LOCK.QRELEASE k a"), 1);
+    }
+}

@@ -1,0 +1,87 @@
+//! The files of every release open whole: each hold keeps its owner, token, count, request id and lease.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use testkit::{Server, on_every_server, unix_millis};
+
+use super::releases;
+
+const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1_000;
+
+/// Uses and releases every hold that a release has stored.
+fn check_holds(server: &Server, release: &Path) {
+    let holds = fs::read(release.join("holds.json")).unwrap();
+    let holds: Vec<(String, String, i64)> = serde_json::from_slice(&holds).unwrap();
+    let keys: BTreeSet<&String> = holds.iter().map(|(key, ..)| key).collect();
+    assert_eq!(server.snapshot().len(), keys.len(), "{}", release.display());
+
+    for (key, owner, token) in &holds {
+        let hold = format!("{}: {key} of {owner}", release.display());
+        let info = server.call(("LOCK.INFO", key));
+        assert_eq!(info.field("layout"), "module", "{hold}");
+        let mut grants = info.field("grants").items().iter();
+        let grant = grants
+            .find(|grant| grant.field("owner") == owner.as_str())
+            .expect(&hold);
+        assert_eq!(grant.field("token").as_int(), *token, "{hold}");
+        let lease = unix_millis() + grant.field("ttl").as_int() - token / 1_000;
+        assert!((lease - 100 * YEAR_MS).abs() < 60_000, "{hold}: {lease}");
+
+        assert!(
+            server.call(("LOCK.ACQUIRE", key, "other", 1_000)).is_nil(),
+            "{hold}"
+        );
+        assert_eq!(
+            server.call(("LOCK.GUARD", key, token, "EXISTS", key)),
+            1,
+            "{hold}"
+        );
+        let options = match (key.as_str(), owner.as_str()) {
+            ("with-id", _) => "REQID r:1",
+            ("read", "bob") => "SHARED REQID x",
+            _ => continue,
+        };
+        assert_eq!(
+            server.call(format!("LOCK.ACQUIRE {key} {owner} 1000 {options}")),
+            *token,
+            "{hold}"
+        );
+    }
+    for (key, owner, token) in &holds {
+        assert_eq!(
+            server.call(("LOCK.RENEW", key, owner, 600_000, "TOKEN", token)),
+            1,
+            "{key}"
+        );
+        assert_eq!(
+            server.call(("LOCK.RELEASE", key, owner, "TOKEN", token)),
+            1,
+            "{key}"
+        );
+    }
+    assert_eq!(server.dbsize(), 0, "{}", release.display());
+}
+
+on_every_server! {
+    fn the_snapshot_of_every_release_opens_whole(flavour) {
+        for release in releases() {
+            let stopped = Server::start(flavour).kill();
+            fs::copy(release.join("dump.rdb"), stopped.dir().join("dump.rdb")).unwrap();
+            check_holds(&stopped.start(), &release);
+        }
+    }
+
+    fn the_append_only_file_of_every_release_opens_whole(flavour) {
+        for release in releases() {
+            let stopped = Server::build(flavour).aof().start().kill();
+            let folder = stopped.dir().join("appendonlydir");
+            for file in fs::read_dir(release.join("appendonlydir")).unwrap() {
+                let file = file.unwrap();
+                fs::copy(file.path(), folder.join(file.file_name())).unwrap();
+            }
+            check_holds(&stopped.start(), &release);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! A quorum of 4eb956f is upgraded node by node, with its configuration and its ACL, and rolled back.
+
+use std::fs;
+use std::sync::Mutex;
+use std::thread;
+
+use testkit::quorum_locking::{ask, held, take, token, wait_free, wait_held};
+use testkit::{Server, address, coordinator_path, module_path, on_every_server, wait_until};
+
+use super::{OLD_ACL, first_release, first_release_path};
+
+/// Lets one client of each coordinator compete for a lock. `last` is the token of the latest holder.
+fn compete(coordinators: &[Server], last: &Mutex<i64>) {
+    thread::scope(|scope| {
+        for coordinator in coordinators {
+            scope.spawn(move || {
+                let owner = coordinator.port();
+                for _ in 0..5 {
+                    let token = token(&coordinator.call((
+                        "LOCK.QACQUIRE",
+                        "hot",
+                        owner,
+                        600_000,
+                        "BLOCK",
+                        0,
+                    )));
+                    let mut last = last.try_lock().expect("one holder at a time");
+                    assert!(token > *last, "{token} after {last}");
+                    *last = token;
+                    let renewed =
+                        coordinator.call(("LOCK.QRENEW", "hot", owner, 600_000, "TOKEN", token));
+                    assert!(renewed.as_int() > 0);
+                    drop(last);
+                    assert_eq!(
+                        coordinator.call(("LOCK.QRELEASE", "hot", owner, "TOKEN", token)),
+                        1
+                    );
+                }
+            });
+        }
+    });
+}
+
+/// Each coordinator defends the lock `k`, and restores it on each node.
+fn check_held(nodes: &[Server], token: i64) {
+    for coordinator in nodes {
+        assert!(ask(coordinator, "other").is_nil());
+        assert_eq!(*coordinator.call("LOCK.QINFO k").field("token"), token);
+        for node in nodes {
+            node.call("DEL k");
+            wait_until("a renewal to restore the lock", || {
+                assert!(
+                    coordinator
+                        .call(("LOCK.QRENEW", "k", "holder", 600_000, "TOKEN", token))
+                        .as_int()
+                        > 0
+                );
+                held(node, "holder") == Some(token)
+            });
+        }
+    }
+}
+
+/// Waits until every coordinator is connected to every node, and its earlier messages have arrived.
+fn wait_connected(nodes: &[Server]) {
+    wait_until("all nodes to be reachable", || {
+        nodes
+            .iter()
+            .all(|node| *node.call("LOCK.QINFO k").field("reachable") == 3)
+    });
+}
+
+on_every_server! {
+    fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(first_release, plaintext) {
+        let mut nodes = Vec::from([(); 3].map(|()| {
+            first_release(flavour)
+                .config("user", OLD_ACL)
+                .config("lock.quorum-user", "coordinator")
+                .config("lock.quorum-password", "secret")
+                .config("lock.quorum-node-timeout", "5000")
+                .config("lock.quorum-retry-delay", "5")
+                .config("lock.quorum-max-ttl", "600000")
+                .start()
+        }));
+        let addresses = nodes.iter().map(address).collect::<Vec<_>>().join(",");
+        for node in &nodes {
+            assert_eq!(node.call(("CONFIG", "SET", "lock.quorum-nodes", &addresses)), "OK");
+            let file = node.dir().join("server.conf");
+            let lines = fs::read_to_string(&file).unwrap();
+            fs::write(file, format!("{lines}lock.quorum-nodes {addresses}\n")).unwrap();
+        }
+        let old = format!("loadmodule \"{}\"\n", first_release_path());
+        let new = [module_path(), coordinator_path()].map(|path| format!("loadmodule \"{}\"\n", path.display())).concat();
+        let token = take(&nodes[0], "holder");
+        wait_held(&nodes, "holder", token);
+        let last = Mutex::new(0);
+
+        for (from, to) in [[(&old, &new); 3], [(&new, &old); 3]].concat() {
+            let stopped = nodes.remove(0).shutdown();
+            // Both remaining nodes have to vote now, whichever releases they run.
+            compete(&nodes, &last);
+            let file = stopped.dir().join("server.conf");
+            fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+            let node = stopped.start();
+            assert_eq!(node.call("LOCK.DOCTOR").error_code().is_none(), *to == new);
+            assert_eq!(held(&node, "holder"), Some(token));
+            nodes.push(node);
+            wait_connected(&nodes);
+            check_held(&nodes, token);
+            compete(&nodes, &last);
+            wait_connected(&nodes);
+        }
+        assert_eq!(nodes[0].call(("LOCK.QRELEASE", "k", "holder", "TOKEN", token)), 1);
+        wait_free(&nodes);
+    }
+}
