@@ -117,6 +117,13 @@ impl Cluster {
 }
 
 impl Server {
+    /// False for commands, divided by semicolons, that need several databases, if the server is a cluster. A test that
+    /// goes through a table of commands skips these rows, and runs all others in cluster mode too.
+    pub fn has_databases_for(&self, commands: &str) -> bool {
+        let mut words = commands.split([' ', ';']);
+        !self.is_whole_cluster() || !words.any(|word| ["MOVE", "SELECT", "SWAPDB"].contains(&word))
+    }
+
     /// Makes the server a cluster of one. One that was started again has its slots already.
     pub fn take_all_slots(&self) {
         let is_up = || {

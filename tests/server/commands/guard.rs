@@ -50,17 +50,17 @@ fn calls(server: &Server, command: &str) -> u64 {
 /// Makes keys of every type.
 fn fill(server: &Server) {
     let commands: Vec<Words> = vec![
-        "SET string value".to_words(),
-        ("SET", "bytes", b"\0a\r\n\xff$5\r\n").to_words(),
-        "SET number 10".to_words(),
-        "RPUSH list a b c".to_words(),
-        "HSET hash f 1 g 2".to_words(),
-        "SADD set a b c".to_words(),
-        "ZADD zset 1 one 2.5 two inf more".to_words(),
-        "XADD stream 1-1 f v g w".to_words(),
-        "XADD stream 2-1 f x".to_words(),
-        "XGROUP CREATE stream group 0".to_words(),
-        "GEOADD geo 13.361389 38.115556 Palermo".to_words(),
+        "SET {lock}string value".to_words(),
+        ("SET", "{lock}bytes", b"\0a\r\n\xff$5\r\n").to_words(),
+        "SET {lock}number 10".to_words(),
+        "RPUSH {lock}list a b c".to_words(),
+        "HSET {lock}hash f 1 g 2".to_words(),
+        "SADD {lock}set a b c".to_words(),
+        "ZADD {lock}zset 1 one 2.5 two inf more".to_words(),
+        "XADD {lock}stream 1-1 f v g w".to_words(),
+        "XADD {lock}stream 2-1 f x".to_words(),
+        "XGROUP CREATE {lock}stream group 0".to_words(),
+        "GEOADD {lock}geo 13.361389 38.115556 Palermo".to_words(),
     ];
     let replies = server.raw().pipeline(commands);
     assert!(
@@ -70,166 +70,173 @@ fn fill(server: &Server) {
 }
 
 on_every_server! {
-    fn a_command_runs_while_its_token_holds_the_lock(flavour) needs(cross_slot) {
+    fn a_command_runs_while_its_token_holds_the_lock(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         for (command, reply) in [
-            ("SET k v", Reply::ok()),
-            ("GET k", Reply::bulk("v")),
-            ("get k", Reply::bulk("v")),
-            ("gEt k", Reply::bulk("v")),
-            ("DEL k", Reply::Int(1)),
-            ("GET k", Reply::NilBulk),
-            ("INCR n", Reply::Int(1)),
-            ("INCR n", Reply::Int(2)),
-            ("MSET a 1 b 2", Reply::ok()),
+            ("SET {lock}k v", Reply::ok()),
+            ("GET {lock}k", Reply::bulk("v")),
+            ("get {lock}k", Reply::bulk("v")),
+            ("gEt {lock}k", Reply::bulk("v")),
+            ("DEL {lock}k", Reply::Int(1)),
+            ("GET {lock}k", Reply::NilBulk),
+            ("INCR {lock}n", Reply::Int(1)),
+            ("INCR {lock}n", Reply::Int(2)),
+            ("MSET {lock}a 1 {lock}b 2", Reply::ok()),
             ("DBSIZE", Reply::Int(4)),
-            ("OBJECT ENCODING n", Reply::bulk("int")),
+            ("OBJECT ENCODING {lock}n", Reply::bulk("int")),
         ] {
             assert_eq!(server.call(guard("lock", token, command)), reply, "{command}");
         }
-        assert_eq!(server.call("GET n"), "2");
+        assert_eq!(server.call("GET {lock}n"), "2");
         // A lock that was locked once more is held by the same token until its last release.
         assert_eq!(server.call(("LOCK.RACQUIRE", "lock", "o", LONG)), token);
         assert_eq!(server.call("LOCK.RELEASE lock o"), 1);
-        assert_eq!(server.call(guard("lock", token, "INCR n")), 3);
+        assert_eq!(server.call(guard("lock", token, "INCR {lock}n")), 3);
         assert_eq!(server.call(("LOCK.RENEW", "lock", "o", 2 * LONG)), 1);
-        assert_eq!(server.call(guard("lock", token, "INCR n")), 4);
+        assert_eq!(server.call(guard("lock", token, "INCR {lock}n")), 4);
         assert_eq!(server.call("LOCK.RELEASE lock o"), 1);
-        assert_eq!(server.call(guard("lock", token, "INCR n")), not_held());
-        assert_eq!(server.call("GET n"), "4");
+        assert_eq!(server.call(guard("lock", token, "INCR {lock}n")), not_held());
+        assert_eq!(server.call("GET {lock}n"), "4");
     }
 
-    fn nothing_runs_under_a_token_that_does_not_hold_the_lock(flavour) needs(databases) {
+    fn nothing_runs_under_a_token_that_does_not_hold_the_lock(flavour) {
         let server = Server::start(flavour);
-        let released = take(&server, "released");
-        assert_eq!(server.call("LOCK.RELEASE released o"), 1);
-        let before = take(&server, "again");
-        assert_eq!(server.call("LOCK.RELEASE again o"), 1);
-        let again = take(&server, "again");
-        let lost = take(&server, "taken over");
-        server.call(("DEL", "taken over"));
-        server.call(("LOCK.ACQUIRE", "taken over", "other", LONG));
-        let held = take(&server, "held");
-        server.call("SET plain o");
-        server.call("SET with-ttl o PX 1000000");
-        server.call(("SET", "number", held));
-        server.call("HSET hash o 1");
-        server.call(("HSET", "token-hash", held, 1));
-        let shared = share(&server, "shared", "a", LONG);
-        assert_eq!(server.call("LOCK.RELEASE shared a"), 1);
-        share(&server, "shared", "a", LONG);
-        share(&server, "shared", "b", LONG);
-        let over = take(&server, "over");
-        server.call("SET over o PX 1000000");
-        let mut elsewhere = server.raw();
-        elsewhere.call("SELECT 1");
-        let in_another = elsewhere.call(("LOCK.ACQUIRE", "db", "o", LONG)).as_int();
-        server.call("SET victim safe");
+        let released = take(&server, "{lock}released");
+        assert_eq!(server.call("LOCK.RELEASE {lock}released o"), 1);
+        let before = take(&server, "{lock}again");
+        assert_eq!(server.call("LOCK.RELEASE {lock}again o"), 1);
+        let again = take(&server, "{lock}again");
+        let lost = take(&server, "{lock}taken over");
+        server.call(("DEL", "{lock}taken over"));
+        server.call(("LOCK.ACQUIRE", "{lock}taken over", "other", LONG));
+        let held = take(&server, "{lock}held");
+        server.call("SET {lock}plain o");
+        server.call("SET {lock}with-ttl o PX 1000000");
+        server.call(("SET", "{lock}number", held));
+        server.call("HSET {lock}hash o 1");
+        server.call(("HSET", "{lock}token-hash", held, 1));
+        let shared = share(&server, "{lock}shared", "a", LONG);
+        assert_eq!(server.call("LOCK.RELEASE {lock}shared a"), 1);
+        share(&server, "{lock}shared", "a", LONG);
+        share(&server, "{lock}shared", "b", LONG);
+        let over = take(&server, "{lock}over");
+        server.call("SET {lock}over o PX 1000000");
+        server.call("SET {lock}victim safe");
 
         let mut witness = server.witness();
         let cases = [
-            ("held", held + 1),
-            ("held", held - 1),
-            ("held", 1),
-            ("held", (1 << 53) - 1),
-            ("held", again),
-            ("free", held),
-            ("", held),
-            ("released", released),
-            ("again", before),
-            ("taken over", lost),
-            ("plain", held),
-            ("with-ttl", held),
-            ("number", held),
-            ("hash", held),
-            ("hash", 1),
-            ("token-hash", held),
-            ("shared", shared),
-            ("shared", held),
-            ("over", over),
-            ("db", in_another),
+            ("{lock}held", held + 1),
+            ("{lock}held", held - 1),
+            ("{lock}held", 1),
+            ("{lock}held", (1 << 53) - 1),
+            ("{lock}held", again),
+            ("{lock}free", held),
+            ("{lock}released", released),
+            ("{lock}again", before),
+            ("{lock}taken over", lost),
+            ("{lock}plain", held),
+            ("{lock}with-ttl", held),
+            ("{lock}number", held),
+            ("{lock}hash", held),
+            ("{lock}hash", 1),
+            ("{lock}token-hash", held),
+            ("{lock}shared", shared),
+            ("{lock}shared", held),
+            ("{lock}over", over),
         ];
         for (number, (lock, token)) in (1..).zip(cases) {
-            for command in ["SET victim gone", "FLUSHALL", "DEL victim", "GET victim", "GET"] {
+            for command in ["SET {lock}victim gone", "FLUSHALL", "DEL {lock}victim", "GET {lock}victim", "GET"] {
                 let reply = server.call(guard(lock, token, command));
                 assert_eq!(reply, not_held(), "{lock} {token} {command}");
             }
             assert_eq!(counted(&server, "lock_stale_guards"), number * 5);
         }
+        assert_eq!(server.call(guard("", held, "FLUSHALL")), not_held());
         witness.saw_nothing("a stale guard");
         assert_eq!(counted(&server, "lock_guarded"), 0);
-        assert_eq!(server.call(guard("held", held, "GET victim")), "safe");
-        assert_eq!(server.call(guard("again", again, "GET victim")), "safe");
-        assert_eq!(elsewhere.call(guard("db", in_another, "GET victim")), Reply::NilBulk);
-        assert_eq!(counted(&server, "lock_guarded"), 3);
+        assert_eq!(server.call(guard("{lock}held", held, "GET {lock}victim")), "safe");
+        assert_eq!(server.call(guard("{lock}again", again, "GET {lock}victim")), "safe");
+        assert_eq!(counted(&server, "lock_guarded"), 2);
+    }
+
+    fn a_token_guards_only_in_the_database_of_its_lock(flavour) needs(databases) {
+        let server = Server::start(flavour);
+        let mut elsewhere = server.raw();
+        elsewhere.call("SELECT 1");
+        let token = elsewhere.call(("LOCK.ACQUIRE", "lock", "o", LONG)).as_int();
+        server.call("SET victim safe");
+        let mut witness = server.witness();
+        assert_eq!(server.call(guard("lock", token, "SET victim gone")), not_held());
+        witness.saw_nothing("a token of another database");
+        assert_eq!(elsewhere.call(guard("lock", token, "GET victim")), Reply::NilBulk);
     }
 
     /// Whether the server has found the expired key by itself or not.
-    fn an_expired_lease_guards_nothing(flavour) needs(cross_slot) {
+    fn an_expired_lease_guards_nothing(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
         for ttl in [1, 30] {
             let token = server.call(("LOCK.ACQUIRE", "lock", "o", ttl)).as_int();
             wait_past(token / 1_000 + ttl);
-            assert_eq!(server.call(guard("lock", token, "SET k v")), not_held());
-            assert_eq!(server.call("EXISTS k lock"), 0);
+            assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), not_held());
+            assert_eq!(server.call("EXISTS {lock}k lock"), 0);
 
             let token = server.call(("LOCK.ACQUIRE", "lock", "o", ttl)).as_int();
             wait_past(token / 1_000 + ttl);
             let next = take(&server, "lock");
-            assert_eq!(server.call(guard("lock", token, "SET k v")), not_held());
-            assert_eq!(server.call("EXISTS k"), 0);
-            assert_eq!(server.call(guard("lock", next, "EXISTS k")), 0);
+            assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), not_held());
+            assert_eq!(server.call("EXISTS {lock}k"), 0);
+            assert_eq!(server.call(guard("lock", next, "EXISTS {lock}k")), 0);
             assert_eq!(server.call("LOCK.RELEASE lock o"), 1);
         }
     }
 
-    fn a_share_guards_by_its_own_token_until_it_ends(flavour) needs(cross_slot) {
+    fn a_share_guards_by_its_own_token_until_it_ends(flavour) {
         let server = Server::start(flavour);
         let tokens = ["a", "b", "c"].map(|owner| share(&server, "lock", owner, LONG));
         let brief = share(&server, "lock", "brief", 40);
         let brief_until = unix_millis() + 40;
         for token in tokens {
-            assert_eq!(server.call(guard("lock", token, "SET k v")), "OK");
-            assert_eq!(server.call(guard("lock", token + 1_000_000, "SET k w")), not_held());
+            assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
+            assert_eq!(server.call(guard("lock", token + 1_000_000, "SET {lock}k w")), not_held());
         }
         wait_past(brief_until);
-        assert_eq!(server.call(guard("lock", brief, "SET k w")), not_held());
+        assert_eq!(server.call(guard("lock", brief, "SET {lock}k w")), not_held());
         assert_eq!(server.call("LOCK.RELEASE lock b"), 1);
-        assert_eq!(server.call(guard("lock", tokens[1], "SET k w")), not_held());
+        assert_eq!(server.call(guard("lock", tokens[1], "SET {lock}k w")), not_held());
         for token in [tokens[0], tokens[2]] {
-            assert_eq!(server.call(guard("lock", token, "GET k")), "v");
+            assert_eq!(server.call(guard("lock", token, "GET {lock}k")), "v");
         }
         // Another grant to the same owner is another token.
         let again = share(&server, "lock", "b", LONG);
-        assert_eq!(server.call(guard("lock", tokens[1], "SET k w")), not_held());
-        assert_eq!(server.call(guard("lock", again, "GET k")), "v");
+        assert_eq!(server.call(guard("lock", tokens[1], "SET {lock}k w")), not_held());
+        assert_eq!(server.call(guard("lock", again, "GET {lock}k")), "v");
         // A key that is lost ends all shares.
         server.call("DEL lock");
         for token in [tokens[0], tokens[2], again] {
-            assert_eq!(server.call(guard("lock", token, "SET k w")), not_held());
+            assert_eq!(server.call(guard("lock", token, "SET {lock}k w")), not_held());
         }
-        let limited = server.call(("LOCK.ACQUIRE", "permits", "a", LONG, "LIMIT", 2)).as_int();
-        assert_eq!(server.call(guard("permits", limited, "GET k")), "v");
+        let limited = server.call(("LOCK.ACQUIRE", "{lock}permits", "a", LONG, "LIMIT", 2)).as_int();
+        assert_eq!(server.call(guard("{lock}permits", limited, "GET {lock}k")), "v");
     }
 
-    fn one_token_for_several_locks_guards_by_each_of_them(flavour) needs(cross_slot) {
+    fn one_token_for_several_locks_guards_by_each_of_them(flavour) {
         let server = Server::start(flavour);
-        let token = server.call(("LOCK.MACQUIRE", 2, "a", "b", "o", LONG)).as_int();
-        assert_eq!(server.call(guard("a", token, "INCR n")), 1);
-        assert_eq!(server.call(guard("b", token, "INCR n")), 2);
-        assert_eq!(server.call("LOCK.RELEASE a o"), 1);
-        assert_eq!(server.call(guard("a", token, "INCR n")), not_held());
-        assert_eq!(server.call(guard("b", token, "INCR n")), 3);
+        let token = server.call(("LOCK.MACQUIRE", 2, "{lock}a", "{lock}b", "o", LONG)).as_int();
+        assert_eq!(server.call(guard("{lock}a", token, "INCR {lock}n")), 1);
+        assert_eq!(server.call(guard("{lock}b", token, "INCR {lock}n")), 2);
+        assert_eq!(server.call("LOCK.RELEASE {lock}a o"), 1);
+        assert_eq!(server.call(guard("{lock}a", token, "INCR {lock}n")), not_held());
+        assert_eq!(server.call(guard("{lock}b", token, "INCR {lock}n")), 3);
     }
 
-    fn a_key_that_is_no_lock_guards_nothing(flavour) needs(cross_slot) {
+    fn a_key_that_is_no_lock_guards_nothing(flavour) {
         let server = Server::start(flavour);
         fill(&server);
         let mut witness = server.witness();
-        for key in ["list", "hash", "set", "zset", "stream", "geo"] {
-            for command in ["SET list gone", "GET string", "FLUSHALL"] {
+        for key in ["{lock}list", "{lock}hash", "{lock}set", "{lock}zset", "{lock}stream", "{lock}geo"] {
+            for command in ["SET {lock}list gone", "GET {lock}string", "FLUSHALL"] {
                 let reply = server.call(guard(key, 5, command));
                 assert_eq!(reply.error_code(), Some("WRONGTYPE"), "{key}");
             }
@@ -238,7 +245,7 @@ on_every_server! {
         assert_eq!(counted(&server, "lock_guarded"), 0);
     }
 
-    fn a_token_that_is_none_is_refused(flavour) needs(cross_slot) {
+    fn a_token_that_is_none_is_refused(flavour) {
         let server = Server::start(flavour);
         take(&server, "lock");
         let mut witness = server.witness();
@@ -274,7 +281,7 @@ on_every_server! {
         witness.saw_nothing("a guard by no token");
     }
 
-    fn a_name_that_no_command_has_is_refused(flavour) needs(cross_slot) {
+    fn a_name_that_no_command_has_is_refused(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut witness = server.witness();
@@ -313,7 +320,7 @@ on_every_server! {
     }
 
     /// The names of subcommands are no names of commands.
-    fn a_name_with_a_subcommand_in_it_runs_nothing(flavour) needs(cross_slot) {
+    fn a_name_with_a_subcommand_in_it_runs_nothing(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut witness = server.witness();
@@ -339,19 +346,19 @@ on_every_server! {
 
 /// Commands that wait or that are about the connection, and those that cannot run in scripts.
 const REFUSED: [&str; 84] = [
-    "BLPOP list 0",
-    "BRPOP list 0",
+    "BLPOP {lock}list 0",
+    "BRPOP {lock}list 0",
     "BLPOP empty 0",
-    "BRPOPLPUSH list k 0",
-    "BLMOVE list k LEFT LEFT 0",
-    "BLMPOP 0 1 list LEFT",
-    "BZPOPMIN zset 0",
-    "BZPOPMAX zset 0",
-    "BZMPOP 0 1 zset MIN",
-    "XREAD STREAMS stream 0",
-    "XREAD BLOCK 0 STREAMS stream 0",
-    "XREADGROUP GROUP group c STREAMS stream >",
-    "XREADGROUP GROUP group c BLOCK 0 STREAMS stream >",
+    "BRPOPLPUSH {lock}list k 0",
+    "BLMOVE {lock}list k LEFT LEFT 0",
+    "BLMPOP 0 1 {lock}list LEFT",
+    "BZPOPMIN {lock}zset 0",
+    "BZPOPMAX {lock}zset 0",
+    "BZMPOP 0 1 {lock}zset MIN",
+    "XREAD STREAMS {lock}stream 0",
+    "XREAD BLOCK 0 STREAMS {lock}stream 0",
+    "XREADGROUP GROUP group c STREAMS {lock}stream >",
+    "XREADGROUP GROUP group c BLOCK 0 STREAMS {lock}stream >",
     "WAIT 1 0",
     "LOCK.ACQUIRE k o 100000",
     "LOCK.ACQUIRE k o 100000 BLOCK 0",
@@ -426,14 +433,14 @@ const REFUSED: [&str; 84] = [
 ];
 
 on_every_server! {
-    fn commands_that_make_no_sense_under_a_guard_are_refused(flavour) needs(cross_slot) {
+    fn commands_that_make_no_sense_under_a_guard_are_refused(flavour) {
         let server = Server::start(flavour);
         fill(&server);
         let token = take(&server, "lock");
         let mut client = server.raw();
         let id = client.id();
         let mut witness = server.witness();
-        for command in REFUSED.iter().copied().chain(["LOCK.GUARD lock 1 GET string"]) {
+        for command in REFUSED.iter().copied().chain(["LOCK.GUARD lock 1 GET {lock}string"]) {
             let written = [command.to_owned(), command.to_lowercase(), odd_case(command)];
             for command in written {
                 let name = command.split(' ').next().unwrap();
@@ -452,7 +459,7 @@ on_every_server! {
 
         // The connection is as it was, and so are the server's users and settings.
         assert_eq!(client.id(), id);
-        assert_eq!(client.call("GET string"), "value");
+        assert_eq!(client.call("GET {lock}string"), "value");
         let about = client.call(("CLIENT", "LIST", "ID", id));
         for same in [" db=0 ", " sub=0 ", " psub=0 ", " multi=-1 ", " name= ", " user=default "] {
             assert!(about.as_text().contains(same), "{same}: {about:?}");
@@ -461,7 +468,7 @@ on_every_server! {
         assert_eq!(client.call("CONFIG GET maxmemory").items()[1], "0");
         assert_eq!(server.info("replication")["role"], "master");
         // Not in a script either, where some of them would just not block.
-        for command in ["BLPOP list 0", "XREAD STREAMS stream 0", "LOCK.ACQUIRE k o 100 BLOCK 0"] {
+        for command in ["BLPOP {lock}list 0", "XREAD STREAMS {lock}stream 0", "LOCK.ACQUIRE {lock}k o 100 BLOCK 0"] {
             let reply = server.call(scripted("pcall", &guard("lock", token, command)));
             assert!(reply.as_bytes().starts_with(b"ERR command '"), "{command}: {reply:?}");
         }
@@ -469,7 +476,7 @@ on_every_server! {
     }
 
     /// Each level of guards would take its share of the stack when the server asks for keys.
-    fn guards_under_guards_are_refused_however_many_there_are(flavour) needs(cross_slot) {
+    fn guards_under_guards_are_refused_however_many_there_are(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut witness = server.witness();
@@ -511,53 +518,53 @@ fn odd_case(text: &str) -> String {
 
 /// Commands that change nothing, with replies of every kind. The keys are those of [`fill`].
 const QUESTIONS: [&str; 50] = [
-    "GET string",
-    "GET bytes",
-    "GET none",
-    "STRLEN string",
-    "EXISTS none",
-    "TYPE list",
-    "TTL none",
-    "MGET string none bytes number list",
-    "LRANGE list 0 -1",
-    "LRANGE none 0 -1",
-    "LRANGE many 0 -1",
-    "LINDEX list 7",
-    "LPOP none",
-    "LPOP none 2",
-    "LMPOP 1 none LEFT",
-    "HGETALL hash",
-    "HGETALL none",
-    "HGET hash none",
-    "HMGET hash f none",
-    "HRANDFIELD hash 5 WITHVALUES",
-    "SMEMBERS set",
-    "SMEMBERS none",
-    "SMISMEMBER set a x",
-    "SINTER set none",
-    "ZSCORE zset two",
-    "ZSCORE zset more",
-    "ZSCORE zset none",
-    "ZMSCORE zset one none more",
-    "ZRANGE zset 0 -1",
-    "ZRANGE zset 0 -1 WITHSCORES",
-    "ZPOPMIN none",
-    "ZRANK zset none",
-    "XRANGE stream - +",
-    "XRANGE none - +",
-    "XINFO STREAM stream FULL",
-    "XINFO GROUPS stream",
-    "XPENDING stream group",
-    "GEOPOS geo Palermo none",
-    "GEOSEARCH geo FROMLONLAT 13 38 BYRADIUS 900 km ASC WITHCOORD WITHDIST",
-    "GEODIST geo Palermo none",
-    "OBJECT ENCODING string",
+    "GET {lock}string",
+    "GET {lock}bytes",
+    "GET {lock}none",
+    "STRLEN {lock}string",
+    "EXISTS {lock}none",
+    "TYPE {lock}list",
+    "TTL {lock}none",
+    "MGET {lock}string {lock}none {lock}bytes {lock}number {lock}list",
+    "LRANGE {lock}list 0 -1",
+    "LRANGE {lock}none 0 -1",
+    "LRANGE {lock}many 0 -1",
+    "LINDEX {lock}list 7",
+    "LPOP {lock}none",
+    "LPOP {lock}none 2",
+    "LMPOP 1 {lock}none LEFT",
+    "HGETALL {lock}hash",
+    "HGETALL {lock}none",
+    "HGET {lock}hash {lock}none",
+    "HMGET {lock}hash f {lock}none",
+    "HRANDFIELD {lock}hash 5 WITHVALUES",
+    "SMEMBERS {lock}set",
+    "SMEMBERS {lock}none",
+    "SMISMEMBER {lock}set a x",
+    "SINTER {lock}set {lock}none",
+    "ZSCORE {lock}zset two",
+    "ZSCORE {lock}zset more",
+    "ZSCORE {lock}zset {lock}none",
+    "ZMSCORE {lock}zset one {lock}none more",
+    "ZRANGE {lock}zset 0 -1",
+    "ZRANGE {lock}zset 0 -1 WITHSCORES",
+    "ZPOPMIN {lock}none",
+    "ZRANK {lock}zset {lock}none",
+    "XRANGE {lock}stream - +",
+    "XRANGE {lock}none - +",
+    "XINFO STREAM {lock}stream FULL",
+    "XINFO GROUPS {lock}stream",
+    "XPENDING {lock}stream group",
+    "GEOPOS {lock}geo Palermo {lock}none",
+    "GEOSEARCH {lock}geo FROMLONLAT 13 38 BYRADIUS 900 km ASC WITHCOORD WITHDIST",
+    "GEODIST {lock}geo Palermo {lock}none",
+    "OBJECT ENCODING {lock}string",
     "OBJECT HELP",
     "MEMORY DOCTOR",
     "SCAN 0 COUNT 100",
-    "LCS string number IDX",
-    "LCS string number",
-    "BITPOS none 1",
+    "LCS {lock}string {lock}number IDX",
+    "LCS {lock}string {lock}number",
+    "BITPOS {lock}none 1",
     "LOCK.INFO lock",
     "LOCK.QUEUE lock",
     "LOCK.HELP",
@@ -566,35 +573,35 @@ const QUESTIONS: [&str; 50] = [
 /// Commands that fail, each with its own error.
 const MISTAKES: [&str; 22] = [
     "GET",
-    "SET k",
-    "GET string more",
-    "GET list",
-    "LPUSH string x",
-    "INCR string",
-    "INCR list",
-    "HINCRBY string f 1",
-    "SET k v PX 0",
-    "SET k v PX x",
-    "SET k v NX XX",
-    "SET k v NOPE",
-    "EXPIRE string x",
-    "ZADD zset NX XX 1 m",
-    "ZADD zset x m",
-    "XADD stream 1-1 f v",
-    "XGROUP CREATE stream group 0",
-    "RENAME none k",
-    "RESTORE string 0 x",
-    "LSET none 0 x",
-    "OBJECT NOSUCH string",
+    "SET {lock}k",
+    "GET {lock}string more",
+    "GET {lock}list",
+    "LPUSH {lock}string x",
+    "INCR {lock}string",
+    "INCR {lock}list",
+    "HINCRBY {lock}string f 1",
+    "SET {lock}k v PX 0",
+    "SET {lock}k v PX x",
+    "SET {lock}k v NX XX",
+    "SET {lock}k v NOPE",
+    "EXPIRE {lock}string x",
+    "ZADD {lock}zset NX XX 1 m",
+    "ZADD {lock}zset x m",
+    "XADD {lock}stream 1-1 f v",
+    "XGROUP CREATE {lock}stream group 0",
+    "RENAME {lock}none {lock}k",
+    "RESTORE {lock}string 0 x",
+    "LSET {lock}none 0 x",
+    "OBJECT NOSUCH {lock}string",
     "LOCK.RENEW lock o 0",
 ];
 
 on_every_server! {
-    fn replies_are_those_of_the_command_itself(flavour) needs(cross_slot) {
+    fn replies_are_those_of_the_command_itself(flavour) {
         let server = Server::start(flavour);
         fill(&server);
         let many: Vec<String> = (0..20_000).map(|number| format!("item {number}")).collect();
-        server.call([vec!["RPUSH".to_owned(), "many".to_owned()], many].concat());
+        server.call([vec!["RPUSH".to_owned(), "{lock}many".to_owned()], many].concat());
         let token = take(&server, "lock");
         for mut client in [server.raw(), server.raw_resp3()] {
             for command in QUESTIONS {
@@ -608,28 +615,28 @@ on_every_server! {
                     assert_eq!(guarded, direct, "{command}");
                 }
             }
-            assert_eq!(client.call(guard("lock", token, "LRANGE many 0 -1")).items().len(), 20_000);
+            assert_eq!(client.call(guard("lock", token, "LRANGE {lock}many 0 -1")).items().len(), 20_000);
             // The connection is in step.
             assert_eq!(client.call("PING"), "PONG");
         }
         let mut client = server.raw_resp3();
         for (command, wanted) in [
-            ("HGETALL hash", "map"),
-            ("SMEMBERS set", "set"),
-            ("ZSCORE zset two", "double"),
-            ("ZSCORE zset none", "null"),
+            ("HGETALL {lock}hash", "map"),
+            ("SMEMBERS {lock}set", "set"),
+            ("ZSCORE {lock}zset two", "double"),
+            ("ZSCORE {lock}zset {lock}none", "null"),
             ("MEMORY DOCTOR", "verbatim"),
             ("LOCK.INFO lock", "map"),
-            ("STRLEN bytes", "integer"),
-            ("GET bytes", "bulk"),
-            ("TYPE list", "simple"),
+            ("STRLEN {lock}bytes", "integer"),
+            ("GET {lock}bytes", "bulk"),
+            ("TYPE {lock}list", "simple"),
         ] {
             let reply = client.call(guard("lock", token, command));
             assert_eq!(kind(&reply), wanted, "{command}: {reply:?}");
         }
     }
 
-    fn errors_are_those_of_the_command_itself(flavour) needs(cross_slot) {
+    fn errors_are_those_of_the_command_itself(flavour) {
         let server = Server::start(flavour);
         fill(&server);
         let token = take(&server, "lock");
@@ -666,7 +673,7 @@ fn kind(reply: &Reply) -> &'static str {
 }
 
 on_every_server! {
-    fn lock_commands_run_under_a_guard(flavour) needs(cross_slot) {
+    fn lock_commands_run_under_a_guard(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let info = server.call(guard("lock", token, "LOCK.INFO lock"));
@@ -693,18 +700,18 @@ on_every_server! {
         client.close();
         wait_until("the watch to end", || counted(&server, "lock_watchdogs") == 0);
         // Another lock, and another way to release several.
-        let other = take(&server, "other");
-        assert_eq!(server.call(guard("lock", token, "LOCK.RELEASE other o")), 1);
-        assert_eq!(server.call(guard("other", other, "GET k")), not_held());
-        take(&server, "other");
-        let all = "LOCK.MRELEASE 2 lock other o";
+        let other = take(&server, "{lock}other");
+        assert_eq!(server.call(guard("lock", token, "LOCK.RELEASE {lock}other o")), 1);
+        assert_eq!(server.call(guard("{lock}other", other, "GET {lock}k")), not_held());
+        take(&server, "{lock}other");
+        let all = "LOCK.MRELEASE 2 lock {lock}other o";
         let ended = Reply::Array(vec![Reply::Int(1), Reply::Int(1)]);
         assert_eq!(server.call(guard("lock", token, all)), ended);
         assert_eq!(server.call(guard("lock", token, all)), not_held());
         assert_eq!(server.dbsize(), 0);
     }
 
-    fn a_release_under_its_own_guard_hands_the_lock_over(flavour) needs(cross_slot) {
+    fn a_release_under_its_own_guard_hands_the_lock_over(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut waiters = ["x", "y"].map(|owner| {
@@ -715,19 +722,19 @@ on_every_server! {
             waiter
         });
         assert_eq!(server.call(guard("lock", token, "LOCK.RELEASE lock o")), 1);
-        assert_eq!(server.call(guard("lock", token, "SET k v")), not_held());
+        assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), not_held());
         let first = waiters[0].read().as_int();
         assert!(first > token);
         assert_eq!(server.call(guard("lock", first, "LOCK.RELEASE lock x")), 1);
         let second = waiters[1].read().as_int();
         assert!(second > first);
-        assert_eq!(waiters[1].call(guard("lock", second, "SET k v")), "OK");
+        assert_eq!(waiters[1].call(guard("lock", second, "SET {lock}k v")), "OK");
         assert_eq!(counted(&server, "lock_handovers"), 2);
     }
 
     /// A guarded command can write the key of the lock itself. That wakes who waits for it, as if
     /// the command had come by itself.
-    fn a_guarded_command_that_ends_the_lock_wakes_who_waits(flavour) needs(databases) {
+    fn a_guarded_command_that_ends_the_lock_wakes_who_waits(flavour) {
         let server = Server::start(flavour);
         for command in [
             "DEL lock",
@@ -737,14 +744,17 @@ on_every_server! {
             "PEXPIRE lock 20",
             "PEXPIREAT lock 1",
             "SET lock other PX 20",
-            "RENAME lock elsewhere",
+            "RENAME lock {lock}elsewhere",
             "MOVE lock 3",
             "FLUSHDB",
             "FLUSHALL",
             "FLUSHALL ASYNC",
             "SWAPDB 0 1",
-            "MSET k v lock other",
+            "MSET {lock}k v lock other",
         ] {
+            if !server.has_databases_for(command) {
+                continue;
+            }
             let mut client = server.raw();
             let token = take(&server, "lock");
             let mut waiter = server.raw();
@@ -754,19 +764,19 @@ on_every_server! {
             assert_eq!(reply.error_code(), None, "{command}: {reply:?}");
             if command.starts_with("MSET") {
                 // A plain lock is in its place.
-                assert_eq!(client.call(guard("lock", token, "SET k w")), not_held());
+                assert_eq!(client.call(guard("lock", token, "SET {lock}k w")), not_held());
                 assert_eq!(server.blocked_clients(), 1);
                 assert_eq!(server.call("DEL lock"), 1);
             }
             let next = waiter.read().as_int();
             assert!(next > token, "{command}");
-            assert_eq!(client.call(guard("lock", token, "SET k w")), not_held(), "{command}");
-            assert_eq!(client.call(guard("lock", next, "SET k w")), "OK", "{command}");
+            assert_eq!(client.call(guard("lock", token, "SET {lock}k w")), not_held(), "{command}");
+            assert_eq!(client.call(guard("lock", next, "SET {lock}k w")), "OK", "{command}");
             assert_eq!(server.call("FLUSHALL"), "OK");
         }
     }
 
-    fn a_guard_by_a_key_with_waiters_settles_the_queue_first(flavour) needs(cross_slot) {
+    fn a_guard_by_a_key_with_waiters_settles_the_queue_first(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
         let token = take(&server, "lock");
@@ -777,25 +787,25 @@ on_every_server! {
         let replies = server.raw().pipeline([
             "MULTI".to_words(),
             "DEL lock".to_words(),
-            guard("lock", token, "SET k v"),
+            guard("lock", token, "SET {lock}k v"),
             "EXEC".to_words(),
         ]);
         assert_eq!(replies[3], Reply::Array(vec![Reply::Int(1), not_held()]));
         let next = waiter.read().as_int();
-        assert_eq!(server.call(guard("lock", next, "EXISTS k")), 0);
+        assert_eq!(server.call(guard("lock", next, "EXISTS {lock}k")), 0);
     }
 
-    fn a_transaction_is_guarded_command_by_command(flavour) needs(cross_slot) {
+    fn a_transaction_is_guarded_command_by_command(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut client = server.raw();
         let replies = client.pipeline([
             "MULTI".to_words(),
-            guard("lock", token, "SET k v"),
-            guard("lock", token, "INCR k"),
-            guard("lock", token, "BLPOP list 0"),
+            guard("lock", token, "SET {lock}k v"),
+            guard("lock", token, "INCR {lock}k"),
+            guard("lock", token, "BLPOP {lock}list 0"),
             guard("lock", token, "LOCK.RELEASE lock o"),
-            guard("lock", token, "SET k late"),
+            guard("lock", token, "SET {lock}k late"),
             "EXEC".to_words(),
         ]);
         let items = replies[6].items();
@@ -804,7 +814,7 @@ on_every_server! {
         assert!(items[2].as_text().contains("can't run under LOCK.GUARD"), "{:?}", items[2]);
         assert_eq!(items[3], 1);
         assert_eq!(items[4], not_held());
-        assert_eq!(server.call("GET k"), "v");
+        assert_eq!(server.call("GET {lock}k"), "v");
         // Too few arguments are found when the command is queued.
         client.call("MULTI");
         assert_eq!(client.call("LOCK.GUARD lock 5").error_code(), Some("ERR"));
@@ -812,98 +822,99 @@ on_every_server! {
     }
 
     /// Within one script the clock may stand still, but what the script itself did is seen.
-    fn scripts_and_functions_run_guarded_commands(flavour) needs(cross_slot) {
+    fn scripts_and_functions_run_guarded_commands(flavour) {
         let server = Server::start(flavour);
         fill(&server);
         let token = take(&server, "lock");
-        assert_eq!(server.call(scripted("call", &guard("lock", token, "SET k v"))), "OK");
-        assert_eq!(server.call(scripted("call", &guard("lock", token, "GET k"))), "v");
-        let list = server.call(scripted("call", &guard("lock", token, "LRANGE list 0 -1")));
+        assert_eq!(server.call(scripted("call", &guard("lock", token, "SET {lock}k v"))), "OK");
+        assert_eq!(server.call(scripted("call", &guard("lock", token, "GET {lock}k"))), "v");
+        let list = server.call(scripted("call", &guard("lock", token, "LRANGE {lock}list 0 -1")));
         assert_eq!(list.to_words(), "a b c");
-        let nil = server.call(scripted("call", &guard("lock", token, "GET none")));
+        let nil = server.call(scripted("call", &guard("lock", token, "GET {lock}none")));
         assert!(nil.is_nil(), "{nil:?}");
-        let error = server.call(scripted("pcall", &guard("lock", token, "LPUSH string x")));
+        let error = server.call(scripted("pcall", &guard("lock", token, "LPUSH {lock}string x")));
         assert!(error.as_bytes().starts_with(b"WRONGTYPE"), "{error:?}");
-        let error = server.call(scripted("pcall", &guard("lock", 5, "SET k w")));
+        let error = server.call(scripted("pcall", &guard("lock", 5, "SET {lock}k w")));
         assert!(error.as_bytes().starts_with(b"NOTHELD"), "{error:?}");
-        let error = server.call(scripted("call", &guard("lock", 5, "SET k w")));
+        let error = server.call(scripted("call", &guard("lock", 5, "SET {lock}k w")));
         assert_eq!(error.error_code(), Some("NOTHELD"));
         let maps = "redis.setresp(3) local map = redis.call(unpack(ARGV)) return map.map.f";
         let mut words = ("EVAL", maps, 0).to_words();
-        words.0.extend(guard("lock", token, "HGETALL hash").0);
+        words.0.extend(guard("lock", token, "HGETALL {lock}hash").0);
         assert_eq!(server.call(words), "1");
 
         let ended = "redis.call('PEXPIRE', 'lock', 0) \
-             return redis.pcall('LOCK.GUARD', 'lock', ARGV[1], 'SET', 'k', 'late')";
+             return redis.pcall('LOCK.GUARD', 'lock', ARGV[1], 'SET', '{lock}k', 'late')";
         assert_eq!(server.call(("EVAL", ended, 0, token)), not_held());
         let token = take(&server, "lock");
         let released = "redis.call('LOCK.GUARD', 'lock', ARGV[1], 'LOCK.RELEASE', 'lock', 'o') \
-             return redis.pcall('LOCK.GUARD', 'lock', ARGV[1], 'SET', 'k', 'late')";
+             return redis.pcall('LOCK.GUARD', 'lock', ARGV[1], 'SET', '{lock}k', 'late')";
         assert_eq!(server.call(("EVAL", released, 0, token)), not_held());
-        assert_eq!(server.call("GET k"), "v");
+        assert_eq!(server.call("GET {lock}k"), "v");
 
         let token = take(&server, "lock");
         let library = "#!lua name=lib\n redis.register_function('guarded', \
              function(keys, args) return redis.call('LOCK.GUARD', keys[1], unpack(args)) end)";
         assert_eq!(server.call(("FUNCTION", "LOAD", library)), "lib");
-        let called = ("FCALL", "guarded", 1, "lock", token, "SET", "k", "f");
+        let called = ("FCALL", "guarded", 1, "lock", token, "SET", "{lock}k", "f");
         assert_eq!(server.call(called), "OK");
-        let called = ("FCALL", "guarded", 1, "lock", 5, "SET", "k", "g");
+        let called = ("FCALL", "guarded", 1, "lock", 5, "SET", "{lock}k", "g");
         assert_eq!(server.call(called).error_code(), Some("NOTHELD"));
-        assert_eq!(server.call("GET k"), "f");
+        assert_eq!(server.call("GET {lock}k"), "f");
         // A script that may only read cannot write through a guard.
-        let script = "return redis.call('LOCK.GUARD', 'lock', ARGV[1], 'SET', 'k', 'ro')";
+        let script = "return redis.call('LOCK.GUARD', 'lock', ARGV[1], 'SET', '{lock}k', 'ro')";
         assert!(server.call(("EVAL_RO", script, 0, token)).error_code().is_some());
         let script = format!("#!lua flags=no-writes\n{script}");
         assert!(server.call(("EVAL", script, 0, token)).error_code().is_some());
-        assert_eq!(server.call("GET k"), "f");
+        assert_eq!(server.call("GET {lock}k"), "f");
     }
 
-    fn long_and_many_arguments_are_passed_on(flavour) needs(cross_slot) {
+    fn long_and_many_arguments_are_passed_on(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
+        let tagged = |key: &[u8]| [b"{lock}", key].concat();
         let long: Vec<u8> = (0..5_000_000_u32).map(|byte| byte.to_le_bytes()[0]).collect();
-        let set = vec![b"SET".to_vec(), b"k".to_vec(), long.clone()];
+        let set = vec![b"SET".to_vec(), b"{lock}k".to_vec(), long.clone()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
-        assert_eq!(server.call(guard("lock", token, "GET k")), Reply::Bulk(long.clone()));
-        let set = vec![b"SET".to_vec(), long.clone(), b"v".to_vec()];
+        assert_eq!(server.call(guard("lock", token, "GET {lock}k")), Reply::Bulk(long.clone()));
+        let set = vec![b"SET".to_vec(), tagged(&long), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
-        assert_eq!(server.call(("GET", &long)), "v");
+        assert_eq!(server.call(("GET", tagged(&long))), "v");
         // A key of that many bars would be that many parts of a name.
-        let bars = vec![b'|'; 2_000_000];
+        let bars = tagged(&vec![b'|'; 2_000_000]);
         let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
         assert_eq!(server.call(("GET", &bars)), "v");
-        let mut push = vec!["RPUSH".to_owned(), "list".to_owned()];
+        let mut push = vec!["RPUSH".to_owned(), "{lock}list".to_owned()];
         push.extend((0..10_000).map(|number| number.to_string()));
         assert_eq!(server.call(guard("lock", token, push)), 10_000);
-        assert_eq!(server.call("LINDEX list -1"), "9999");
+        assert_eq!(server.call("LINDEX {lock}list -1"), "9999");
         let mut set = vec!["MSET".to_owned()];
-        set.extend((0..10_000).map(|number| format!("key:{number}")));
+        set.extend((0..10_000).map(|number| format!("{{lock}}key:{number}")));
         assert_eq!(server.call(guard("lock", token, &set)), "OK");
-        assert_eq!(server.call("GET key:9998"), "key:9999");
+        assert_eq!(server.call("GET {lock}key:9998"), "{lock}key:9999");
         "DEL".clone_into(&mut set[0]);
         assert_eq!(server.call(guard("lock", token, &set)), 5_000);
         // The key of a lock may be anything, too.
         for lock in [&b""[..], b"\0\xff\r\n", b"%s%n", &vec![b'x'; 1_000_000]] {
             let token = server.call(("LOCK.ACQUIRE", lock, "o", LONG)).as_int();
-            assert_eq!(server.call(guard(lock, token, "INCR n")).error_code(), None);
-            assert_eq!(server.call(guard(lock, token + 1, "INCR n")), not_held());
+            assert_eq!(server.call(guard(lock, token, ("EXISTS", lock))), 1);
+            assert_eq!(server.call(guard(lock, token + 1, ("DEL", lock))), not_held());
+            assert_eq!(server.call(("EXISTS", lock)), 1);
         }
-        assert_eq!(server.call("GET n"), "4");
     }
 
-    fn a_client_that_subscribes_is_answered_like_any_other_command(flavour) needs(cross_slot) {
+    fn a_client_that_subscribes_is_answered_like_any_other_command(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut client = server.raw();
         client.call("SUBSCRIBE c");
-        let refused = client.call(guard("lock", token, "SET k v"));
+        let refused = client.call(guard("lock", token, "SET {lock}k v"));
         assert_eq!(refused.error_code(), Some("ERR"), "{refused:?}");
-        assert_eq!(server.call("EXISTS k"), 0);
+        assert_eq!(server.call("EXISTS {lock}k"), 0);
         let mut client = server.raw_resp3();
         client.call("SUBSCRIBE c");
-        assert_eq!(client.call(guard("lock", token, "SET k v")), "OK");
+        assert_eq!(client.call(guard("lock", token, "SET {lock}k v")), "OK");
         assert_eq!(client.call(guard("lock", token, "SUBSCRIBE d")).error_code(), Some("ERR"));
         assert_eq!(server.call("PUBSUB CHANNELS").to_words(), "c");
         // Whether a message of its own comes before the reply depends on the server.
@@ -915,13 +926,13 @@ on_every_server! {
         assert_eq!(replies, [Reply::Int(2)]);
     }
 
-    fn a_paused_server_runs_no_guarded_command(flavour) needs(cross_slot) {
+    fn a_paused_server_runs_no_guarded_command(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut client = server.raw();
         assert_eq!(server.call("CLIENT PAUSE 100000 WRITE"), "OK");
-        client.send(guard("lock", token, "SET k v"));
-        assert_eq!(server.call("EXISTS k"), 0);
+        client.send(guard("lock", token, "SET {lock}k v"));
+        assert_eq!(server.call("EXISTS {lock}k"), 0);
         assert!(!client.has_reply());
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
         assert_eq!(client.read(), "OK");
@@ -929,37 +940,37 @@ on_every_server! {
 }
 
 on_every_server! {
-    fn a_guarded_command_has_the_rights_of_its_user(flavour) needs(databases) {
+    fn a_guarded_command_has_the_rights_of_its_user(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
-        server.call("MSET mine:a 1 other 1 ro 1 wo 1");
+        server.call("MSET {lock}mine:a 1 {lock}other 1 {lock}ro 1 {lock}wo 1");
         let users = server.call("ACL LIST");
         let mut witness = server.witness();
         // Rules, commands that are denied, and those that are not and change nothing.
         let cases: [(&str, &[&str], &[&str]); 11] = [
             (
                 "+lock.guard +get ~*",
-                &["SET mine:a v", "DEL mine:a", "FLUSHALL", "LOCK.RELEASE lock o", "INFO"],
-                &["GET mine:a", "GET lock"],
+                &["SET {lock}mine:a v", "DEL {lock}mine:a", "FLUSHALL", "LOCK.RELEASE lock o", "INFO"],
+                &["GET {lock}mine:a", "GET lock"],
             ),
             (
-                "+lock.guard +set +get +mget +copy +del ~lock ~mine:*",
+                "+lock.guard +set +get +mget +copy +del ~lock ~{lock}mine:*",
                 &[
-                    "SET other v", "GET other", "MGET mine:a other", "COPY mine:a other",
-                    "COPY other mine:b", "DEL other mine:a", "LOCK.INFO lock", "KEYS *",
+                    "SET {lock}other v", "GET {lock}other", "MGET {lock}mine:a {lock}other", "COPY {lock}mine:a {lock}other",
+                    "COPY {lock}other {lock}mine:b", "DEL {lock}other {lock}mine:a", "LOCK.INFO lock", "KEYS *",
                 ],
-                &["GET mine:a", "SET mine:a v XX GET IFNONE", "MGET mine:a mine:b", "DEL mine:b"],
+                &["GET {lock}mine:a", "SET {lock}mine:a v XX GET IFNONE", "MGET {lock}mine:a {lock}mine:b", "DEL {lock}mine:b"],
             ),
             (
-                "+lock.guard +set +get ~mine:*",
-                &["SET mine:a v", "GET mine:a", "GET lock"],
+                "+lock.guard +set +get ~{lock}mine:*",
+                &["SET {lock}mine:a v", "GET {lock}mine:a", "GET lock"],
                 &[],
             ),
-            ("+lock.guard +set %W~lock ~mine:*", &["SET mine:a v"], &[]),
+            ("+lock.guard +set %W~lock ~{lock}mine:*", &["SET {lock}mine:a v"], &[]),
             (
-                "+lock.guard +set +get +getset +rename %R~lock %R~ro %W~wo",
-                &["SET ro v", "GET wo", "SET wo v GET", "GETSET ro v", "RENAME ro wo", "SET lock v"],
-                &["GET ro", "GET lock"],
+                "+lock.guard +set +get +getset +rename %R~lock %R~{lock}ro %W~{lock}wo",
+                &["SET {lock}ro v", "GET {lock}wo", "SET {lock}wo v GET", "GETSET {lock}ro v", "RENAME {lock}ro {lock}wo", "SET lock v"],
+                &["GET {lock}ro", "GET lock"],
             ),
             (
                 "+lock.guard +publish ~lock resetchannels &yes",
@@ -971,10 +982,10 @@ on_every_server! {
                 &["OBJECT FREQ lock", "OBJECT REFCOUNT lock", "MEMORY USAGE lock"],
                 &["OBJECT ENCODING lock"],
             ),
-            ("+set +get ~*", &["GET mine:a", "SET mine:a v", "NOSUCH"], &[]),
-            ("+@all -get ~*", &["GET mine:a"], &["EXISTS mine:a"]),
-            ("+@all -@dangerous ~*", &["KEYS *", "FLUSHALL", "SWAPDB 0 1"], &["GET mine:a"]),
-            ("+@all -lock.guard ~*", &["GET mine:a"], &[]),
+            ("+set +get ~*", &["GET {lock}mine:a", "SET {lock}mine:a v", "NOSUCH"], &[]),
+            ("+@all -get ~*", &["GET {lock}mine:a"], &["EXISTS {lock}mine:a"]),
+            ("+@all -@dangerous ~*", &["KEYS *", "FLUSHALL", "SWAPDB 0 1"], &["GET {lock}mine:a"]),
+            ("+@all -lock.guard ~*", &["GET {lock}mine:a"], &[]),
         ];
         for (rules, denied, allowed) in cases {
             let mut client = login(&server, "user", rules);
@@ -1012,57 +1023,57 @@ on_every_server! {
         assert_eq!(server.call("ACL WHOAMI"), "default");
     }
 
-    fn rights_to_write_alone_are_enough_to_write(flavour) needs(cross_slot) {
+    fn rights_to_write_alone_are_enough_to_write(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
-        let mut client = login(&server, "user", "+lock.guard +set +get %R~lock %W~wo (+incr ~n ~lock)");
-        assert_eq!(client.call(guard("lock", token, "SET wo v")), "OK");
-        assert!(is_denied(flavour, &client.call(guard("lock", token, "GET wo"))));
+        let mut client = login(&server, "user", "+lock.guard +set +get %R~lock %W~{lock}wo (+incr ~{lock}n ~lock)");
+        assert_eq!(client.call(guard("lock", token, "SET {lock}wo v")), "OK");
+        assert!(is_denied(flavour, &client.call(guard("lock", token, "GET {lock}wo"))));
         // By another selector than that of the guard.
-        assert_eq!(client.call(guard("lock", token, "INCR n")), 1);
-        let mut client = login(&server, "user", "+lock.guard ~lock ~n (+incr ~n)");
-        assert_eq!(client.call(guard("lock", token, "INCR n")), 2);
-        assert!(is_denied(flavour, &client.call(guard("lock", token, "DECR n"))));
+        assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 1);
+        let mut client = login(&server, "user", "+lock.guard ~lock ~{lock}n (+incr ~{lock}n)");
+        assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 2);
+        assert!(is_denied(flavour, &client.call(guard("lock", token, "DECR {lock}n"))));
     }
 
-    fn rights_count_at_the_moment_of_the_call(flavour) needs(cross_slot) {
+    fn rights_count_at_the_moment_of_the_call(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let mut client = login(&server, "user", "+lock.guard +set +multi +exec ~*");
         client.call("MULTI");
-        assert_eq!(client.call(guard("lock", token, "SET k v")), "QUEUED");
+        assert_eq!(client.call(guard("lock", token, "SET {lock}k v")), "QUEUED");
         assert_eq!(server.call("ACL SETUSER user -set"), "OK");
         let reply = client.call("EXEC");
         assert!(is_denied(flavour, &reply.items()[0]), "{reply:?}");
-        assert_eq!(server.call("EXISTS k"), 0);
+        assert_eq!(server.call("EXISTS {lock}k"), 0);
     }
 
-    fn a_command_without_the_right_to_is_in_the_log_of_the_server(flavour) needs(cross_slot) {
+    fn a_command_without_the_right_to_is_in_the_log_of_the_server(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
-        let mut client = login(&server, "user", "+lock.guard +set ~lock ~mine resetchannels");
+        let mut client = login(&server, "user", "+lock.guard +set ~lock ~{lock}mine resetchannels");
         let of_last = |server: &Server| {
             let log = server.call("ACL LOG 1");
             let entry = &log.items()[0];
             ["reason", "object", "username"].map(|field| entry.field(field).as_text().to_lowercase())
         };
         assert_eq!(server.call("ACL LOG RESET"), "OK");
-        client.call(guard("lock", token, "GET mine"));
+        client.call(guard("lock", token, "GET {lock}mine"));
         assert_eq!(of_last(&server), ["command", "get", "user"]);
-        client.call(guard("lock", token, "SET other v"));
-        assert_eq!(of_last(&server), ["key", "other", "user"]);
-        client.call(guard("elsewhere", token, "SET mine v"));
-        assert_eq!(of_last(&server), ["key", "elsewhere", "user"]);
+        client.call(guard("lock", token, "SET {lock}other v"));
+        assert_eq!(of_last(&server), ["key", "{lock}other", "user"]);
+        client.call(guard("{lock}elsewhere", token, "SET {lock}mine v"));
+        assert_eq!(of_last(&server), ["key", "{lock}elsewhere", "user"]);
         assert_eq!(server.call("ACL LOG").items().len(), 3);
-        client.call(guard("lock", token, "SET mine v"));
+        client.call(guard("lock", token, "SET {lock}mine v"));
         assert_eq!(server.call("ACL LOG").items().len(), 3);
-        assert_eq!(server.call("GET mine"), "v");
+        assert_eq!(server.call("GET {lock}mine"), "v");
     }
 }
 
 on_every_server! {
     /// The rights to the other keys are looked at when the command runs, and their slots by the module.
-    fn the_server_knows_the_lock_of_a_guard(flavour) needs(cross_slot) {
+    fn the_server_knows_the_lock_of_a_guard(flavour) {
         let server = Server::start(flavour);
         let mut witness = server.witness();
         for command in ["GET a", "MSET a 1 b 2", "LOCK.MRELEASE 2 a b o", "NOSUCH a", "PING"] {
@@ -1078,7 +1089,7 @@ on_every_server! {
         witness.saw_nothing("to ask for keys");
     }
 
-    fn a_guarded_command_is_redirected_by_all_of_its_keys(flavour) needs(cross_slot) {
+    fn a_guarded_command_is_redirected_by_all_of_its_keys(flavour) {
         let server = Server::build(flavour)
             .config("cluster-enabled", "yes")
             .config("cluster-require-full-coverage", "no")
@@ -1121,32 +1132,35 @@ on_every_server! {
 
 /// Commands on `k` and `l`, with what makes the keys before them.
 const WRITES: [(&str, &str); 26] = [
-    ("", "SET k v"),
-    ("", "SET k v PX 1000000"),
-    ("", "SET k v EX 1000"),
-    ("SET k v", "SET k w KEEPTTL GET"),
-    ("SET k v", "SET k w NX"),
-    ("SET k v", "GETEX k PX 1000000"),
-    ("SET k v", "GETDEL k"),
-    ("SET k v", "EXPIRE k 1000"),
-    ("SET k v", "EXPIRE k -1"),
-    ("SET k v PX 1000000", "PERSIST k"),
-    ("", "INCR k"),
-    ("", "INCRBYFLOAT k 1.5"),
-    ("", "MSET k v l w"),
-    ("SADD k m", "SPOP k"),
-    ("SADD k m", "SPOP k 2"),
-    ("RPUSH k a b", "LMOVE k l LEFT RIGHT"),
-    ("RPUSH k c b a", "SORT k ALPHA STORE l"),
-    ("", "XADD k 1-1 f v"),
-    ("SET k v", "RENAME k l"),
-    ("SET k v", "COPY k l"),
-    ("SET k v", "DEL k l"),
-    ("SET k v", "GET k"),
-    ("SET k v", "LPUSH k x"),
-    ("", "DEL k"),
-    ("LOCK.ACQUIRE k o 1000000", "LOCK.RELEASE k o"),
-    ("LOCK.ACQUIRE k o 1000000", "LOCK.RENEW k o 2000000"),
+    ("", "SET {lock}k v"),
+    ("", "SET {lock}k v PX 1000000"),
+    ("", "SET {lock}k v EX 1000"),
+    ("SET {lock}k v", "SET {lock}k w KEEPTTL GET"),
+    ("SET {lock}k v", "SET {lock}k w NX"),
+    ("SET {lock}k v", "GETEX {lock}k PX 1000000"),
+    ("SET {lock}k v", "GETDEL {lock}k"),
+    ("SET {lock}k v", "EXPIRE {lock}k 1000"),
+    ("SET {lock}k v", "EXPIRE {lock}k -1"),
+    ("SET {lock}k v PX 1000000", "PERSIST {lock}k"),
+    ("", "INCR {lock}k"),
+    ("", "INCRBYFLOAT {lock}k 1.5"),
+    ("", "MSET {lock}k v {lock}l w"),
+    ("SADD {lock}k m", "SPOP {lock}k"),
+    ("SADD {lock}k m", "SPOP {lock}k 2"),
+    ("RPUSH {lock}k a b", "LMOVE {lock}k {lock}l LEFT RIGHT"),
+    ("RPUSH {lock}k c b a", "SORT {lock}k ALPHA STORE {lock}l"),
+    ("", "XADD {lock}k 1-1 f v"),
+    ("SET {lock}k v", "RENAME {lock}k {lock}l"),
+    ("SET {lock}k v", "COPY {lock}k {lock}l"),
+    ("SET {lock}k v", "DEL {lock}k {lock}l"),
+    ("SET {lock}k v", "GET {lock}k"),
+    ("SET {lock}k v", "LPUSH {lock}k x"),
+    ("", "DEL {lock}k"),
+    ("LOCK.ACQUIRE {lock}k o 1000000", "LOCK.RELEASE {lock}k o"),
+    (
+        "LOCK.ACQUIRE {lock}k o 1000000",
+        "LOCK.RENEW {lock}k o 2000000",
+    ),
 ];
 
 /// Commands without those that mark a step of several, and deadlines by a word.
@@ -1166,7 +1180,7 @@ fn effects(commands: &[Words]) -> Vec<String> {
 
 on_every_server! {
     /// To replicas, to the append only file, and to those who listen.
-    fn effects_are_those_of_the_command_itself(flavour) needs(cross_slot) {
+    fn effects_are_those_of_the_command_itself(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = take(&server, "lock");
         let mut witness = server.witness();
@@ -1174,7 +1188,7 @@ on_every_server! {
         for (before, command) in WRITES {
             let mut seen = Vec::new();
             for guarded in [false, true] {
-                server.call("DEL k l");
+                server.call("DEL {lock}k {lock}l");
                 if !before.is_empty() {
                     assert_eq!(server.call(before).error_code(), None, "{before}");
                 }
@@ -1193,7 +1207,7 @@ on_every_server! {
             assert_eq!(seen[1], seen[0], "{command}");
             if command.contains("PX") {
                 assert!(seen[1].1[0].contains(" PXAT $deadline")
-                    || seen[1].1[0].contains("PEXPIREAT k $deadline"), "{:?}", seen[1]);
+                    || seen[1].1[0].contains("PEXPIREAT {lock}k $deadline"), "{:?}", seen[1]);
             }
         }
         assert!(all.len() > WRITES.len());
@@ -1206,23 +1220,23 @@ on_every_server! {
             assert!(!command.text(0).to_uppercase().starts_with("LOCK."), "{command}");
         }
         let token = take(&server, "lock");
-        server.call(guard("lock", token, "SET k v PX 1000000"));
+        server.call(guard("lock", token, "SET {lock}k v PX 1000000"));
         let stored = server.snapshot();
         assert_eq!(server.kill().start().snapshot(), stored);
     }
 
     /// What the guard itself has to do and the command are one step for replicas, too.
-    fn a_guard_that_ends_an_expired_share_is_one_step_with_its_command(flavour) needs(cross_slot) {
+    fn a_guard_that_ends_an_expired_share_is_one_step_with_its_command(flavour) {
         let server = Server::start(flavour);
         let token = share(&server, "lock", "b", LONG);
         let brief = share(&server, "lock", "brief", 30);
         wait_past(brief / 1_000 + 40);
         let mut stream = server.replication_stream();
-        assert_eq!(server.call(guard("lock", token, "SET k v")), "OK");
+        assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
         let writes = effects(&stream.writes(&server));
         assert_eq!(writes.first().map(String::as_str), Some("MULTI"), "{writes:?}");
         assert!(writes.iter().any(|write| write.starts_with("ZREM lock ")), "{writes:?}");
-        assert_eq!(writes[writes.len() - 2..], ["SET k v", "EXEC"]);
+        assert_eq!(writes[writes.len() - 2..], ["SET {lock}k v", "EXEC"]);
     }
 
     fn a_replica_has_what_was_guarded_and_guards_nothing_itself(flavour) needs(replicaof) {
@@ -1230,46 +1244,46 @@ on_every_server! {
         let replica = Server::build(flavour).replica_of(&server).start();
         let token = take(&server, "lock");
         for (before, command) in WRITES {
-            server.call("DEL k l");
+            server.call("DEL {lock}k {lock}l");
             if !before.is_empty() {
                 server.call(before);
             }
             server.call(guard("lock", token, command));
         }
-        server.call(guard("lock", token, "SET k v PX 1000000"));
+        server.call(guard("lock", token, "SET {lock}k v PX 1000000"));
         replica.wait_in_sync_with(&server);
         assert_eq!(replica.snapshot(), server.snapshot());
-        for command in ["SET k w", "GET k"] {
+        for command in ["SET {lock}k w", "GET {lock}k"] {
             let reply = replica.call(guard("lock", token, command));
             assert_eq!(reply.error_code(), Some("READONLY"), "{command}");
         }
         // The token is good where the lock went.
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
-        assert_eq!(replica.call(guard("lock", token, "SET k w")), "OK");
-        assert_eq!(replica.call(guard("lock", token + 1, "SET k x")), not_held());
+        assert_eq!(replica.call(guard("lock", token, "SET {lock}k w")), "OK");
+        assert_eq!(replica.call(guard("lock", token + 1, "SET {lock}k x")), not_held());
     }
 
-    fn a_guarded_command_obeys_the_limits_of_the_server(flavour) needs(cross_slot) {
+    fn a_guarded_command_obeys_the_limits_of_the_server(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
-        server.call("SET k v");
+        server.call("SET {lock}k v");
         // Newer servers let nobody subscribe any more when there is no memory.
         let mut witness = server.witness();
         assert_eq!(server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1"), "OK");
-        for command in ["SET x v", "LPUSH x v", "SET lock x", "APPEND k x"] {
+        for command in ["SET {lock}x v", "LPUSH {lock}x v", "SET lock x", "APPEND {lock}k x"] {
             let direct = server.call(command);
             assert_eq!(direct.error_code(), Some("OOM"), "{command}");
             assert_eq!(server.call(guard("lock", token, command)), direct, "{command}");
         }
         witness.saw_nothing("a command for which there was no memory");
-        assert_eq!(server.call(guard("lock", token, "GET k")), "v");
-        assert_eq!(server.call(guard("lock", token, "DEL k")), 1);
+        assert_eq!(server.call(guard("lock", token, "GET {lock}k")), "v");
+        assert_eq!(server.call(guard("lock", token, "DEL {lock}k")), 1);
         assert_eq!(server.call(guard("lock", token, ("LOCK.RENEW", "lock", "o", LONG))), 1);
         assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
         witness.saw();
 
         assert_eq!(server.call("CONFIG SET min-replicas-to-write 5"), "OK");
-        let reply = server.call(guard("lock", token, "SET x v"));
+        let reply = server.call(guard("lock", token, "SET {lock}x v"));
         assert_eq!(reply.error_code(), Some("NOREPLICAS"));
         witness.saw_nothing("a command for which there were too few replicas");
         assert_eq!(server.call("CONFIG SET min-replicas-to-write 0"), "OK");
@@ -1277,55 +1291,55 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    fn who_watches_or_tracks_a_key_hears_of_guarded_writes(flavour) needs(cross_slot) {
+    fn who_watches_or_tracks_a_key_hears_of_guarded_writes(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
-        server.call("SET k v");
+        server.call("SET {lock}k v");
         let mut watcher = server.raw();
         let mut touched = |command: &str| {
-            assert_eq!(watcher.call("WATCH k"), "OK");
+            assert_eq!(watcher.call("WATCH {lock}k"), "OK");
             server.call(guard("lock", token, command));
             watcher.call("MULTI");
             watcher.call("PING");
             watcher.call("EXEC").is_nil()
         };
-        assert!(touched("SET k w"));
-        assert!(touched("MSET k w l w"));
-        assert!(touched("DEL k"));
-        assert!(!touched("GET k"));
-        assert!(!touched("SET l w"));
-        assert!(!touched("BLPOP k 0"));
-        assert!(touched("SET k x"));
+        assert!(touched("SET {lock}k w"));
+        assert!(touched("MSET {lock}k w {lock}l w"));
+        assert!(touched("DEL {lock}k"));
+        assert!(!touched("GET {lock}k"));
+        assert!(!touched("SET {lock}l w"));
+        assert!(!touched("BLPOP {lock}k 0"));
+        assert!(touched("SET {lock}k x"));
 
         let mut tracker = server.raw_resp3();
         assert_eq!(tracker.call("CLIENT TRACKING ON"), "OK");
-        assert_eq!(tracker.call("GET k"), "x");
-        assert_eq!(server.call(guard("lock", token, "SET k y")), "OK");
+        assert_eq!(tracker.call("GET {lock}k"), "x");
+        assert_eq!(server.call(guard("lock", token, "SET {lock}k y")), "OK");
         let told = tracker.read();
         assert_eq!(told.items()[0], "invalidate");
-        assert_eq!(told.items()[1].to_words(), "k");
+        assert_eq!(told.items()[1].to_words(), "{lock}k");
         // Older servers do not track what a module reads.
-        assert_eq!(tracker.call(guard("lock", token, "GET k")), "y");
+        assert_eq!(tracker.call(guard("lock", token, "GET {lock}k")), "y");
         if flavour.at_least_7_2() {
-            server.call("SET k z");
-            assert_eq!(tracker.read().items()[1].to_words(), "k");
+            server.call("SET {lock}k z");
+            assert_eq!(tracker.read().items()[1].to_words(), "{lock}k");
         }
         assert_eq!(tracker.call("PING"), "PONG");
     }
 
-    fn the_server_counts_both_commands_and_shows_them(flavour) needs(cross_slot) {
+    fn the_server_counts_both_commands_and_shows_them(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         server.call("CONFIG SET slowlog-log-slower-than 0");
         let mut monitor = server.raw();
         monitor.call("MONITOR");
         for number in 1..=3 {
-            assert_eq!(server.call(guard("lock", token, "SET k %s%n")), "OK");
+            assert_eq!(server.call(guard("lock", token, "SET {lock}k %s%n")), "OK");
             assert_eq!(calls(&server, "set"), number);
             assert_eq!(calls(&server, "lock.guard"), number);
         }
-        assert_eq!(server.call(guard("lock", 5, "SET k v")), not_held());
-        assert_eq!(server.call(guard("lock", token, "BLPOP k 0")).error_code(), Some("ERR"));
+        assert_eq!(server.call(guard("lock", 5, "SET {lock}k v")), not_held());
+        assert_eq!(server.call(guard("lock", token, "BLPOP {lock}k 0")).error_code(), Some("ERR"));
         assert_eq!((calls(&server, "set"), calls(&server, "blpop")), (3, 0));
         assert_eq!(counted(&server, "lock_guarded"), 3);
         assert_eq!(counted(&server, "lock_stale_guards"), 1);
@@ -1335,7 +1349,7 @@ on_every_server! {
                 return line;
             }
         };
-        assert!(shown("\"SET\" \"k\" \"%s%n\"", &mut monitor).as_text().contains("SET"));
+        assert!(shown("\"SET\" \"{lock}k\" \"%s%n\"", &mut monitor).as_text().contains("SET"));
         assert!(shown("\"LOCK.GUARD\" \"lock\"", &mut monitor).as_text().contains("SET"));
         let log = server.call("SLOWLOG GET 100");
         let logged = log.items().iter().any(|entry| entry.items()[3].to_words().text(0) == "LOCK.GUARD");
@@ -1345,7 +1359,7 @@ on_every_server! {
     }
 
     /// The server's own names count, and without `COMMAND` nobody can tell what a command is.
-    fn renamed_commands_are_guarded_by_their_new_names(flavour) needs(cross_slot) {
+    fn renamed_commands_are_guarded_by_their_new_names(flavour) {
         let server = Server::build(flavour)
             .without_follower()
             .config("rename-command BLPOP", "waitpop")
@@ -1353,13 +1367,13 @@ on_every_server! {
             .config("rename-command STRLEN", "")
             .start();
         let token = take(&server, "lock");
-        assert_eq!(server.call(guard("lock", token, "write k v")), "OK");
+        assert_eq!(server.call(guard("lock", token, "write {lock}k v")), "OK");
         let mut witness = server.witness();
         for (command, error) in [
-            ("SET k w", "ERR unknown command 'SET'"),
-            ("STRLEN k", "ERR unknown command 'STRLEN'"),
-            ("BLPOP list 0", "ERR unknown command 'BLPOP'"),
-            ("waitpop list 0", "ERR command 'waitpop' can't run under LOCK.GUARD: it may block"),
+            ("SET {lock}k w", "ERR unknown command 'SET'"),
+            ("STRLEN {lock}k", "ERR unknown command 'STRLEN'"),
+            ("BLPOP {lock}list 0", "ERR unknown command 'BLPOP'"),
+            ("waitpop {lock}list 0", "ERR command 'waitpop' can't run under LOCK.GUARD: it may block"),
         ] {
             let reply = server.call(guard("lock", token, command));
             assert_eq!(reply, Reply::Error(error.to_owned()), "{command}");
@@ -1367,7 +1381,7 @@ on_every_server! {
         witness.saw_nothing("a command by another name");
     }
 
-    fn without_the_command_that_describes_commands_nothing_is_guarded(flavour) needs(cross_slot) {
+    fn without_the_command_that_describes_commands_nothing_is_guarded(flavour) {
         for name in ["", "describe"] {
             let server = Server::build(flavour).config("rename-command COMMAND", name).start();
             let token = take(&server, "lock");
@@ -1386,7 +1400,7 @@ on_every_server! {
 }
 
 on_every_server! {
-    fn a_guarded_command_may_move_the_lock_itself_to_another_server(flavour) needs(cross_slot) {
+    fn a_guarded_command_may_move_the_lock_itself_to_another_server(flavour) {
         let (server, target) = (Server::start(flavour), Server::start(flavour));
         let token = take(&server, "lock");
         let mut waiter = server.raw();
@@ -1395,12 +1409,12 @@ on_every_server! {
         let migrate = format!("MIGRATE 127.0.0.1 {} lock 0 5000", target.port());
         assert_eq!(server.call(guard("lock", token, migrate)), "OK");
         assert!(waiter.read().as_int() > token);
-        assert_eq!(server.call(guard("lock", token, "SET k v")), not_held());
-        assert_eq!(target.call(guard("lock", token, "SET k v")), "OK");
+        assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), not_held());
+        assert_eq!(target.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
     /// The key is what counts, however it came there.
-    fn a_lock_that_is_copied_or_restored_keeps_its_token(flavour) needs(cross_slot) {
+    fn a_lock_that_is_copied_or_restored_keeps_its_token(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         let dump = server.call("DUMP lock").as_bytes().to_vec();
@@ -1411,15 +1425,15 @@ on_every_server! {
             .collect();
         assert_eq!(server.call(guard("lock", token, restore)), "OK");
         assert_eq!(server.call(guard("lock", token, "RENAME lock lock")), "OK");
-        assert_eq!(server.call(guard("lock", token, "COPY lock copy")), 1);
-        assert_eq!(server.call(guard("copy", token, "RENAME copy lock")), "OK");
-        assert_eq!(server.call(guard("copy", token, "SET k v")), not_held());
-        assert_eq!(server.call(guard("lock", token, "SET k v")), "OK");
+        assert_eq!(server.call(guard("lock", token, "COPY lock {lock}copy")), 1);
+        assert_eq!(server.call(guard("{lock}copy", token, "RENAME {lock}copy lock")), "OK");
+        assert_eq!(server.call(guard("{lock}copy", token, "SET {lock}k v")), not_held());
+        assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
     /// Valkey loses the answers of some that are called by a module while it listens to events, which
     /// it does for as long as somebody waits. Without an answer all that follow would be one too early.
-    fn a_guarded_command_that_fails_while_somebody_waits_is_answered(flavour) needs(cross_slot) {
+    fn a_guarded_command_that_fails_while_somebody_waits_is_answered(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
         take(&server, "contended");
@@ -1430,7 +1444,7 @@ on_every_server! {
         for command in [
             "GETDEL shared", "GETSET shared v", "GETEX shared PERSIST", "SET shared v GET",
             "SET shared v IFEQ v", "APPEND shared v", "LPOP shared", "SPOP shared", "HINCRBY shared f 1",
-            "RENAME missing shared", "RESTORE shared 0 x", "LOCK.ACQUIRE shared o 0",
+            "RENAME {shared}missing shared", "RESTORE shared 0 x", "LOCK.ACQUIRE shared o 0",
         ] {
             client.send(guard("shared", token, command));
             client.send("ECHO next");
@@ -1447,30 +1461,30 @@ on_every_server! {
         }
     }
 
-    fn clients_that_want_no_reply_or_are_gone_do_no_harm(flavour) needs(cross_slot) {
+    fn clients_that_want_no_reply_or_are_gone_do_no_harm(flavour) {
         let server = Server::build(flavour).without_follower().start();
         let token = take(&server, "lock");
         let mut client = server.raw();
         client.send("CLIENT REPLY OFF");
-        client.send(guard("lock", token, "INCR n"));
-        client.send(guard("lock", 5, "INCR n"));
-        client.send(guard("lock", token, "BLPOP list 0"));
+        client.send(guard("lock", token, "INCR {lock}n"));
+        client.send(guard("lock", 5, "INCR {lock}n"));
+        client.send(guard("lock", token, "BLPOP {lock}list 0"));
         assert_eq!(client.call("CLIENT REPLY ON"), "OK");
-        assert_eq!(client.call(guard("lock", token, "INCR n")), 2);
-        let mut push = vec!["RPUSH".to_owned(), "list".to_owned()];
+        assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 2);
+        let mut push = vec!["RPUSH".to_owned(), "{lock}list".to_owned()];
         push.extend(vec!["x".repeat(1_000); 5_000]);
         server.call(push);
         for _ in 0..5 {
             let mut client = server.raw();
-            client.send(guard("lock", token, "LRANGE list 0 -1"));
+            client.send(guard("lock", token, "LRANGE {lock}list 0 -1"));
             client.close();
         }
         // A reply that is more than the server keeps for a client.
         let limit = ("CONFIG", "SET", "client-output-buffer-limit", "normal 100000 0 0");
         assert_eq!(server.call(limit), "OK");
         let mut client = server.raw();
-        client.send(guard("lock", token, "LRANGE list 0 -1"));
+        client.send(guard("lock", token, "LRANGE {lock}list 0 -1"));
         client.wait_until_closed();
-        assert_eq!(server.call(guard("lock", token, "INCR n")), 3);
+        assert_eq!(server.call(guard("lock", token, "INCR {lock}n")), 3);
     }
 }

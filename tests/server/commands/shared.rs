@@ -519,21 +519,21 @@ on_every_server! {
         assert_eq!(grant.field("ttl"), info.field("ttl"));
     }
 
-    fn a_guard_lets_every_share_pass_and_nothing_else(flavour) needs(cross_slot) {
+    fn a_guard_lets_every_share_pass_and_nothing_else(flavour) {
         let server = Server::start(flavour);
         let (a, b) = (share(&server, "a"), share(&server, "b"));
         for (token, value) in [(a, "1"), (b, "2")] {
-            assert_eq!(server.call(("LOCK.GUARD", "k", token, "SET", "data", value)), "OK");
+            assert_eq!(server.call(("LOCK.GUARD", "k", token, "SET", "{k}data", value)), "OK");
         }
         server.call("LOCK.RELEASE k a");
         for token in [a, a - 1, b + 1] {
-            let reply = server.call(("LOCK.GUARD", "k", token, "SET", "data", "3"));
+            let reply = server.call(("LOCK.GUARD", "k", token, "SET", "{k}data", "3"));
             assert_eq!(reply.error_code(), Some("NOTHELD"), "{token}");
         }
-        assert_eq!(server.call(("LOCK.GUARD", "k", b, "GET", "data")), "2");
+        assert_eq!(server.call(("LOCK.GUARD", "k", b, "GET", "{k}data")), "2");
         server.raw().pipeline(["LOCK.RENEW k b 1", "LOCK.ACQUIRE k c 100000 SHARED"]);
         outwait(1);
-        let reply = server.call(("LOCK.GUARD", "k", b, "GET", "data"));
+        let reply = server.call(("LOCK.GUARD", "k", b, "GET", "{k}data"));
         assert_eq!(reply.error_code(), Some("NOTHELD"));
     }
 
@@ -574,16 +574,16 @@ on_every_server! {
         assert_eq!(holders(&server, "k"), [b"a"]);
     }
 
-    fn a_sorted_set_without_the_mark_is_no_lock(flavour) needs(cross_slot) {
+    fn a_sorted_set_without_the_mark_is_no_lock(flavour) {
         let server = Server::start(flavour);
         let (token, deadline) = (-unix_micros(), unix_millis() + LONG);
         let sets = [
-            ("leaderboard", vec![(10, "anna"), (20, "bert")]),
-            ("no mark", vec![(deadline, "o:a"), (token, "t:a")]),
-            ("another score", vec![(1, "lk1s"), (deadline, "o:a"), (token, "t:a")]),
-            ("expired", vec![(1, "o:a"), (-5, "t:a")]),
-            ("another version", vec![(0, "lk2s"), (deadline, "o:a"), (token, "t:a")]),
-            ("another case", vec![(0, "LK1S"), (deadline, "o:a"), (token, "t:a")]),
+            ("{k}leaderboard", vec![(10, "anna"), (20, "bert")]),
+            ("{k}no mark", vec![(deadline, "o:a"), (token, "t:a")]),
+            ("{k}another score", vec![(1, "lk1s"), (deadline, "o:a"), (token, "t:a")]),
+            ("{k}expired", vec![(1, "o:a"), (-5, "t:a")]),
+            ("{k}another version", vec![(0, "lk2s"), (deadline, "o:a"), (token, "t:a")]),
+            ("{k}another case", vec![(0, "LK1S"), (deadline, "o:a"), (token, "t:a")]),
         ];
         for (key, members) in &sets {
             for (score, member) in members {
@@ -599,8 +599,8 @@ on_every_server! {
                 "LOCK.ACQUIRE $ a 1000 LIMIT 2 WATCHDOG",
                 "LOCK.ACQUIRE $ a 1000", "LOCK.ACQUIRE $ a 1000 BLOCK 0", "LOCK.RACQUIRE $ a 1000",
                 "LOCK.RELEASE $ a", "LOCK.RELEASE $ a TOKEN 5", "LOCK.RENEW $ a 1000",
-                "LOCK.RENEW $ a 1000 WATCHDOG", "LOCK.INFO $", "LOCK.GUARD $ 5 GET data",
-                "LOCK.MACQUIRE 2 $ free a 1000", "LOCK.MACQUIRE 2 free $ a 1000 BLOCK 0",
+                "LOCK.RENEW $ a 1000 WATCHDOG", "LOCK.INFO $", "LOCK.GUARD $ 5 GET {k}data",
+                "LOCK.MACQUIRE 2 $ {k}free a 1000", "LOCK.MACQUIRE 2 {k}free $ a 1000 BLOCK 0",
             ] {
                 let mut command = words.to_words();
                 for word in &mut command.0 {

@@ -141,7 +141,7 @@ on_every_server! {
         }
     }
 
-    fn a_guard_gives_who_may_lock_nothing_more(flavour) needs(cross_slot) {
+    fn a_guard_gives_who_may_lock_nothing_more(flavour) {
         let server = Server::start(flavour);
         let token = lock(&server);
         let rules = format!("~lock:* {}", may_lock(flavour));
@@ -149,7 +149,7 @@ on_every_server! {
         // The same user with the means to call it in other ways.
         let ways = ["multi", "exec", "eval"];
         let mut other = login(&server, "caller", &format!("{rules} +multi +exec +eval"));
-        let foreign = on_key("other").into_iter();
+        let foreign = on_key("{lock:1}other").into_iter();
         let commands: Vec<Words> = others(&server).into_iter().chain(foreign).collect();
         let mut witness = server.witness();
         for command in &commands {

@@ -143,15 +143,15 @@ on_every_server! {
         assert!(second.call(watch("e", LONG)).as_int() > 0);
     }
 
-    fn a_command_names_only_so_many_locks(flavour) needs(cross_slot) {
+    fn a_command_names_only_so_many_locks(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("CONFIG SET lock.max-keys 2"), "OK");
         let error = Reply::Error("ERR numkeys is greater than lock.max-keys allows".to_owned());
-        for command in ["LOCK.MACQUIRE 3 a b c o 50000", "LOCK.MRENEW 3 a b c o 50000", "LOCK.MRELEASE 3 a b c o"] {
+        for command in ["LOCK.MACQUIRE 3 a {a}b {a}c o 50000", "LOCK.MRENEW 3 a {a}b {a}c o 50000", "LOCK.MRELEASE 3 a {a}b {a}c o"] {
             assert_eq!(server.call(command), error, "{command}");
         }
         assert_eq!(server.dbsize(), 0);
-        assert!(server.call("LOCK.MACQUIRE 2 a b o 50000").as_int() > 0);
+        assert!(server.call("LOCK.MACQUIRE 2 a {a}b o 50000").as_int() > 0);
     }
 
     /// Whoever releases needs a connection for it.

@@ -845,11 +845,11 @@ on_every_server! {
     }
 
     /// redisson#763, redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71
-    fn no_wake_up_is_lost_and_no_lock_is_held_twice(flavour) needs(cross_slot) {
+    fn no_wake_up_is_lost_and_no_lock_is_held_twice(flavour) {
         const THREADS: i64 = 8;
         const ROUNDS: i64 = 60;
         let server = Server::start(flavour);
-        server.call("MSET sum 0 token 0");
+        server.call("MSET {k}sum 0 {k}token 0");
         thread::scope(|scope| {
             for thread in 0..THREADS {
                 let mut client = server.raw();
@@ -857,15 +857,15 @@ on_every_server! {
                     for _ in 0..ROUNDS {
                         let token = client.call(format!("LOCK.ACQUIRE k t{thread} 600000 BLOCK 0"));
                         // Two holders at a time would lose a step of the sum.
-                        let seen = client.call("MGET sum token").to_words();
+                        let seen = client.call("MGET {k}sum {k}token").to_words();
                         assert!(token.as_int() > seen.int(1));
-                        client.call(("MSET", "sum", seen.int(0) + 1, "token", token.as_int()));
+                        client.call(("MSET", "{k}sum", seen.int(0) + 1, "{k}token", token.as_int()));
                         assert_eq!(client.call(format!("LOCK.RELEASE k t{thread}")), 1);
                     }
                 });
             }
         });
-        assert_eq!(server.call("MGET k sum").items()[1], (THREADS * ROUNDS).to_string().as_str());
+        assert_eq!(server.call("MGET k {k}sum").items()[1], (THREADS * ROUNDS).to_string().as_str());
         assert_nobody_waits(&server);
     }
 }

@@ -26,7 +26,7 @@ fn setting(server: &Server, name: &str) -> Words {
 }
 
 on_every_server! {
-    fn two_owners_that_wait_for_each_other_are_a_deadlock(flavour) needs(cross_slot) {
+    fn two_owners_that_wait_for_each_other_are_a_deadlock(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
         for (command, round) in [("ACQUIRE", 1), ("RACQUIRE", 2)] {
@@ -64,7 +64,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn a_longer_cycle_is_a_deadlock_too(flavour) needs(cross_slot) {
+    fn a_longer_cycle_is_a_deadlock_too(flavour) {
         let server = Server::start(flavour);
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
             server.call(("LOCK.ACQUIRE", lock, owner, 600_000));
@@ -112,7 +112,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn an_owner_that_waits_for_itself_is_a_deadlock(flavour) needs(cross_slot) {
+    fn an_owner_that_waits_for_itself_is_a_deadlock(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k a 600000 REQID r");
         let mut client = server.raw();
@@ -131,7 +131,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn what_is_no_cycle_is_not_refused(flavour) needs(cross_slot) {
+    fn what_is_no_cycle_is_not_refused(flavour) {
         let server = Server::start(flavour);
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
             server.call(("LOCK.ACQUIRE", lock, owner, 600_000));
@@ -174,7 +174,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn a_hold_that_has_expired_is_in_no_cycle(flavour) needs(cross_slot) {
+    fn a_hold_that_has_expired_is_in_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x a 600000");
         server.call("LOCK.ACQUIRE y b 600000");
@@ -190,7 +190,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn holders_that_know_no_module_are_in_the_cycle(flavour) needs(cross_slot) {
+    fn holders_that_know_no_module_are_in_the_cycle(flavour) {
         let server = Server::start(flavour);
         // Both layouts of others, with and without a lease.
         for leases in [["PERSIST x", "PERSIST y"], ["PEXPIRE x 600000", "PEXPIRE y 600000"]] {
@@ -216,12 +216,12 @@ on_every_server! {
                 assert_eq!(server.call("LOCK.RELEASE y b"), 1);
             }
             assert!(a.read().as_int() > 0);
-            assert_eq!(server.call("DEL x y"), 2);
+            assert_eq!(server.raw().pipeline(["DEL x", "DEL y"]), [1, 1]);
         }
         assert_nobody_waits(&server);
     }
 
-    fn a_cycle_is_named_in_printable_letters(flavour) needs(cross_slot) {
+    fn a_cycle_is_named_in_printable_letters(flavour) {
         let server = Server::start(flavour);
         let long = "o".repeat(65);
         for (key, owner, key_text, owner_text) in [
@@ -240,19 +240,19 @@ on_every_server! {
             assert_eq!(server.call(("LOCK.ACQUIRE", key, "b", 600_000, "BLOCK", 0)), cycle);
             assert_eq!(server.call("LOCK.RELEASE other b"), 1);
             assert!(first.read().as_int() > 0);
-            assert_eq!(server.call(("DEL", key, "other")), 2);
+            assert_eq!(server.raw().pipeline([("DEL", key), ("DEL", b"other")]), [1, 1]);
         }
         assert_nobody_waits(&server);
     }
 
     /// Neither has anything to gain by waiting: what it waits for is its own, or the other's who
     /// waits for it.
-    fn two_owners_that_want_what_both_of_them_have_are_a_deadlock(flavour) needs(cross_slot) {
+    fn two_owners_that_want_what_both_of_them_have_are_a_deadlock(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x a 600000");
-        server.call("LOCK.ACQUIRE y b 600000");
+        server.call("LOCK.ACQUIRE {x}y b 600000");
         let mut witness = server.witness();
-        for keys in ["x y", "y x"] {
+        for keys in ["x {x}y", "{x}y x"] {
             let reply = server.call(format!("LOCK.MACQUIRE 2 {keys} a 600000 BLOCK 0"));
             assert_eq!(reply, deadlock("a waits for x held by a"));
             // Without a wait there is none.
@@ -262,71 +262,71 @@ on_every_server! {
         let (replicated, events) = witness.saw();
         assert!(replicated.is_empty(), "{replicated:?}");
         assert_eq!(events.len(), 2, "{events:?}");
-        let mut a = waiter(&server, "LOCK.MACQUIRE 2 y v a 600000 BLOCK 0");
-        let cycle = deadlock("b waits for x held by a, a waits for y held by b");
-        for keys in ["2 x w", "2 w x", "3 u x v", "1 x"] {
+        let mut a = waiter(&server, "LOCK.MACQUIRE 2 {x}y {x}v a 600000 BLOCK 0");
+        let cycle = deadlock("b waits for x held by a, a waits for {x}y held by b");
+        for keys in ["2 x {x}w", "2 {x}w x", "3 {x}u x {x}v", "1 x"] {
             let reply = server.call(format!("LOCK.MACQUIRE {keys} b 600000 BLOCK 0"));
             assert_eq!(reply, cycle, "{keys}");
         }
         assert_eq!(server.info_number("lock", "lock_deadlocks"), 6);
-        assert_eq!(server.call("LOCK.QUEUE w"), Reply::Array(Vec::new()));
-        assert_eq!(server.call("LOCK.RELEASE y b"), 1);
+        assert_eq!(server.call("LOCK.QUEUE {x}w"), Reply::Array(Vec::new()));
+        assert_eq!(server.call("LOCK.RELEASE {x}y b"), 1);
         assert!(a.read().as_int() > 0);
         assert_nobody_waits(&server);
     }
 
     /// The reader could share the lock with those who hold it, but stands behind a writer who cannot.
-    fn who_stands_behind_a_writer_waits_for_all_that_he_waits_for(flavour) needs(cross_slot) {
+    fn who_stands_behind_a_writer_waits_for_all_that_he_waits_for(flavour) {
         let server = Server::start(flavour);
-        server.call("LOCK.ACQUIRE z a 600000");
+        server.call("LOCK.ACQUIRE {x}z a 600000");
         for owner in ["p", "q"] {
-            server.call(format!("LOCK.ACQUIRE s {owner} 600000 LIMIT 2"));
+            server.call(format!("LOCK.ACQUIRE {{x}}s {owner} 600000 LIMIT 2"));
         }
         let waiters = [
-            waiter(&server, "LOCK.ACQUIRE z p 600000 BLOCK 0"),
-            waiter(&server, "LOCK.ACQUIRE s r 600000 LIMIT 2 BLOCK 0"),
-            waiter(&server, "LOCK.ACQUIRE s e 600000 BLOCK 0"),
+            waiter(&server, "LOCK.ACQUIRE {x}z p 600000 BLOCK 0"),
+            waiter(&server, "LOCK.ACQUIRE {x}s r 600000 LIMIT 2 BLOCK 0"),
+            waiter(&server, "LOCK.ACQUIRE {x}s e 600000 BLOCK 0"),
         ];
-        let reply = server.call("LOCK.ACQUIRE s a 600000 SHARED BLOCK 0");
-        assert_eq!(reply, deadlock("a waits for s held by p, p waits for z held by a"));
+        let reply = server.call("LOCK.ACQUIRE {x}s a 600000 SHARED BLOCK 0");
+        assert_eq!(reply, deadlock("a waits for {x}s held by p, p waits for {x}z held by a"));
         drop(waiters);
     }
 
     /// The lock is free, but not for the one who asks.
-    fn who_stands_before_is_in_the_cycle(flavour) needs(cross_slot) {
+    fn who_stands_before_is_in_the_cycle(flavour) {
         let server = Server::start(flavour);
-        server.call("LOCK.ACQUIRE y h 600000");
-        let mut several = waiter(&server, "LOCK.MACQUIRE 2 x y m 600000 BLOCK 0");
-        let cycle = deadlock("h waits for x behind m, m waits for y held by h");
+        server.call("LOCK.ACQUIRE {x}y h 600000");
+        let mut several = waiter(&server, "LOCK.MACQUIRE 2 x {x}y m 600000 BLOCK 0");
+        let cycle = deadlock("h waits for x behind m, m waits for {x}y held by h");
         for request in [
             "LOCK.ACQUIRE x h 600000 BLOCK 0",
             "LOCK.ACQUIRE x h 600000 BLOCK 0 SHARED",
             "LOCK.RACQUIRE x h 600000 BLOCK 0",
-            "LOCK.MACQUIRE 2 free x h 600000 BLOCK 0",
+            "LOCK.MACQUIRE 2 {x}free x h 600000 BLOCK 0",
         ] {
             assert_eq!(server.call(request), cycle, "{request}");
         }
         // Who holds nothing that the other waits for may stand behind it.
         let mut behind = waiter(&server, "LOCK.ACQUIRE x c 600000 BLOCK 0");
-        let mut second = waiter(&server, "LOCK.MACQUIRE 2 z x d 600000 BLOCK 0");
+        let mut second = waiter(&server, "LOCK.MACQUIRE 2 {x}z x d 600000 BLOCK 0");
         // Also from far behind.
-        let reply = server.call("LOCK.ACQUIRE z h 600000 BLOCK 0");
-        let cycle = "h waits for z behind d, d waits for x behind m, m waits for y held by h";
+        let reply = server.call("LOCK.ACQUIRE {x}z h 600000 BLOCK 0");
+        let cycle = "h waits for {x}z behind d, d waits for x behind m, m waits for {x}y held by h";
         assert_eq!(reply, deadlock(cycle));
-        assert_eq!(server.call("LOCK.RELEASE y h"), 1);
+        assert_eq!(server.call("LOCK.RELEASE {x}y h"), 1);
         for (client, owner) in [(&mut several, "m"), (&mut behind, "c"), (&mut second, "d")] {
             assert!(client.read().as_int() > 0, "{owner}");
-            server.call(("LOCK.MRELEASE", 3, "x", "y", "z", owner));
+            server.call(("LOCK.MRELEASE", 3, "x", "{x}y", "{x}z", owner));
         }
         assert_nobody_waits(&server);
     }
 
     /// A client that has lost its connection asks again while the server has not noticed yet. Its
     /// first request holds nothing, and waits for nothing that the second one has.
-    fn a_request_that_waits_twice_is_no_cycle(flavour) needs(cross_slot) {
+    fn a_request_that_waits_twice_is_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x h 600000");
-        let request = |owner| format!("LOCK.MACQUIRE 2 x y {owner} 600000 BLOCK 0");
+        let request = |owner| format!("LOCK.MACQUIRE 2 x {{x}}y {owner} 600000 BLOCK 0");
         let first = waiter(&server, request("a"));
         let mut other = waiter(&server, request("b"));
         let mut again = waiter(&server, request("a"));
@@ -334,45 +334,45 @@ on_every_server! {
         server.wait_for_blocked(2);
         assert_eq!(server.call("LOCK.RELEASE x h"), 1);
         assert!(other.read().as_int() > 0);
-        server.call("LOCK.MRELEASE 2 x y b");
+        server.call("LOCK.MRELEASE 2 x {x}y b");
         assert!(again.read().as_int() > 0);
         assert_eq!(server.info_number("lock", "lock_deadlocks"), 0);
         assert_nobody_waits(&server);
     }
 
-    fn those_who_share_a_lock_are_in_the_cycle(flavour) needs(cross_slot) {
+    fn those_who_share_a_lock_are_in_the_cycle(flavour) {
         let server = Server::start(flavour);
         for (lock, owner, mode) in
-            [("s", "r1", "SHARED"), ("s", "r2", "SHARED"), ("s", "r3", "LIMIT 9"), ("z", "w", "")]
+            [("{x}s", "r1", "SHARED"), ("{x}s", "r2", "SHARED"), ("{x}s", "r3", "LIMIT 9"), ("{x}z", "w", "")]
         {
             server.call(format!("LOCK.ACQUIRE {lock} {owner} 600000 {mode}"));
         }
-        for request in ["LOCK.ACQUIRE s w 600000 BLOCK 0", "LOCK.MACQUIRE 2 s v w 600000 BLOCK 0"] {
+        for request in ["LOCK.ACQUIRE {x}s w 600000 BLOCK 0", "LOCK.MACQUIRE 2 {x}s {x}v w 600000 BLOCK 0"] {
             let writer = waiter(&server, request);
             for reader in ["r1", "r2", "r3"] {
-                let cycle = format!("{reader} waits for z held by w, w waits for s held by {reader}");
+                let cycle = format!("{reader} waits for {{x}}z held by w, w waits for {{x}}s held by {reader}");
                 for mode in ["", "SHARED", "LIMIT 1"] {
-                    let request = format!("LOCK.ACQUIRE z {reader} 600000 BLOCK 0 {mode}");
+                    let request = format!("LOCK.ACQUIRE {{x}}z {reader} 600000 BLOCK 0 {mode}");
                     assert_eq!(server.call(request), deadlock(&cycle), "{reader} {mode}");
                 }
-                let request = format!("LOCK.MACQUIRE 2 u z {reader} 600000 BLOCK 0");
+                let request = format!("LOCK.MACQUIRE 2 {{x}}u {{x}}z {reader} 600000 BLOCK 0");
                 assert_eq!(server.call(request), deadlock(&cycle), "{reader}");
             }
             writer.close();
             server.wait_for_blocked(0);
         }
         // The other way round: the writer comes last.
-        let mut reader = waiter(&server, "LOCK.ACQUIRE z r2 600000 BLOCK 0 SHARED");
-        let cycle = deadlock("w waits for s held by r2, r2 waits for z held by w");
-        assert_eq!(server.call("LOCK.ACQUIRE s w 600000 BLOCK 0"), cycle);
-        assert_eq!(server.call("LOCK.MACQUIRE 2 v s w 600000 BLOCK 0"), cycle);
-        assert_eq!(server.call("LOCK.RELEASE z w"), 1);
+        let mut reader = waiter(&server, "LOCK.ACQUIRE {x}z r2 600000 BLOCK 0 SHARED");
+        let cycle = deadlock("w waits for {x}s held by r2, r2 waits for {x}z held by w");
+        assert_eq!(server.call("LOCK.ACQUIRE {x}s w 600000 BLOCK 0"), cycle);
+        assert_eq!(server.call("LOCK.MACQUIRE 2 {x}v {x}s w 600000 BLOCK 0"), cycle);
+        assert_eq!(server.call("LOCK.RELEASE {x}z w"), 1);
         assert!(reader.read().as_int() > 0);
         assert_nobody_waits(&server);
     }
 
     /// Both would wait for the other to give up its share, so the first one is told already.
-    fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) needs(cross_slot) {
+    fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) {
         let server = Server::start(flavour);
         for owner in ["r1", "r2"] {
             server.call(("LOCK.ACQUIRE", "k", owner, 600_000, "SHARED"));
@@ -382,7 +382,7 @@ on_every_server! {
             for request in [
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0"),
                 format!("LOCK.RACQUIRE k {owner} 600000 BLOCK 0"),
-                format!("LOCK.MACQUIRE 2 free k {owner} 600000 BLOCK 0"),
+                format!("LOCK.MACQUIRE 2 {{k}}free k {owner} 600000 BLOCK 0"),
                 // Nor does it get a second one.
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 SHARED"),
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 LIMIT 9"),
@@ -394,56 +394,56 @@ on_every_server! {
     }
 
     /// A share whose lease has expired holds nobody up, although others keep its set alive.
-    fn a_share_that_has_expired_is_in_no_cycle(flavour) needs(cross_slot) {
+    fn a_share_that_has_expired_is_in_no_cycle(flavour) {
         let server = Server::start(flavour);
-        server.call("LOCK.ACQUIRE z w 600000");
-        server.call("LOCK.ACQUIRE s r2 600000 SHARED");
+        server.call("LOCK.ACQUIRE {x}z w 600000");
+        server.call("LOCK.ACQUIRE {x}s r2 600000 SHARED");
         let mut client = server.raw();
         let requests = [
-            "LOCK.ACQUIRE s r1 1 SHARED",
+            "LOCK.ACQUIRE {x}s r1 1 SHARED",
             "DEBUG SLEEP 0.01",
             "MULTI",
             "EXEC",
-            "LOCK.ACQUIRE z r1 600000 BLOCK 0",
+            "LOCK.ACQUIRE {x}z r1 600000 BLOCK 0",
         ];
-        let mut writer = waiter(&server, "LOCK.ACQUIRE s w 600000 BLOCK 0");
-        assert_eq!(server.call("LOCK.QUEUE s").items().len(), 1);
+        let mut writer = waiter(&server, "LOCK.ACQUIRE {x}s w 600000 BLOCK 0");
+        assert_eq!(server.call("LOCK.QUEUE {x}s").items().len(), 1);
         // A reader that comes behind a writer would wait: the writer goes first.
-        server.call("LOCK.RELEASE s r2");
+        server.call("LOCK.RELEASE {x}s r2");
         assert!(writer.read().as_int() > 0);
-        server.call("LOCK.RELEASE s w");
-        server.call("LOCK.ACQUIRE s r2 600000 SHARED");
+        server.call("LOCK.RELEASE {x}s w");
+        server.call("LOCK.ACQUIRE {x}s r2 600000 SHARED");
         client.send_all(requests);
         for _ in 0..4 {
             client.read();
         }
         server.wait_for_blocked(1);
-        let mut writer = waiter(&server, "LOCK.ACQUIRE s w 600000 BLOCK 0");
-        assert_eq!(server.call("LOCK.RELEASE s r2"), 1);
+        let mut writer = waiter(&server, "LOCK.ACQUIRE {x}s w 600000 BLOCK 0");
+        assert_eq!(server.call("LOCK.RELEASE {x}s r2"), 1);
         assert!(writer.read().as_int() > 0);
-        assert_eq!(server.call("LOCK.RELEASE z w"), 1);
+        assert_eq!(server.call("LOCK.RELEASE {x}z w"), 1);
         assert!(client.read().as_int() > 0);
         assert_eq!(server.info_number("lock", "lock_deadlocks"), 0);
         assert_nobody_waits(&server);
     }
 
     /// Any one of the permits may become free, so nobody follows all of them.
-    fn who_wants_a_permit_waits_without_a_search(flavour) needs(cross_slot) {
+    fn who_wants_a_permit_waits_without_a_search(flavour) {
         let server = Server::start(flavour);
-        server.call("LOCK.ACQUIRE z a 600000");
+        server.call("LOCK.ACQUIRE {x}z a 600000");
         for owner in ["p1", "p2"] {
-            assert!(server.call(("LOCK.ACQUIRE", "s", owner, 600_000, "LIMIT", 2)).as_int() > 0);
+            assert!(server.call(("LOCK.ACQUIRE", "{x}s", owner, 600_000, "LIMIT", 2)).as_int() > 0);
         }
-        let mut p1 = waiter(&server, "LOCK.ACQUIRE z p1 600000 BLOCK 0");
+        let mut p1 = waiter(&server, "LOCK.ACQUIRE {x}z p1 600000 BLOCK 0");
         // Who wants none to share with waits for all.
-        for request in ["LOCK.ACQUIRE s a 600000 BLOCK 0", "LOCK.MACQUIRE 2 s free a 600000 BLOCK 0"] {
-            let cycle = deadlock("a waits for s held by p1, p1 waits for z held by a");
+        for request in ["LOCK.ACQUIRE {x}s a 600000 BLOCK 0", "LOCK.MACQUIRE 2 {x}s {x}free a 600000 BLOCK 0"] {
+            let cycle = deadlock("a waits for {x}s held by p1, p1 waits for {x}z held by a");
             assert_eq!(server.call(request), cycle, "{request}");
         }
-        let mut a = waiter(&server, "LOCK.ACQUIRE s a 600000 BLOCK 0 LIMIT 2");
-        assert_eq!(server.call("LOCK.RELEASE s p2"), 1);
+        let mut a = waiter(&server, "LOCK.ACQUIRE {x}s a 600000 BLOCK 0 LIMIT 2");
+        assert_eq!(server.call("LOCK.RELEASE {x}s p2"), 1);
         assert!(a.read().as_int() > 0);
-        for (lock, owner) in [("s", "a"), ("z", "a")] {
+        for (lock, owner) in [("{x}s", "a"), ("{x}z", "a")] {
             assert_eq!(server.call(("LOCK.RELEASE", lock, owner)), 1);
         }
         assert!(p1.read().as_int() > 0);
@@ -452,30 +452,30 @@ on_every_server! {
 
     /// Who waits for those who are in a cycle of their own has closed none, and waits for as long
     /// as they do.
-    fn a_wait_for_a_cycle_of_others_is_none(flavour) needs(cross_slot) {
+    fn a_wait_for_a_cycle_of_others_is_none(flavour) {
         let server = Server::start(flavour);
         // A cycle that came about by a hand, behind the module's back.
         server.call("LOCK.ACQUIRE x a 600000");
-        server.call("LOCK.ACQUIRE y c 600000");
-        let mut a = waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0");
+        server.call("LOCK.ACQUIRE {x}y c 600000");
+        let mut a = waiter(&server, "LOCK.ACQUIRE {x}y a 600000 BLOCK 0");
         let mut b = waiter(&server, "LOCK.ACQUIRE x b 600000 BLOCK 0");
-        server.call("SET y b");
-        let mut other = waiter(&server, "LOCK.MACQUIRE 2 x y d 600000 BLOCK 0");
+        server.call("SET {x}y b");
+        let mut other = waiter(&server, "LOCK.MACQUIRE 2 x {x}y d 600000 BLOCK 0");
         let mut third = waiter(&server, "LOCK.ACQUIRE x e 600000 BLOCK 0");
         assert!(![&mut a, &mut b, &mut other, &mut third].into_iter().any(Raw::has_reply));
         assert_eq!(server.call("DEL x"), 1);
         assert!(b.read().as_int() > 0);
-        assert_eq!(server.call("DEL y"), 1);
+        assert_eq!(server.call("DEL {x}y"), 1);
         assert!(a.read().as_int() > 0);
         server.call("LOCK.RELEASE x b");
-        server.call("LOCK.RELEASE y a");
+        server.call("LOCK.RELEASE {x}y a");
         assert!(other.read().as_int() > 0);
         server.call("LOCK.RELEASE x d");
         assert!(third.read().as_int() > 0);
         assert_nobody_waits(&server);
     }
 
-    fn a_cycle_of_hundreds_is_found_at_once(flavour) needs(cross_slot) {
+    fn a_cycle_of_hundreds_is_found_at_once(flavour) {
         const OWNERS: usize = 200;
         let server = Server::start(flavour);
         for number in 0..OWNERS {
@@ -484,7 +484,7 @@ on_every_server! {
         let clients: Vec<Raw> = (0..OWNERS - 1)
             .map(|number| {
                 let next = number + 1;
-                let request = format!("LOCK.MACQUIRE 2 f{next} k{next} o{number} 600000 BLOCK 0");
+                let request = format!("LOCK.MACQUIRE 2 {{k{next}}}f k{next} o{number} 600000 BLOCK 0");
                 let single = format!("LOCK.ACQUIRE k{next} o{number} 600000 BLOCK 0");
                 waiter(&server, if number % 2 == 0 { request } else { single })
             })
@@ -503,22 +503,22 @@ on_every_server! {
     }
 
     /// To stand behind many takes a step for each of them, and not one for each two of them.
-    fn a_long_queue_for_several_locks_is_gone_through_once(flavour) needs(cross_slot) {
+    fn a_long_queue_for_several_locks_is_gone_through_once(flavour) {
         const OWNERS: usize = 300;
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x h 600000");
         let mut clients: Vec<Raw> = (0..OWNERS)
             .map(|number| {
                 let mut client = server.raw();
-                client.send(format!("LOCK.MACQUIRE 2 x y o{number} 600000 BLOCK 0"));
+                client.send(format!("LOCK.MACQUIRE 2 x {{x}}y o{number} 600000 BLOCK 0"));
                 client
             })
             .collect();
         server.wait_for_blocked(OWNERS as u64);
         // From its end, the head is in the cycle.
-        let reply = server.call("LOCK.ACQUIRE y h 600000 BLOCK 0");
+        let reply = server.call("LOCK.ACQUIRE {x}y h 600000 BLOCK 0");
         assert_eq!(reply.error_code(), Some("DEADLOCK"), "{reply:?}");
-        assert!(reply.as_text().starts_with("DEADLOCK h waits for y behind o"), "{reply:?}");
+        assert!(reply.as_text().starts_with("DEADLOCK h waits for {x}y behind o"), "{reply:?}");
         assert_eq!(server.call("LOCK.RELEASE x h"), 1);
         wait_until("the first grant", || clients.iter_mut().any(Raw::has_reply));
         let answered = clients.iter_mut().map(Raw::has_reply).filter(|answered| *answered);
@@ -580,7 +580,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn a_limit_of_zero_lets_nobody_wait(flavour) needs(cross_slot) {
+    fn a_limit_of_zero_lets_nobody_wait(flavour) {
         for limit in ["max-waiters", "max-waiters-per-key"] {
             let server = Server::build(flavour).module_args(&[limit, "0"]).start();
             let name = format!("lock.{limit}");
@@ -597,7 +597,7 @@ on_every_server! {
         }
     }
 
-    fn limits_are_settings(flavour) needs(cross_slot) {
+    fn limits_are_settings(flavour) {
         let server = Server::start(flavour);
         assert_eq!(setting(&server, "lock.max-waiters"), "lock.max-waiters 100000");
         let per_key = "lock.max-waiters-per-key";
@@ -639,7 +639,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn a_module_with_a_wrong_limit_is_not_loaded(flavour) needs(cross_slot) {
+    fn a_module_with_a_wrong_limit_is_not_loaded(flavour) {
         let range = "needs an integer from 0 to 10000000";
         for (args, reason) in [
             (&["max-waiters", "-1"][..], format!("load argument max-waiters {range}")),

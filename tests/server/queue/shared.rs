@@ -207,7 +207,7 @@ on_every_server! {
     }
 
     /// redisson#2045, redisson#2444
-    fn a_permit_is_handed_over_whatever_frees_it(flavour) needs(databases) {
+    fn a_permit_is_handed_over_whatever_frees_it(flavour) {
         let server = Server::start(flavour);
         for (way, commands, freed) in [
             ("release", "LOCK.RELEASE k a", 1),
@@ -217,11 +217,14 @@ on_every_server! {
             ("unlinked", "UNLINK k", 2),
             ("shorter by hand", "PEXPIRE k 20", 2),
             ("over by hand", "PEXPIREAT k 1", 2),
-            ("renamed", "RENAME k elsewhere", 2),
+            ("renamed", "RENAME k {k}elsewhere", 2),
             ("moved", "MOVE k 1", 2),
             ("flushed", "FLUSHALL", 2),
             ("swapped", "SWAPDB 0 1", 2),
         ] {
+            if !server.has_databases_for(commands) {
+                continue;
+            }
             let tokens = [share(&server, "a"), share(&server, "b")];
             let mut waiting =
                 ["c", "d", "e"].map(|owner| (owner, waiter(&server, owner, "LIMIT 2")));
@@ -631,10 +634,10 @@ on_every_server! {
         assert_eq!(server.call("LOCK.ACQUIRE k b 1 SHARED").error_code(), Some("READONLY"));
     }
 
-    fn who_waits_for_what_is_no_lock_any_more_is_told(flavour) needs(cross_slot) {
+    fn who_waits_for_what_is_no_lock_any_more_is_told(flavour) {
         let server = Server::start(flavour);
-        for command in ["RENAME board k", "COPY board k REPLACE"] {
-            server.call("ZADD board 10 anna");
+        for command in ["RENAME {k}board k", "COPY {k}board k REPLACE"] {
+            server.call("ZADD {k}board 10 anna");
             share(&server, "a");
             let clients = [waiter(&server, "w", ""), waiter(&server, "b", "SHARED")];
             server.call(command);

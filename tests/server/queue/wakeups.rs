@@ -79,21 +79,21 @@ const RELEASES: [&str; 24] = [
     "EXPIREAT k 1",
     "PEXPIREAT k 1",
     "GETEX k PXAT 1",
-    "RENAME k elsewhere",
-    "RENAME k string",
-    "RENAMENX k elsewhere",
+    "RENAME k {k}elsewhere",
+    "RENAME k {k}string",
+    "RENAMENX k {k}elsewhere",
     "MOVE k 1",
     "FLUSHDB SYNC",
     "FLUSHDB ASYNC",
     "FLUSHALL SYNC",
     "FLUSHALL ASYNC",
     "SWAPDB 0 1",
-    "SUNIONSTORE k none",
+    "SUNIONSTORE k {k}none",
     "DEL k;SET k x;DEL k",
     "DEL k;RPUSH k v;DEL k",
     "DEL k;RPUSH k v;LPOP k",
     "DEL k;HSET k x 1;HDEL k x",
-    "RENAME string k;RENAME k elsewhere",
+    "RENAME {k}string k;RENAME k {k}elsewhere",
 ];
 
 /// Changes after which the lock is held for [`BRIEF`].
@@ -106,8 +106,8 @@ const SHORTER_LEASES: [&str; 12] = [
     "PSETEX k 20 x",
     "RESTORE k 20 {dump} REPLACE",
     "DEL k;RESTORE k {brief} {dump} ABSTTL",
-    "SET brief x PX 20;RENAME brief k",
-    "SET brief x PX 20;COPY brief k REPLACE",
+    "SET {k}brief x PX 20;RENAME {k}brief k",
+    "SET {k}brief x PX 20;COPY {k}brief k REPLACE",
     "DEL k;SELECT 2;PEXPIRE k 20;MOVE k 0;SELECT 0",
     "PERSIST k;PEXPIRE k 20",
 ];
@@ -125,9 +125,9 @@ const OTHER_HOLDS: [&str; 19] = [
     "GETSET k x",
     "DEL k;SET k x",
     "DEL k;HSET k x 1",
-    "RENAME string k",
-    "RENAME k elsewhere;RENAME elsewhere k",
-    "COPY string k REPLACE",
+    "RENAME {k}string k",
+    "RENAME k {k}elsewhere;RENAME {k}elsewhere k",
+    "COPY {k}string k REPLACE",
     "RESTORE k 0 {dump} REPLACE",
     "SWAPDB 0 2",
     "DEL k;SELECT 2;MOVE k 0;SELECT 0",
@@ -137,8 +137,8 @@ const OTHER_HOLDS: [&str; 19] = [
 
 /// Changes after which the key is no lock.
 const OTHER_TYPES: [&str; 5] = [
-    "RENAME list k",
-    "COPY list k REPLACE",
+    "RENAME {k}list k",
+    "COPY {k}list k REPLACE",
     "DEL k;RPUSH k v",
     "DEL k;HSET k x 1 y 1",
     "DEL k;XADD k * f v",
@@ -155,8 +155,8 @@ const LATER_DEADLINES: [(&str, End); 9] = [
     ("SET k x", End::Waits),
     ("SET k x PX 100000", End::Waits),
     ("GETEX k PERSIST", End::Waits),
-    ("SUNIONSTORE k set", End::WrongType),
-    ("SORT list BY none STORE k", End::WrongType),
+    ("SUNIONSTORE k {k}set", End::WrongType),
+    ("SORT {k}list BY none STORE k", End::WrongType),
 ];
 
 /// An empty server but for a lock `k` that `a` holds for `ttl`, and some other keys. In database 2
@@ -164,14 +164,11 @@ const LATER_DEADLINES: [(&str, End); 9] = [
 fn prepare(server: &Server, ttl: i64) {
     clear(server);
     let mut client = server.raw();
-    let keys = [
-        "SET string x",
-        "RPUSH list v",
-        "SADD set v",
-        "SELECT 2",
-        "SET k x",
-    ];
-    let replies = client.pipeline(keys);
+    let keys = ["SET {k}string x", "RPUSH {k}list v", "SADD {k}set v"];
+    let mut replies = client.pipeline(keys);
+    if server.has_databases_for("SELECT 2") {
+        replies.extend(client.pipeline(["SELECT 2", "SET k x"]));
+    }
     assert!(
         replies.iter().all(|reply| reply.error_code().is_none()),
         "{replies:?}"
@@ -185,7 +182,7 @@ fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
     let mut commands: Vec<Words> = line.split(';').map(ToWords::to_words).collect();
     for word in commands.iter_mut().flat_map(|command| &mut command.0) {
         if word == b"{dump}" {
-            *word = server.call("DUMP string").as_bytes().to_vec();
+            *word = server.call("DUMP {k}string").as_bytes().to_vec();
         }
     }
     commands
@@ -199,7 +196,10 @@ fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
     if !flavour.misleads_clients() {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
     }
-    for change in changes {
+    for change in changes
+        .iter()
+        .filter(|change| server.has_databases_for(change))
+    {
         for form in Form::ALL {
             // Several commands would not be one step.
             if form == Form::Plain && change.contains(';') {
@@ -301,24 +301,24 @@ fn pause_after(server: &Server, commands: &str, pause: &str) {
 on_every_server! {
     /// `redisson#763`, `redisson#5761`, `redisson#4744`, `python-redis-lock#71`: the one who waits
     /// misses that the lock is free. `python-redis-lock#58`: a newcomer overtakes.
-    fn a_waiter_is_granted_when_the_lock_is_free(flavour) needs(cross_slot) {
+    fn a_waiter_is_granted_when_the_lock_is_free(flavour) {
         check_changes(flavour, &RELEASES, End::Granted);
     }
 
     /// `redisson#3891`: the one who waits is not woken when the lease expires.
-    fn a_waiter_is_granted_when_a_shorter_lease_expires(flavour) needs(cross_slot) {
+    fn a_waiter_is_granted_when_a_shorter_lease_expires(flavour) {
         check_changes(flavour, &SHORTER_LEASES, End::GrantedAtLapse);
     }
 
-    fn a_waiter_stays_while_the_key_is_held(flavour) needs(cross_slot) {
+    fn a_waiter_stays_while_the_key_is_held(flavour) {
         check_changes(flavour, &OTHER_HOLDS, End::Waits);
     }
 
-    fn a_waiter_is_told_when_the_key_is_no_lock_any_more(flavour) needs(cross_slot) {
+    fn a_waiter_is_told_when_the_key_is_no_lock_any_more(flavour) {
         check_changes(flavour, &OTHER_TYPES, End::WrongType);
     }
 
-    fn a_waiter_is_not_granted_at_a_deadline_that_was_moved(flavour) needs(cross_slot) {
+    fn a_waiter_is_not_granted_at_a_deadline_that_was_moved(flavour) {
         let server = Server::start(flavour);
         for (change, end) in LATER_DEADLINES {
             with_time_enough(|ttl| {
@@ -346,7 +346,7 @@ on_every_server! {
     }
 
     /// `redisson#3891`: nobody ever releases the lock.
-    fn a_queue_moves_on_by_itself_when_every_lease_expires(flavour) needs(cross_slot) {
+    fn a_queue_moves_on_by_itself_when_every_lease_expires(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
         take(&server);
@@ -369,7 +369,7 @@ on_every_server! {
     }
 
     /// There is no moment at which the lock is free, also for whoever reads from a replica.
-    fn a_release_is_the_next_grant(flavour) needs(cross_slot) {
+    fn a_release_is_the_next_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);
         let mut client = waiter(&server, "b");
@@ -403,11 +403,11 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    fn a_waiter_is_granted_when_the_lock_is_evicted(flavour) needs(cross_slot) {
+    fn a_waiter_is_granted_when_the_lock_is_evicted(flavour) {
         let server = Server::build(flavour).config("maxmemory-policy", "volatile-ttl").start();
         // The lock goes first because its lease is the shorter one, but only with the large key is
         // it enough: what is granted then is not evicted.
-        server.raw().pipeline(["SETRANGE large 5000000 x", "PEXPIRE large 1000000"]);
+        server.raw().pipeline(["SETRANGE {k}large 5000000 x", "PEXPIRE {k}large 1000000"]);
         take(&server);
         let mut client = waiter(&server, "b");
         let limit = server.info_number("memory", "used_memory") - 1_000_000;
@@ -417,7 +417,7 @@ on_every_server! {
         assert_eq!(server.info_number("stats", "evicted_keys"), 2);
     }
 
-    fn a_waiter_stays_when_the_server_loads_the_same_keys_again(flavour) needs(cross_slot) {
+    fn a_waiter_stays_when_the_server_loads_the_same_keys_again(flavour) {
         let server = Server::start(flavour);
         take(&server);
         let client = waiter(&server, "b");
@@ -425,7 +425,7 @@ on_every_server! {
         ends(&server, client, End::Waits, 0, "DEBUG RELOAD");
     }
 
-    fn a_waiter_is_granted_when_the_server_loads_keys_without_the_lock(flavour) needs(cross_slot) {
+    fn a_waiter_is_granted_when_the_server_loads_keys_without_the_lock(flavour) {
         let server = Server::build(flavour).without_follower().start();
         assert_eq!(server.call("SAVE"), "OK");
         take(&server);
@@ -434,7 +434,7 @@ on_every_server! {
         ends(&server, client, End::Granted, 0, "DEBUG RELOAD");
     }
 
-    fn a_waiter_is_told_when_the_server_loads_another_key(flavour) needs(cross_slot) {
+    fn a_waiter_is_told_when_the_server_loads_another_key(flavour) {
         let server = Server::build(flavour).without_follower().start();
         server.raw().pipeline(["RPUSH k v", "SAVE", "DEL k"]);
         take(&server);
@@ -446,7 +446,7 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    fn a_waiter_is_granted_when_the_key_goes_to_another_server(flavour) needs(cross_slot) {
+    fn a_waiter_is_granted_when_the_key_goes_to_another_server(flavour) {
         let (server, target) = (Server::start(flavour), Server::start(flavour));
         take(&server);
         let record = server.snapshot();
@@ -460,7 +460,7 @@ on_every_server! {
     /// While the server is paused nothing may be written: it aborts when something is. Expiry
     /// stands still then too, so a key that has expired looks free but is still there. A master that
     /// has too few replicas may have been cut off from them, and another may grant the lock.
-    fn nothing_is_granted_while_the_server_writes_nothing(flavour) needs(cross_slot) {
+    fn nothing_is_granted_while_the_server_writes_nothing(flavour) {
         for ((what, commands), (halt, go_on)) in ENDS.into_iter().flat_map(|end| HALTS.map(|halt| (end, halt))) {
             let server = Server::build(flavour).aof().start();
             assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);
@@ -486,7 +486,7 @@ on_every_server! {
     }
 
     /// `CLIENT PAUSE ALL` stops even the command that would end it.
-    fn nothing_is_granted_while_all_is_paused(flavour) needs(cross_slot) {
+    fn nothing_is_granted_while_all_is_paused(flavour) {
         for (what, commands) in ENDS {
             let server = Server::build(flavour).aof().start();
             assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);
@@ -501,7 +501,7 @@ on_every_server! {
     }
 
     /// A server that ends waits for its replicas to catch up, and is paused for that time.
-    fn a_lease_may_expire_while_the_server_shuts_down(flavour) needs(cross_slot) {
+    fn a_lease_may_expire_while_the_server_shuts_down(flavour) {
         let server = Server::build(flavour).config("shutdown-timeout", "1").start();
         // A replica that never says how far it is.
         let stream = server.replication_stream();
@@ -520,15 +520,15 @@ on_every_server! {
     /// Servers tell of a change of a key while the command that made it still uses the value that it
     /// wrote: a module that reads the value then has the server replace it. What the server keeps,
     /// writes down and answers is all the same what the client sent.
-    fn a_command_that_changes_a_contended_key_keeps_its_value(flavour) needs(cross_slot) {
+    fn a_command_that_changes_a_contended_key_keeps_its_value(flavour) {
         for change in [
             "SET k value",
             "SET k value KEEPTTL",
             "SET k value PX 100000",
             "SETEX k 100 value",
-            "MSET k value other value",
-            "APPEND other value;RENAME other k",
-            "SET other value;COPY other k REPLACE",
+            "MSET k value {k}other value",
+            "APPEND {k}other value;RENAME {k}other k",
+            "SET {k}other value;COPY {k}other k REPLACE",
         ] {
             for mode in ["", "SHARED"] {
                 let server = Server::build(flavour).aof().overwriting_freed_memory().start();
@@ -550,12 +550,12 @@ on_every_server! {
 
     /// Where the module does not know that the lease is a shorter one, the server tells it that the key has
     /// expired, in the middle of the command that finds out.
-    fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) needs(cross_slot) {
-        for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE j d 9 BLOCK 1"] {
+    fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) {
+        for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE {k}j d 9 BLOCK 1"] {
             let server = Server::start(flavour);
             assert_eq!(server.call("SET k a"), "OK");
             // Whoever has a lock and waits for this one is looked for in a cycle of waits, by way of `k`.
-            assert!(server.call("LOCK.ACQUIRE j b 100000").as_int() > 0);
+            assert!(server.call("LOCK.ACQUIRE {k}j b 100000").as_int() > 0);
             assert!(server.call("LOCK.ACQUIRE h d 100000").as_int() > 0);
             let mut client = waiter(&server, "b");
             let mut waits_for_d = server.raw();
@@ -572,7 +572,7 @@ on_every_server! {
     }
 
     /// A lock that was taken away has not expired, whatever its deadline was before.
-    fn a_flush_is_no_expiry(flavour) needs(cross_slot) {
+    fn a_flush_is_no_expiry(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("SET k a PX 50000"), "OK");
         let mut client = waiter(&server, "b");
@@ -615,12 +615,12 @@ on_every_server! {
     }
 
     /// A key that expires with the command that writes it goes after that on replicas too.
-    fn a_lock_that_is_written_over_by_what_has_expired_leaves_nothing(flavour) needs(replicaof) {
+    fn a_lock_that_is_written_over_by_what_has_expired_leaves_nothing(flavour) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
-        assert!(server.call("LOCK.MACQUIRE 2 k j a 100000").as_int() > 0);
+        assert!(server.call("LOCK.MACQUIRE 2 k {k}j a 100000").as_int() > 0);
         let mut client = server.raw();
-        client.send("LOCK.MACQUIRE 2 k j b 100000 BLOCK 0");
+        client.send("LOCK.MACQUIRE 2 k {k}j b 100000 BLOCK 0");
         server.wait_for_blocked(1);
         assert_eq!(server.call("SET k v PXAT 1"), "OK");
         // Whoever looks at the key finds that it has expired.
@@ -629,12 +629,12 @@ on_every_server! {
         for server in [&server, &replica] {
             assert_eq!(server.call("DBSIZE"), 1);
         }
-        assert_eq!(server.call("DEL j"), 1);
+        assert_eq!(server.call("DEL {k}j"), 1);
         assert!(client.read().as_int() > 0);
     }
 
     /// The alarm of a paused server does not keep the module from being unloaded afterwards.
-    fn no_alarm_is_left_of_a_pause(flavour) needs(cross_slot) {
+    fn no_alarm_is_left_of_a_pause(flavour) {
         let server = Server::build(flavour).aof().start();
         assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);
         let (mut first, _) = waiter_with_id(&server, 1, "k", "b", 0);
