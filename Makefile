@@ -183,14 +183,21 @@ test-oldest: servers ## Load the tarball in a Debian 11 and take a lock there, a
 	scripts/install-deps --package
 	scripts/test-oldest dist/redis-lock-*-$(shell uname -m)-unknown-linux-gnu.tar.gz .servers/valkey-9.1.2/valkey-server
 
-# BEFORE=v1.2.3 names that version; without it, it is the last one with a tag, or the last commit.
-test-upgrade: BEFORE ?= $(shell git describe --tags --abbrev=0 HEAD^ 2>/dev/null || git rev-parse HEAD^)
-test-upgrade: servers ## Upgrade servers under load from the version before, and roll back
-	source=$$(mktemp -d) && git archive $(BEFORE) | tar -x -C "$$source" && \
-	  cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(abspath $(TARGET))/before && \
+# The module of a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
+RELEASES := $(abspath $(TARGET))/releases
+$(RELEASES)/%/$(LIBRARY):
+	source=$$(mktemp -d) && git archive $* | tar -xm -C "$$source" && \
+	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) && \
 	  rm -r "$$source"
-	REDIS_LOCK_MODULE_BEFORE=$(abspath $(TARGET)/before/debug/$(LIBRARY)) \
-	  scripts/test server -k upgrades_and_roll_backs $(call on,all)
+	mkdir -p $(@D) && cp $(RELEASES)/debug/$(LIBRARY) $@
+
+# A quorum is upgraded from the first release. So are a primary and its replica, unless BEFORE=v1.2.3 names another.
+FIRST := 4eb956f
+BEFORE ?= $(FIRST)
+test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
+test-upgrade: export REDIS_LOCK_MODULE_BEFORE = $(RELEASES)/$(BEFORE)/$(LIBRARY)
+test-upgrade: servers $(RELEASES)/$(FIRST)/$(LIBRARY) $(RELEASES)/$(BEFORE)/$(LIBRARY) ## Upgrade running servers from an earlier release, and roll back
+	scripts/test server -k upgrades_and_roll_backs -k first_release $(call on,full)
 
 sbom: ## Write the parts list of the module and redis-lock-top to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \
