@@ -178,7 +178,8 @@ fn prepare(server: &Server, ttl: i64) {
 
 /// The commands of a line of the tables, to be sent at `now`.
 fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
-    let line = line.replace("{brief}", &(now + BRIEF).to_string());
+    // A command that arrives in the millisecond of its deadline deletes the key, one millisecond before it would expire.
+    let line = line.replace("{brief}", &(now + BRIEF + 1).to_string());
     let mut commands: Vec<Words> = line.split(';').map(ToWords::to_words).collect();
     for word in commands.iter_mut().flat_map(|command| &mut command.0) {
         if word == b"{dump}" {
