@@ -1,6 +1,8 @@
 """Builds the client packages, and runs the scenarios, their own tests and their installs."""
 
 import argparse
+import os
+import shutil
 import sys
 import time
 import traceback
@@ -9,7 +11,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 from installs import install, ways_to_install
-from scenarios import SCENARIOS, Load
+from scenarios import SCENARIOS, Load, Reach
 from trial import Trial
 from versions import NEWEST, all_targets
 
@@ -47,7 +49,7 @@ class Report:
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("selectors", nargs="*", metavar="PACKAGE[:CLIENT][@VERSION]")
-    parser.add_argument("--long", action="store_true", help="all versions, scenarios and installs")
+    parser.add_argument("--long", action="store_true", help="all scenarios on all versions")
     parser.add_argument(
         "--only", nargs="+", metavar="WORD", help="just the scenarios with one of these words"
     )
@@ -68,7 +70,17 @@ def select_targets(options):
         if not found:
             sys.exit(f"{selector!r} matches none of: {' '.join(map(str, targets))}")
         selected += found
-    return list(dict.fromkeys(selected))
+    return list(filter(can_build, dict.fromkeys(selected)))
+
+
+def can_build(target):
+    program = target.version.needs
+    if program is None or shutil.which(program):
+        return True
+    if os.environ.get("STRICT") == "1":
+        sys.exit(f"{target} needs {program}")
+    print(f"left out: {target}, which needs {program}")
+    return False
 
 
 def is_selected(scenario, target, options):
@@ -77,9 +89,12 @@ def is_selected(scenario, target, options):
     if options.only:
         return any(word in scenario.name for word in options.only)
     is_newest = target.version.name == NEWEST
-    if scenario.load is Load.FULL:
-        return options.long and is_newest
-    return options.long or scenario.core or (is_newest and "variant" not in target.traits)
+    if options.long:
+        return is_newest or scenario.load is not Load.FULL
+    if not is_newest or "variant" in target.traits:
+        return scenario.reach >= Reach.VERSIONS
+    is_first = target.client == next(iter(target.version.clients))
+    return scenario.reach >= (Reach.PACKAGES if is_first else Reach.CLIENTS)
 
 
 def run_scenario(scenario, target):

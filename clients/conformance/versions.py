@@ -20,6 +20,8 @@ class Version:
     package: str
     name: str
     in_ci: bool
+    # A program that scripts/install-deps does not provide.
+    needs: str | None
     build: str
     driver: str
     tests: list[str]
@@ -102,6 +104,7 @@ def read_versions(path: Path) -> list[Version]:
             package=path.stem,
             name=name,
             in_ci=row.get("ci", name == NEWEST),
+            needs=row.get("needs"),
             build=row.get("build", package["build"]),
             driver=row.get("driver", package["driver"]),
             tests=row.get("tests", package["tests"] if name == NEWEST else []),

@@ -3,9 +3,9 @@
 import importlib
 import pkgutil
 
-from .registry import SCENARIOS, Load
+from .registry import SCENARIOS, Load, Reach
 
-__all__ = ["SCENARIOS", "Load"]
+__all__ = ["SCENARIOS", "Load", "Reach"]
 
 for topic in pkgutil.iter_modules(__path__):
     importlib.import_module(f"{__name__}.{topic.name}")

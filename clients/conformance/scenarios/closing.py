@@ -4,7 +4,7 @@ import time
 
 from testkit import wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import (
     ANY_KEEP,
     FOR_EVER_MS,
@@ -47,7 +47,7 @@ def close_fails_waiters_and_keeps_holders(trial):
     assert lock.release()
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def close_on_a_silent_server(trial):
     server, driver, requests = waiting_driver(trial)
     server.freeze()
@@ -55,7 +55,7 @@ def close_on_a_silent_server(trial):
     assert {within(0, request).error() for request in requests} == {"closed"}
 
 
-@scenario(core=True)
+@scenario(reach=Reach.VERSIONS)
 def process_exits_and_leaves_no_place(trial):
     server, driver, _ = waiting_driver(trial)
     driver.send("exit")
@@ -100,7 +100,7 @@ def nothing_is_left_per_client_object(trial):
     wait_until("no thread per client is left", lambda: driver.threads() < threads + clients)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def idle_subscriber_ends_and_comes_back(trial):
     server, driver, requests = waiting_driver(trial)
     vacate(server, "k")

@@ -6,7 +6,7 @@ from concurrent.futures import wait
 
 from testkit import wait_until
 
-from .registry import Load, scenario
+from .registry import Load, Reach, scenario
 from .steps import (
     CANCELLATION_GRACE_S,
     FOR_EVER_MS,
@@ -26,7 +26,7 @@ CANCELLATIONS = 1000
 MODES = ({}, {"shared": True}, {"limit": 2})
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def time_is_over(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -64,7 +64,7 @@ def cancelled_at_any_moment(trial):
     wait_until("nobody waits", lambda: server.info("lock")["lock_waiters"] == "0")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def server_hangs(trial):
     """Who waits goes on waiting, and nothing is left behind by a caller who did not."""
     server = trial.server()
@@ -94,7 +94,7 @@ def keeps_time_limits(driver):
     ]
 
 
-@scenario(core=True)
+@scenario()
 def silent_server(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -106,7 +106,7 @@ def silent_server(trial):
     wait_until("no lock is left behind", lambda: server.call("DBSIZE") == 0)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def release_on_a_silent_server(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k", ttl=2000)
@@ -114,7 +114,7 @@ def release_on_a_silent_server(trial):
     assert not within(2, lock.start_release()).field("held")
 
 
-@scenario(needs="pool", core=True)
+@scenario(needs="pool")
 def busy_pool(trial):
     server = trial.server()
     occupy(server, "cancelled")
@@ -134,7 +134,7 @@ def busy_pool(trial):
     wait_until("no lock is left behind", lambda: server.call("KEYS", "*") == [b"cancelled"])
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def link_slower_than_a_third_of_the_ttl(trial):
     server = trial.server()
     proxy = trial.proxy(server)

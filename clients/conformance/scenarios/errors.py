@@ -4,7 +4,7 @@ import re
 
 from testkit import TlsServer
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import GRACE_S, warm_driver, within
 
 
@@ -42,14 +42,14 @@ def wrong_password(trial):
     assert_cause(first_failure(trial, server, None, password="wrong"), "password")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def missing_right(trial):
     server = trial.server()
     server.call("ACL", "SETUSER", "default", "-lock.acquire")
     assert_cause(trial.driver(server).acquire("k"), "permission")
 
 
-@scenario(core=True)
+@scenario()
 def module_is_not_loaded(trial):
     driver = trial.driver(trial.server(modules=()))
     assert_cause(driver.acquire("k"), "the redis-lock module is not loaded")

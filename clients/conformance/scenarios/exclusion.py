@@ -2,7 +2,7 @@
 
 from testkit import wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import FOR_EVER_MS, calls, is_free, waiters, warm_driver
 
 
@@ -26,12 +26,12 @@ def a_status_is_no_token(trial):
     refuses_reply_of(trial, "HMSET")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def an_array_is_no_token(trial):
     refuses_reply_of(trial, "MGET")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def grant_expires_before_its_reply_arrives(trial):
     server = trial.server()
     proxy = trial.proxy(server)

@@ -4,7 +4,7 @@ import time
 
 from testkit import Cluster, Sentinel, wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import (
     ANY_KEEP,
     FOR_EVER_MS,
@@ -43,7 +43,7 @@ def survives(driver, primary, replica, fail_over):
     pass_on_in_order(early + late)
 
 
-@scenario(needs="sentinel", core=True)
+@scenario(needs="sentinel", reach=Reach.VERSIONS)
 def silent_primary_under_sentinel(trial):
     sentinel = trial.start(Sentinel, *ANY_KEEP)
 
@@ -73,7 +73,7 @@ def old_primary_answers_noreplicas(trial):
     old_primary_refuses(trial, lambda old, _: old.call("CONFIG", "SET", "min-replicas-to-write", 1))
 
 
-@scenario(needs="sentinel")
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def old_primary_answers_readonly(trial):
     old_primary_refuses(trial, lambda old, new: old.call("REPLICAOF", "127.0.0.1", new.port))
 
@@ -85,7 +85,7 @@ def cluster_primary_fails(trial, fault):
     survives(trial.driver(cluster), primary, replica, lambda: fault(primary))
 
 
-@scenario(needs="cluster", core=True)
+@scenario(needs="cluster", reach=Reach.VERSIONS)
 def dead_primary_in_a_cluster(trial):
     cluster_primary_fails(trial, lambda primary: primary.crash())
 
@@ -106,7 +106,7 @@ def silent_node_holds_back_no_other(trial):
     assert healthy.release() == 20
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def arrivals_in_a_quiet_time_join_the_queue(trial):
     server = trial.server("--lock.max-ttl", FOR_EVER_MS)
     assert int(server.info("lock")["lock_quiet_ms"]) > 0
@@ -131,7 +131,7 @@ def server_restarts(trial):
     pass_on(requests)
 
 
-@scenario(needs="cluster", core=True)
+@scenario(needs="cluster", reach=Reach.NONE)
 def slot_moves_in_a_cluster(trial):
     cluster = trial.start(Cluster)
     driver = trial.driver(cluster)
@@ -142,7 +142,7 @@ def slot_moves_in_a_cluster(trial):
     pass_on(requests)
 
 
-@scenario(needs="sentinel")
+@scenario(needs="sentinel", reach=Reach.NONE)
 def failover_under_sentinel(trial):
     sentinel = trial.start(Sentinel)
     driver = trial.driver(sentinel)
@@ -165,15 +165,15 @@ def work_through(trial, server, fault):
     waiting = [others.acquire(key, ttl=JOB_TTL_MS) for key in keys]
     fault(keys)
     wait_until("the leases are over", lambda: (time.monotonic() - started) * 1000 > JOB_TTL_MS)
-    granted = [request for request in waiting if request.done()]
-    assert not granted, f"{len(granted)} locks were given to a second client"
+    early = [request.answer() for request in waiting if request.done()]
+    assert not early, f"{len(early)} waiters were granted a held lock or failed: {early[:3]}"
     lost = [job for job in jobs if not job.release()]
     assert not lost, f"{len(lost)} jobs lost their locks"
     pass_on(waiting)
     assert all(request.token() > token for request, token in zip(waiting, tokens, strict=True))
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def long_jobs_and_a_planned_restart(trial):
     server = trial.server()
 
@@ -184,7 +184,7 @@ def long_jobs_and_a_planned_restart(trial):
     work_through(trial, server, restart)
 
 
-@scenario(needs="sentinel")
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def long_jobs_and_a_failover(trial):
     sentinel = trial.start(Sentinel)
     work_through(trial, sentinel, lambda _keys: sentinel.primary.crash())

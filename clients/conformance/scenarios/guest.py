@@ -4,7 +4,7 @@ import time
 
 from testkit import Cluster, wait_until
 
-from .registry import Load, scenario
+from .registry import Load, Reach, scenario
 from .steps import (
     ANY_KEEP,
     ATTEMPT_TIMEOUT_S,
@@ -102,7 +102,7 @@ def hears_only_its_own(trial, server, node):
     assert heard.field("message") == "hello"
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def no_messages_in_the_handlers(trial):
     server = trial.server(*ANY_KEEP)
     hears_only_its_own(trial, server, server)
@@ -130,12 +130,12 @@ def polls_quietly(trial, acl_rule):
     assert trial.log().count("falling back to polling") == 1
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def subscribe_is_refused(trial):
     polls_quietly(trial, "-subscribe")
 
 
-@scenario(core=True)
+@scenario(reach=Reach.VERSIONS)
 def channels_are_refused(trial):
     """New ACL users have no channels by default."""
     polls_quietly(trial, "resetchannels")

@@ -7,11 +7,11 @@ from concurrent.futures import wait
 
 from testkit import wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import FOR_EVER_MS, SLACK_S, calls, hold, within
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def lease_is_renewed(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k", ttl=6000)
@@ -20,7 +20,7 @@ def lease_is_renewed(trial):
     assert lock.release()
 
 
-@scenario(core=True)
+@scenario()
 def told_and_logged_when_the_lock_is_gone(trial):
     server = trial.server()
     key = "order:17\nsecond line"
@@ -46,7 +46,7 @@ def told_when_the_server_is_out_of_reach(trial):
     assert within(2, told).field("lost")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def held_reads_the_clock(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k", ttl=3000)
@@ -55,7 +55,7 @@ def held_reads_the_clock(trial):
     assert not lock.held(block=3100)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def lost_stays_lost_after_a_pause_of_the_process(trial):
     """The server still has the lock, so a late renewal would succeed."""
     server = trial.server()

@@ -8,7 +8,19 @@ from dataclasses import dataclass
 class Load(enum.Enum):
     LIGHT = "mostly waits"
     HEAVY = "keeps a core busy for seconds, so few run at once"
-    FULL = "runs alone, and not in CI"
+    FULL = "runs alone, and only on the newest versions"
+
+
+class Reach(enum.IntEnum):
+    """The targets on which CI runs a scenario. The long run takes all."""
+
+    NONE = 0
+    # The first client of each package, for logic that its clients share.
+    PACKAGES = 1
+    # Each client in its newest version.
+    CLIENTS = 2
+    # Variants and the oldest versions too, for code that depends on the version.
+    VERSIONS = 3
 
 
 @dataclass(frozen=True)
@@ -17,8 +29,7 @@ class Scenario:
     # A trait that the client must have, and one that it must not have.
     needs: str | None = None
     unless: str | None = None
-    # Core scenarios reach the code that differs between the versions of a Redis client.
-    core: bool = False
+    reach: Reach = Reach.CLIENTS
     load: Load = Load.LIGHT
 
     @property

@@ -4,7 +4,7 @@ import time
 
 from testkit import wait_until
 
-from .registry import Load, scenario
+from .registry import Load, Reach, scenario
 from .steps import CROWD, occupy, pass_on, subscribers, vacate, wait_for_call, waiters
 
 TTL_MS = 15_000
@@ -55,6 +55,6 @@ def one_thousand(trial):
     pause_and_cut(trial, 1000)
 
 
-@scenario(load=Load.FULL)
+@scenario(load=Load.FULL, reach=Reach.NONE)
 def ten_thousand(trial):
     pause_and_cut(trial, 10_000)

@@ -4,11 +4,11 @@ import re
 
 from testkit import TlsServer
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import calls, hold, pass_on_in_order, queue_up
 
 
-@scenario(core=True)
+@scenario(reach=Reach.VERSIONS)
 def tls_and_password(trial):
     server = trial.start(TlsServer)
     driver = trial.driver(server)
@@ -18,7 +18,7 @@ def tls_and_password(trial):
     pass_on_in_order(requests)
 
 
-@scenario(needs="prefix", core=True)
+@scenario(needs="prefix", reach=Reach.VERSIONS)
 def key_prefix(trial):
     """Only for clients that have one."""
     server = trial.server()
@@ -29,7 +29,7 @@ def key_prefix(trial):
     pass_on_in_order(requests)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def wrong_setting_is_named_with_its_unit(trial):
     server = trial.server()
     driver = trial.driver(server)

@@ -2,11 +2,11 @@
 
 from testkit import wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import hold, is_free, pass_on, queue_up
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def readers_together_and_writers_alone(trial):
     server = trial.server()
     drivers = [trial.driver(server), trial.driver(server)]
@@ -24,7 +24,7 @@ def readers_together_and_writers_alone(trial):
     assert is_free(server, "k")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def two_at_once_until_all_had_their_turn(trial):
     server = trial.server()
     drivers = [trial.driver(server), trial.driver(server)]
@@ -38,7 +38,7 @@ def two_at_once_until_all_had_their_turn(trial):
     assert is_free(server, "k")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def shared_lock_is_renewed_until_its_process_is_killed(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)

@@ -4,7 +4,7 @@ import socket
 
 from testkit import Cluster, wait_until
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import (
     ANY_KEEP,
     CROWD,
@@ -21,7 +21,7 @@ from .steps import (
 )
 
 
-@scenario(core=True)
+@scenario()
 def two_commands_when_nobody_waits(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -37,7 +37,7 @@ def two_commands_when_nobody_waits(trial):
     assert connections_opened(server) == 0
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def operators_see_which_process_has_a_lock(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k")
@@ -46,7 +46,7 @@ def operators_see_which_process_has_a_lock(trial):
     assert lock.release()
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def order_of_arrival(trial):
     """Messages alone wake those who wait: they ask by themselves only after minutes."""
     server = trial.server()
@@ -65,7 +65,7 @@ def order_of_arrival(trial):
     assert is_free(server, "k")
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def more_waiters_than_connections(trial):
     """Waiting takes no connection from those who work, the holder among them."""
     server = trial.server()
@@ -76,7 +76,7 @@ def more_waiters_than_connections(trial):
     pass_on_in_order(requests)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def wait_longer_than_time_outs(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -88,7 +88,7 @@ def wait_longer_than_time_outs(trial):
     pass_on_in_order(requests)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def queue_is_full(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -110,7 +110,7 @@ def all_connections_killed(trial):
     pass_on_in_order(requests)
 
 
-@scenario(core=True)
+@scenario()
 def message_lost(trial):
     """The subscription breaks at the moment of the grant. Whoever subscribes anew asks at once."""
     server = trial.server()
@@ -125,7 +125,7 @@ def message_lost(trial):
     pass_on(requests)
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def process_killed_while_it_holds(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)
@@ -135,7 +135,7 @@ def process_killed_while_it_holds(trial):
     pass_on_in_order(requests)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def process_killed_while_it_waits(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)
@@ -147,7 +147,7 @@ def process_killed_while_it_waits(trial):
     pass_on_in_order(requests)
 
 
-@scenario(needs="cluster", core=True)
+@scenario(needs="cluster")
 def notified_by_every_node_of_a_cluster(trial):
     cluster = trial.start(Cluster, *ANY_KEEP)
     driver = trial.driver(cluster)
