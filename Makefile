@@ -96,6 +96,12 @@ histories: export REDIS_LOCK_OPERATIONS ?= 100000
 histories: servers ## Check long random histories of all servers, with lost replies and late requests
 	scripts/test system -k history::mixed $(call on,all) --release --threads 2 --nocapture
 
+# RUNS says how often each change is made, and REDIS_LOCK_SEED repeats the choices of a run.
+.PHONY: crossed
+crossed: export REDIS_LOCK_ROUNDS = $(or $(RUNS),10)
+crossed: servers ## Cross every way to hold a lock with every change of topology, over and over
+	scripts/test system -k faults::crossed $(call on,all) --release --threads 2 --nocapture
+
 # RUNS says how often each failure is made. Each run spends most of its time waiting.
 test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
 test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey

@@ -12,6 +12,14 @@
 //!   re-entry has that of the hold.
 //! - **Order**: those who were seen in a queue are granted in its order, and before all who asked
 //!   after that.
+//! - **A failover that loses writes** ends no hold. The owner of a lost grant or renewal may be told
+//!   that it has no lock, but it counts as a holder until then, or until its lease ends. The one
+//!   exemption is a lost re-entry: the lock may then be free one release early.
+//! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
+//! - **Leases** never exceed `lock.max-ttl`, nor the longest ttl of a holder that knows of its grant.
+//! - **Guarded [counters]** add up.
+
+mod counters;
 
 use std::collections::HashMap;
 
@@ -34,6 +42,10 @@ pub(super) enum Rule {
     Balance,
     /// A request that never ended.
     Open,
+    /// A lease that is longer than its holder asked for, or than the server allows.
+    Lease,
+    /// A counter that is not the sum of its guarded increments.
+    Counter,
 }
 
 /// What is wrong, and the requests that show it.
@@ -61,6 +73,7 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
         checker.check_tokens(of_key);
     }
     checker.check_order(&holds);
+    checker.violations.extend(counters::check(history));
     checker.violations
 }
 
@@ -77,6 +90,12 @@ struct Hold {
     lease: u64,
     /// Until when it lasts for certain.
     until: u64,
+    /// When its lease may end on a server that lost writes. [`NEVER`] if none of its own can be lost.
+    replicated_lease: u64,
+    /// How many of its re-entries a failover may have lost.
+    doubtful: u64,
+    /// The longest ttl that its owner asked for, in milliseconds.
+    longest_ttl: u64,
 }
 
 /// What may end a hold that its owner does not end.
@@ -133,6 +152,30 @@ impl Limits {
 }
 
 impl Hold {
+    /// Whether the server must still have known the hold when it answered this request.
+    fn must_be_found(&self, op: &Op) -> bool {
+        self.until.min(self.replicated_lease) > op.returned
+    }
+
+    /// Notes a request that sets the lease, before the lease is changed.
+    fn note_write(&mut self, ttl: u64, may_be_lost: bool) {
+        self.longest_ttl = self.longest_ttl.max(ttl);
+        if may_be_lost {
+            self.replicated_lease = self.replicated_lease.min(self.lease);
+        }
+    }
+
+    fn reenter(&mut self, op: &Op, ttl: u64, may_be_lost: bool, limits: &Limits) {
+        self.note_write(ttl, may_be_lost);
+        self.count += 1;
+        self.doubtful += u64::from(may_be_lost);
+        self.was_found(op.sent, limits);
+        let later = self.lease.max(limits.lease(op.sent, ttl));
+        let proven = self.until;
+        self.lasts_until(later, op.sent, limits);
+        self.until = self.until.max(proven);
+    }
+
     /// The lease ends at this moment, or something else ends it before.
     fn lasts_until(&mut self, lease: u64, after: u64, limits: &Limits) {
         self.lease = lease;
@@ -185,11 +228,66 @@ impl Checker<'_> {
         match op.kind {
             Kind::Acquire { mode, ttl, .. } => self.follow_acquire(op, mode, ttl, hold),
             Kind::Release => self.follow_release(op, hold),
-            Kind::Renew { ttl } => {
-                let lease = self.limits.lease(op.sent, ttl);
-                self.follow_use(op, hold, Some(lease))
+            Kind::Renew { ttl } | Kind::Claim { ttl, .. } => self.follow_renewal(op, ttl, hold),
+            Kind::Reenter { ttl } => self.follow_reentry(op, ttl, hold),
+            Kind::Increment if op.outcome == Outcome::Unknown => (None, hold),
+            Kind::Guard | Kind::Increment | Kind::Ping => self.follow_use(op, hold, None),
+            Kind::ReadCounter => (None, hold),
+            Kind::ReadLease { max_ttl } => {
+                self.check_lease(op, max_ttl, hold);
+                (None, hold)
             }
-            Kind::Guard => self.follow_use(op, hold, None),
+        }
+    }
+
+    fn follow_renewal(
+        &mut self,
+        op: &Op,
+        ttl: u64,
+        mut hold: Option<Hold>,
+    ) -> (Option<Hold>, Option<Hold>) {
+        if let Some(hold) = &mut hold {
+            let may_be_lost = self.history.may_have_lost(op);
+            hold.note_write(ttl, may_be_lost);
+            if matches!(op.kind, Kind::Claim { is_inherited, .. } if is_inherited) {
+                hold.longest_ttl = u64::MAX;
+            }
+            if op.outcome == Outcome::Answer(1) && !may_be_lost {
+                hold.replicated_lease = NEVER;
+            }
+        }
+        self.follow_use(op, hold, Some(self.limits.lease(op.sent, ttl)))
+    }
+
+    /// A re-entry with `TOKEN`, which is never a new grant.
+    fn follow_reentry(
+        &mut self,
+        op: &Op,
+        ttl: u64,
+        mut hold: Option<Hold>,
+    ) -> (Option<Hold>, Option<Hold>) {
+        let Outcome::Granted(token) = op.outcome else {
+            return self.follow_use(op, hold, None);
+        };
+        match &mut hold {
+            Some(hold) if hold.token == token => {
+                hold.reenter(op, ttl, self.history.may_have_lost(op), &self.limits);
+            }
+            _ => self.wrong(Rule::Token, &[*op]),
+        }
+        (None, hold)
+    }
+
+    fn check_lease(&mut self, op: &Op, max_ttl: u64, hold: Option<Hold>) {
+        // A failover may have lost the claim that shortened the lease.
+        let claimed = hold.filter(|hold| hold.replicated_lease == NEVER);
+        let longest = claimed.map_or(max_ttl, |hold| hold.longest_ttl.min(max_ttl));
+        // A lease that never ends is -1.
+        if let Outcome::Value(left) = op.outcome
+            && !u64::try_from(left).is_ok_and(|left| left <= longest + SLACK / MS)
+        {
+            let ops: Vec<Op> = claimed.iter().map(|hold| hold.op).chain([*op]).collect();
+            self.wrong(Rule::Lease, &ops);
         }
     }
 
@@ -204,22 +302,18 @@ impl Checker<'_> {
             return (None, hold);
         };
         let lease = self.limits.lease(op.sent, ttl);
+        let may_be_lost = self.history.may_have_lost(op);
         let is_reentrant = matches!(op.kind, Kind::Acquire { is_reentrant, .. } if is_reentrant);
         match hold {
             Some(mut hold) if hold.token == token => {
                 if !is_reentrant {
                     self.wrong(Rule::Overlap, &[hold.op, *op]);
                 }
-                hold.count += 1;
-                hold.was_found(op.sent, &self.limits);
-                let later = hold.lease.max(lease);
-                let proven = hold.until;
-                hold.lasts_until(later, op.sent, &self.limits);
-                hold.until = hold.until.max(proven);
+                hold.reenter(op, ttl, may_be_lost, &self.limits);
                 (None, Some(hold))
             }
             before => {
-                if let Some(hold) = before.filter(|hold| hold.until > op.returned) {
+                if let Some(hold) = before.filter(|hold| hold.must_be_found(op)) {
                     let rule = if is_reentrant {
                         Rule::Token
                     } else {
@@ -235,6 +329,9 @@ impl Checker<'_> {
                     count: 1,
                     lease,
                     until: 0,
+                    replicated_lease: if may_be_lost { 0 } else { NEVER },
+                    doubtful: 0,
+                    longest_ttl: ttl,
                 };
                 hold.lasts_until(lease, op.sent, &self.limits);
                 (over, Some(hold))
@@ -257,12 +354,16 @@ impl Checker<'_> {
                 hold.count -= 1;
                 if hold.count == 0 {
                     (Some(ended(hold, op.sent)), None)
+                } else if hold.count <= hold.doubtful {
+                    // The server may have counted this release as the last.
+                    hold.doubtful = hold.count - 1;
+                    (None, Some(ended(hold, op.sent)))
                 } else {
                     (None, Some(hold))
                 }
             }
             Outcome::Answer(_) => {
-                if hold.until > op.returned {
+                if hold.must_be_found(op) {
                     self.wrong(Rule::Lost, &[hold.op, *op]);
                 }
                 (Some(ended(hold, op.sent)), None)
@@ -280,13 +381,13 @@ impl Checker<'_> {
         lease: Option<u64>,
     ) -> (Option<Hold>, Option<Hold>) {
         let Some(mut hold) = hold else {
-            if op.outcome == Outcome::Answer(1) {
+            if matches!(op.outcome, Outcome::Answer(1) | Outcome::Value(_)) {
                 self.wrong(Rule::Balance, &[*op]);
             }
             return (None, None);
         };
         match op.outcome {
-            Outcome::Answer(1) => {
+            Outcome::Answer(1) | Outcome::Value(_) => {
                 hold.was_found(op.sent, &self.limits);
                 if let Some(lease) = lease {
                     hold.lasts_until(lease, op.sent, &self.limits);
@@ -294,7 +395,7 @@ impl Checker<'_> {
                 }
             }
             Outcome::Answer(_) => {
-                if hold.until > op.returned {
+                if hold.must_be_found(op) {
                     self.wrong(Rule::Lost, &[hold.op, *op]);
                 }
                 return (Some(ended(hold, op.sent)), None);

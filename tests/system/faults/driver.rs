@@ -723,6 +723,7 @@ fn lock_request(key: usize, kind: Kind, owner: &str, token: i64) -> (Request, St
         Kind::Release => format!("LOCK.RELEASE {lock} {owner}"),
         Kind::Renew { ttl } => format!("LOCK.RENEW {lock} {owner} {ttl}"),
         Kind::Guard => format!("LOCK.GUARD {lock} {token} EXISTS {lock}"),
+        _ => unreachable!("these clients send no {kind:?}"),
     };
     let keys = vec![key];
     (Request::Lock { keys, kind }, text)

@@ -55,6 +55,25 @@ pub(super) enum Kind {
     },
     /// Runs something under a token.
     Guard,
+    /// Adds a hold to the grant whose token it names.
+    Reenter {
+        ttl: u64,
+    },
+    /// The copy of an acquire that was answered with the token. It starts the lease anew.
+    Claim {
+        ttl: u64,
+        /// Whether another server may have made the grant. Only that one can shorten its lease.
+        is_inherited: bool,
+    },
+    /// Tests the connection that asked for `WATCHDOG`. The holder relies on its lock while that is open.
+    Ping,
+    /// Adds 1 to the lock's counter, under a guard.
+    Increment,
+    ReadCounter,
+    /// Reads the milliseconds left of the owner's lease, on a server with this `lock.max-ttl`.
+    ReadLease {
+        max_ttl: u64,
+    },
 }
 
 /// What a client was told.
@@ -70,6 +89,8 @@ pub(super) enum Outcome {
     Nil,
     /// 1, 0 or -1; of a guard 1 or 0.
     Answer(i64),
+    /// The value of a counter, or the length of a lease.
+    Value(i64),
     /// An error, which means that nothing was done.
     Refused,
 }
@@ -113,6 +134,13 @@ pub(super) struct Leap {
     pub(super) by: u64,
 }
 
+/// A failover may have lost the writes between these times. Unlike a [`Break`], it ends no hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loss {
+    pub(super) from: u64,
+    pub(super) to: u64,
+}
+
 /// A whole run. The requests of one owner stand in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
@@ -120,4 +148,14 @@ pub(super) struct History {
     pub(super) looks: Vec<Look>,
     pub(super) breaks: Vec<Break>,
     pub(super) leaps: Vec<Leap>,
+    pub(super) losses: Vec<Loss>,
+}
+
+impl History {
+    /// Whether a failover may have lost what a request wrote.
+    pub(super) fn may_have_lost(&self, op: &Op) -> bool {
+        self.losses
+            .iter()
+            .any(|loss| op.returned >= loss.from && op.sent <= loss.to)
+    }
 }

@@ -18,6 +18,7 @@ mod check;
 mod clock;
 mod cluster;
 mod connection;
+mod crossed;
 mod driver;
 mod history;
 mod planted;

@@ -1,6 +1,8 @@
 //! What is wrong in a history is found: each of these was made by hand, and one thing in it should
 //! not be. Beside each stands one that is alike and right.
 
+mod crossed;
+
 use super::check::{Rule, check};
 use super::history::{Break, History, Kind, Leap, Look, MS, Mode, NEVER, Op, Outcome};
 

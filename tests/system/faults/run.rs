@@ -162,22 +162,27 @@ impl Findings {
     }
 
     fn assert_none(&self) {
-        let mut text = String::new();
-        for Violation { rule, ops } in self.violations.iter().take(SHOWN) {
-            let _ = writeln!(text, "{rule:?}: {}", meaning(*rule));
-            for op in ops {
-                let (sent, returned) = (op.sent / MS, op.returned / MS);
-                let _ = writeln!(text, "  {sent} ms to {returned} ms: {op:?}");
-            }
-        }
-        for odd in self.odd.iter().take(SHOWN) {
-            let _ = writeln!(text, "{odd}");
-        }
         let count = self.violations.len() + self.odd.len();
-        assert!(count == 0, "{count} violations\n{text}");
+        assert!(count == 0, "{}", describe(&self.violations, &self.odd));
         let (grants, operations) = (self.grants, self.operations);
         assert!(grants > operations / 20, "{grants} grants");
     }
+}
+
+/// The first violations and unexpected replies, for the message of a failure.
+pub(super) fn describe(violations: &[Violation], odd: &[String]) -> String {
+    let mut text = format!("{} violations\n", violations.len() + odd.len());
+    for Violation { rule, ops } in violations.iter().take(SHOWN) {
+        let _ = writeln!(text, "{rule:?}: {}", meaning(*rule));
+        for op in ops {
+            let (sent, returned) = (op.sent / MS, op.returned / MS);
+            let _ = writeln!(text, "  {sent} ms to {returned} ms: {op:?}");
+        }
+    }
+    for odd in odd.iter().take(SHOWN) {
+        let _ = writeln!(text, "{odd}");
+    }
+    text
 }
 
 fn meaning(rule: Rule) -> &'static str {
@@ -189,5 +194,7 @@ fn meaning(rule: Rule) -> &'static str {
         Rule::Lost => "a hold was lost",
         Rule::Balance => "a hold was ended that there was not",
         Rule::Open => "a request never ended",
+        Rule::Lease => "a lease is too long",
+        Rule::Counter => "a guarded counter does not add up",
     }
 }

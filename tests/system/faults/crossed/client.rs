@@ -1,0 +1,200 @@
+//! One client: acquires its lane's lock, works under it and releases it, again and again.
+
+use std::thread;
+use std::time::Duration;
+
+use testkit::Raw;
+use testkit::random::Random;
+
+use super::lanes::{Lane, MAX_TTL, Style, TTL, Upkeep};
+use super::requests::{Acquire, Requests};
+use super::stage::{Phase, Seat, Stage};
+use crate::faults::history::{MS, Outcome};
+
+/// How long a place is kept, in milliseconds: longer than any lease may be.
+const KEEP: u64 = 2 * MAX_TTL;
+
+/// How often an owner holds its lock at most.
+const MAX_COUNT: usize = 3;
+
+/// A hold, as its owner sees it.
+struct Held {
+    token: i64,
+    count: usize,
+    /// When the acquire was sent that was granted.
+    sent: u64,
+    /// When the lease ends by the client's clock.
+    deadline: u64,
+    /// The connection that asked for `WATCHDOG`.
+    watched: Option<Raw>,
+}
+
+/// The hold is gone, or its owner cannot tell.
+struct Lost;
+
+pub(super) struct Client<'a> {
+    stage: &'a Stage,
+    lane: Lane,
+    seat: usize,
+    random: Random,
+    requests: Requests<'a>,
+}
+
+impl<'a> Client<'a> {
+    pub(super) fn new(stage: &'a Stage, lane: Lane, seat: usize, random: Random) -> Self {
+        let requests = Requests::new(stage, lane, seat);
+        Self {
+            stage,
+            lane,
+            seat,
+            random,
+            requests,
+        }
+    }
+
+    pub(super) fn run(mut self) {
+        let mut id = self.stage.next_id();
+        while self.stage.phase() != Phase::Stop
+            && let Some(held) = self.acquire(id)
+        {
+            let port = self.requests.port();
+            // After a failover the server's count can be higher than the owner's.
+            let is_released = self.hold(held).is_ok() && self.requests.port() == port;
+            let steps_aside = self.seat(|seat| {
+                seat.is_pinned = false;
+                seat.steps_aside
+            });
+            while self.pause() && self.seat(|seat| seat.steps_aside) {}
+            // A client that stepped aside meets its stale record at the next primary: with a late
+            // copy of its request, or with a new request of the same owner.
+            match self.lane.style {
+                Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
+                    continue;
+                }
+                Style::Reentrant if is_released => {}
+                _ => self.requests.change_owner(),
+            }
+            id = self.stage.next_id();
+        }
+    }
+
+    /// Waits for the lock by retries, `BLOCK`, `QUEUE` or both. `None` at the end of the run.
+    fn acquire(&mut self, id: u32) -> Option<Held> {
+        let queues = self.lane.style != Style::Several && self.random.chance(50);
+        let mut acquire = Acquire {
+            id,
+            block: self.random.pick(&[None, None, Some(100), Some(400)]),
+            keep: queues.then_some(KEEP),
+            ..Acquire::default()
+        };
+        loop {
+            let sent = self.stage.clock.now();
+            if let Some(token) = self.requests.acquire(&mut acquire) {
+                // `QUEUE` excludes `WATCHDOG`, so there a renewal starts it.
+                let is_watched = self.lane.upkeep == Upkeep::Watchdog && !queues;
+                let watched = is_watched.then(|| self.requests.take_connection());
+
+                return Some(Held {
+                    token,
+                    count: 1,
+                    sent,
+                    deadline: sent + TTL * MS,
+                    watched,
+                });
+            }
+            if !self.pause() {
+                return None;
+            }
+            if queues && acquire.block.is_none() {
+                // The lock may have been granted, and not claimed yet.
+                self.requests.read_lease();
+            }
+        }
+    }
+
+    fn hold(&mut self, mut held: Held) -> Result<(), Lost> {
+        self.requests.read_lease();
+        while self.lane.upkeep == Upkeep::Watchdog && held.watched.is_none() {
+            self.check_lease(&mut held)?;
+            if succeeded(self.requests.watch(held.token))? {
+                held.watched = Some(self.requests.take_connection());
+            } else if !self.pause() {
+                return Err(Lost);
+            }
+        }
+        self.stage.note_grant(self.lane, self.seat, held.sent);
+        self.work(&mut held)?;
+        while self.pause() && self.seat(|seat| seat.is_pinned) {
+            if self.lane.upkeep == Upkeep::Active || self.stage.phase() != Phase::Change {
+                self.work(&mut held)?;
+            } else {
+                self.check_lease(&mut held)?;
+            }
+        }
+        while held.count > 0 {
+            self.check_lease(&mut held)?;
+            if succeeded(self.requests.release(held.token))? {
+                held.count -= 1;
+            } else if held.watched.is_some() || !self.pause() {
+                // Closing the connection frees a watched lock that no release can reach.
+                return Err(Lost);
+            }
+        }
+        Ok(())
+    }
+
+    /// Renews, writes under the guard, and enters or leaves an inner hold.
+    fn work(&mut self, held: &mut Held) -> Result<(), Lost> {
+        self.check_lease(held)?;
+        let sent = self.stage.clock.now();
+        if held.watched.is_none() && confirmed(self.requests.renew(held.token))? {
+            held.deadline = sent + MAX_TTL * MS;
+        }
+        confirmed(self.requests.increment(held.token))?;
+        if self.lane.style == Style::Reentrant {
+            if held.count < MAX_COUNT && self.random.chance(50) {
+                held.count += usize::from(succeeded(self.requests.reenter(held.token))?);
+            } else if held.count > 1 {
+                held.count -= usize::from(succeeded(self.requests.release(held.token))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops where the manual tells a holder to.
+    fn check_lease(&self, held: &mut Held) -> Result<(), Lost> {
+        let is_held = match &mut held.watched {
+            Some(connection) => succeeded(self.requests.ping(connection))?,
+            None => self.stage.clock.now() < held.deadline,
+        };
+        is_held.then_some(()).ok_or(Lost)
+    }
+
+    /// Ends a step, and rests to keep the load low. False at the end of the run.
+    fn pause(&mut self) -> bool {
+        self.seat(|seat| seat.steps += 1);
+        thread::park_timeout(Duration::from_millis(self.random.pick(&[5, 50, 100, 200])));
+        self.stage.phase() != Phase::Stop
+    }
+
+    fn seat<R>(&self, access: impl FnOnce(&mut Seat) -> R) -> R {
+        access(&mut self.stage.state().seats[self.lane.index][self.seat])
+    }
+}
+
+/// Whether a holder's request ran.
+fn succeeded(outcome: Outcome) -> Result<bool, Lost> {
+    match outcome {
+        Outcome::Answer(1) | Outcome::Granted(_) | Outcome::Value(_) => Ok(true),
+        Outcome::Refused => Ok(false),
+        _ => Err(Lost),
+    }
+}
+
+/// As [`succeeded`], for a request that leaves the count alone: the holder goes on without a reply.
+fn confirmed(outcome: Outcome) -> Result<bool, Lost> {
+    match outcome {
+        Outcome::Unknown => Ok(false),
+        outcome => succeeded(outcome),
+    }
+}

@@ -1,0 +1,75 @@
+//! Every way to hold a lock, crossed with every change of topology.
+//!
+//! Clients compete in [`lanes`], one for each way to hold and keep a lock. Before each change
+//! the [`stage`] waits until every lane has a holder, so every run meets every combination.
+//! The seed chooses the order of the changes, how each request waits, and what holders do.
+//!
+//! The servers have the settings of `docs/failures.md`, and the test keeps to its assumptions: a
+//! holder that is cut off counts until its lease ends, and no slot moves during a quiet time.
+//!
+//! `REDIS_LOCK_ROUNDS` says how often all changes are made. `make crossed` is a long run.
+
+mod client;
+mod cluster;
+mod lanes;
+mod replicated;
+mod requests;
+mod reshard;
+mod router;
+mod shard;
+mod stage;
+
+use std::{env, thread};
+
+use testkit::on_every_server;
+use testkit::random::Random;
+
+use self::client::Client;
+use self::cluster::Clustered;
+use self::lanes::{CLIENTS_PER_LANE, Lane};
+use self::replicated::Replicated;
+use self::stage::{Layout, Stage};
+
+/// Makes each change of a layout under load, and checks the history.
+fn cross<L: Layout>(mut layout: L, mut random: Random) {
+    let stage = &Stage::new(L::NAME, layout.port());
+    let mut changes = L::CHANGES.to_vec();
+    thread::scope(|scope| {
+        let _stop = stage.stop_on_drop();
+        for lane in Lane::all() {
+            for seat in 0..CLIENTS_PER_LANE {
+                let client = Client::new(stage, lane, seat, fork(&mut random));
+                scope.spawn(|| client.run());
+            }
+        }
+        stage.wait_for_grants(|_| true);
+        while !changes.is_empty() {
+            let change = changes.swap_remove(random.below(changes.len()));
+            stage.log(format!("{change:?}"));
+            layout.make(change, stage, &mut random);
+        }
+    });
+    requests::read_counters(stage);
+    stage.assert_no_violations();
+}
+
+/// A generator for another thread.
+fn fork(random: &mut Random) -> Random {
+    Random::from(random.below(usize::MAX) as u64)
+}
+
+on_every_server! {
+    fn every_hold_meets_every_change_of_topology(flavour) needs(replicaof, plaintext) {
+        let mut random = Random::new();
+        let rounds = env::var("REDIS_LOCK_ROUNDS")
+            .map_or(1, |rounds| rounds.parse().expect("a number in REDIS_LOCK_ROUNDS"));
+        for _ in 0..rounds {
+            let (first, second) = (fork(&mut random), fork(&mut random));
+            // Both layouts spend most of their time in quiet times, so they run side by side.
+            thread::scope(|scope| {
+                scope.spawn(|| cross(Clustered::start(flavour), first));
+                cross(Replicated::start(flavour), second);
+            });
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! A primary with two replicas. The test sends what Sentinel would, which lets it choose the moment.
+
+use std::collections::HashMap;
+
+use testkit::random::Random;
+use testkit::{Flavour, Proxy, Server};
+
+use super::shard::{Shard, good_replicas, is_primary, member, ok};
+use super::stage::{Layout, Stage, eventually};
+use crate::faults::history::MS;
+
+/// How often a change is made at most, on a machine so slow that leases end before the new primary
+/// accepts writes. Each attempt is checked.
+const ATTEMPTS: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change {
+    PlannedFailover,
+    /// The primary crashes, and its last releases and grants are lost.
+    Crash,
+    /// The same, and its successor restarts during the quiet time.
+    CrashAndRestart,
+    /// The primary keeps one replica, and goes on granting for longer than a quiet time.
+    LongPartition,
+    /// The primary keeps only clients, and refuses their writes.
+    Isolation,
+}
+
+pub(super) struct Replicated {
+    shard: Shard,
+    /// What replicas reach each server through, by the server's port.
+    proxies: HashMap<u16, Proxy>,
+}
+
+impl Layout for Replicated {
+    type Change = Change;
+    const NAME: &str = "replicas";
+    const CHANGES: &[Change] = &[
+        Change::PlannedFailover,
+        Change::Crash,
+        Change::CrashAndRestart,
+        Change::LongPartition,
+        Change::Isolation,
+    ];
+
+    fn port(&self) -> u16 {
+        self.shard.primary().port()
+    }
+
+    fn make(&mut self, change: Change, stage: &Stage, random: &mut Random) {
+        for _ in 0..ATTEMPTS {
+            let is_in_time = match change {
+                Change::PlannedFailover => return self.fail_over(stage),
+                Change::Isolation => return self.isolate(stage),
+                Change::Crash => self.crash(false, stage, random),
+                Change::CrashAndRestart => self.crash(true, stage, random),
+                Change::LongPartition => self.partition(stage),
+            };
+            if is_in_time {
+                break;
+            }
+        }
+    }
+}
+
+impl Replicated {
+    pub(super) fn start(flavour: Flavour) -> Self {
+        let mut layout = Self {
+            shard: Shard(Vec::new()),
+            proxies: HashMap::new(),
+        };
+        for _ in 0..3 {
+            let proxy = Proxy::start();
+            let server = member(flavour)
+                .config("replica-announce-port", &proxy.port().to_string())
+                .start();
+            proxy.lead_to(server.port());
+            layout.proxies.insert(server.port(), proxy);
+            layout.shard.0.push(server);
+        }
+        layout.attach(1);
+        layout.attach(2);
+        layout.shard.wait_for_replicas();
+        ok(layout.shard.primary(), "LOCK.QUIET END");
+        layout
+    }
+
+    fn proxy(&self, server: &Server) -> &Proxy {
+        &self.proxies[&server.port()]
+    }
+
+    /// Makes a server a replica of the primary.
+    fn attach(&self, index: usize) {
+        let port = self.proxy(self.shard.primary()).port();
+        ok(&self.shard.0[index], &format!("REPLICAOF 127.0.0.1 {port}"));
+    }
+
+    fn wait_until_writable(&self) {
+        eventually("a replica", || good_replicas(self.shard.primary()) > 0);
+    }
+
+    /// Makes the former primary a replica.
+    fn rejoin(&self) {
+        self.attach(2);
+        self.proxies.values().for_each(Proxy::heal);
+    }
+
+    fn fail_over(&mut self, stage: &Stage) {
+        stage.begin_change();
+        let (old, new) = (self.shard.primary(), self.shard.successor());
+        ok(
+            old,
+            &format!("FAILOVER TO 127.0.0.1 {}", self.proxy(new).port()),
+        );
+        eventually("the failover", || is_primary(new) && old.is_linked());
+        self.shard.0.rotate_left(1);
+        stage.send_all_to(self.port());
+        self.attach(1);
+        self.shard.wait_for_replicas();
+        // The manual allows this after a failover that lost nothing.
+        ok(self.shard.primary(), "LOCK.QUIET END");
+        stage.end_change();
+    }
+
+    /// Returns whether the successor accepted writes while the lost leases ran.
+    fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) -> bool {
+        stage.pin_holders();
+        let replicated = self.shard.replicate(stage);
+        for replica in self.shard.0[1..].iter().rev() {
+            self.proxy(self.shard.primary())
+                .hold_back_from(self.proxy(replica).port());
+        }
+        stage.replace_holders(random);
+        let began = stage.begin_change();
+        let crashed = self.shard.0.remove(0).kill();
+        stage.may_lose_writes_since(replicated);
+        ok(self.shard.primary(), "REPLICAOF NO ONE");
+        stage.send_all_to(self.port());
+        self.attach(1);
+        if restarts {
+            // Before or after the quiet time has begun to count.
+            if random.chance(50) {
+                self.wait_until_writable();
+            }
+            self.shard.restart_primary(stage, random);
+        }
+        self.wait_until_writable();
+        // The stale records are older than the lost grants.
+        let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
+        self.shard.0.push(crashed.start());
+        self.rejoin();
+        stage.end_change();
+        self.shard.wait_for_replicas();
+        is_in_time
+    }
+
+    /// Returns whether the successor accepted writes while the lost leases ran.
+    fn partition(&mut self, stage: &Stage) -> bool {
+        let replicated = self.shard.replicate(stage);
+        let (old, new) = (self.shard.primary(), self.shard.successor());
+        self.proxy(old)
+            .cut_off_from_all_but(&[self.proxy(&self.shard.0[2]).port()]);
+        ok(new, "REPLICAOF NO ONE");
+        stage.send_some_to(new.port());
+        let end = stage.clock.now() + new.info_number("lock", "lock_quiet_ms") * MS;
+        eventually("the length of a quiet time", || stage.clock.now() > end);
+        let began = stage.begin_change();
+        // The old primary does not notice that its replica leaves, so both accept writes.
+        self.proxy(old).cut_off_from_all_but(&[]);
+        self.shard.0.rotate_left(1);
+        self.attach(1);
+        self.wait_until_writable();
+        let is_in_time = stage.leases_still_run(began);
+        stage.let_clients_work();
+        self.rejoin();
+        stage.may_lose_writes_since(replicated);
+        stage.send_all_to(self.port());
+        stage.end_change();
+        self.shard.wait_for_replicas();
+        is_in_time
+    }
+
+    fn isolate(&mut self, stage: &Stage) {
+        stage.begin_change();
+        let replicated = self.shard.replicate(stage);
+        let (old, old_port) = (self.shard.primary(), self.port());
+        self.proxy(old).cut_off_from_all_but(&[]);
+        // The manual gives Sentinel a longer timeout than this takes.
+        eventually("the primary to refuse writes", || good_replicas(old) == 0);
+        stage.may_lose_writes_since(replicated);
+        self.shard.0.rotate_left(1);
+        ok(self.shard.primary(), "REPLICAOF NO ONE");
+        self.attach(1);
+        stage.send_all_to(self.port());
+        stage.send_some_to(old_port);
+        stage.end_change();
+        self.rejoin();
+        stage.send_all_to(self.port());
+        self.shard.wait_for_replicas();
+    }
+}

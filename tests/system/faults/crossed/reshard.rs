@@ -1,0 +1,172 @@
+//! `redis-cli --cluster reshard` while clients write under guards.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use testkit::random::Random;
+use testkit::{Cluster, Reply, on_every_server, root, wait_at_most};
+
+use super::router::Router;
+
+/// How many slots move. `redis-cli` takes the lowest of the source.
+const SLOTS: i64 = 32;
+
+/// How many locks there are in these slots. Each has two clients.
+const LOCKS: usize = 4;
+
+/// How many counters a lock guards: enough that clients meet a slot that has moved in part.
+const COUNTERS: usize = 300;
+
+/// The first value of each counter. One that is created again on the target lacks it.
+const START: i64 = 1_000_000;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The clients' shared state.
+#[derive(Default)]
+struct Load {
+    port: u16,
+    is_over: AtomicBool,
+    /// How many requests were answered `TRYAGAIN`.
+    retries: AtomicUsize,
+}
+
+impl Load {
+    /// Sends a request as a cluster client does. `None` if it is still refused when the load ends.
+    fn call(&self, router: &mut Router, request: &str) -> Option<Reply> {
+        while !self.is_over.load(Ordering::Relaxed) {
+            let reply = router.call(self.port, request).expect("a reply");
+            match reply.error_code() {
+                None => return Some(reply),
+                Some("TRYAGAIN") => {
+                    self.retries.fetch_add(1, Ordering::Relaxed);
+                }
+                Some("ASK" | "MOVED" | "CLUSTERDOWN") => {}
+                Some(_) => panic!("{request}: {reply:?}"),
+            }
+            thread::park_timeout(Duration::from_millis(2));
+        }
+        None
+    }
+
+    /// Increments a counter by a read and a write, so that a second holder would lose an update.
+    fn increment(
+        &self,
+        router: &mut Router,
+        tag: &str,
+        owner: usize,
+        counter: String,
+        written: &mut Vec<String>,
+    ) -> Option<()> {
+        let mut call = |request: String| self.call(router, &request);
+        if let Reply::Int(token) = call(format!("LOCK.ACQUIRE {tag} o{owner} 300000 BLOCK 100"))? {
+            let value = call(format!("LOCK.GUARD {tag} {token} INCRBY {counter} 0"))?.as_int();
+            assert!(value >= START, "{counter} is {value} under its guard");
+            call(format!(
+                "LOCK.GUARD {tag} {token} SET {counter} {}",
+                value + 1
+            ))?;
+            written.push(counter);
+            assert_eq!(call(format!("LOCK.RELEASE {tag} o{owner}"))?, 1);
+        }
+        Some(())
+    }
+
+    /// Runs one client, and returns the counter of each of its increments.
+    fn run(&self, tag: &str, owner: usize, mut random: Random) -> Vec<String> {
+        let (mut router, mut written) = (Router::default(), Vec::new());
+        loop {
+            let counter = format!("{tag}:{}", random.below(COUNTERS));
+            if self
+                .increment(&mut router, tag, owner, counter, &mut written)
+                .is_none()
+            {
+                return written;
+            }
+        }
+    }
+}
+
+/// Moves the slots from the first primary to the second. The error has the output of `redis-cli`.
+fn reshard(cluster: &Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    let path = cluster.nodes[0].dir().join("reshard.log");
+    let log = File::create(&path)?;
+    let found = Command::new(root().join("scripts/find-redis"))
+        .arg("cli")
+        .output()?;
+    let mut child = Command::new(str::from_utf8(&found.stdout)?.trim())
+        .args([
+            "--cluster",
+            "reshard",
+            &format!("127.0.0.1:{}", cluster.nodes[0].port()),
+        ])
+        .args([
+            "--cluster-from",
+            &cluster.ids[0],
+            "--cluster-to",
+            &cluster.ids[1],
+        ])
+        .args(["--cluster-slots", &SLOTS.to_string(), "--cluster-yes"])
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .spawn()?;
+    if wait_at_most(TIMEOUT, || child.try_wait().transpose()).is_none() {
+        child.kill()?;
+    }
+    let status = child.wait()?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("{status}\n{}", fs::read_to_string(path)?).into())
+    }
+}
+
+on_every_server! {
+    fn a_reshard_finishes_under_guarded_load(flavour) needs(plaintext) {
+        let mut random = Random::new();
+        let cluster = Cluster::start(flavour);
+        for node in &cluster.nodes {
+            // `redis-cli` gives up if a busy machine makes a node look dead.
+            assert_eq!(node.call("CONFIG SET cluster-node-timeout 60000"), "OK");
+        }
+        let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+        let tags: Vec<String> = (0..u16::MAX)
+            .map(|number| format!("{{bank{number}}}"))
+            .filter(|tag| cluster.slot_of(tag).0 < SLOTS)
+            .take(LOCKS)
+            .collect();
+        let mut expected: BTreeMap<String, i64> = tags
+            .iter()
+            .flat_map(|tag| (0..COUNTERS).map(move |number| (format!("{tag}:{number}"), START)))
+            .collect();
+        source.raw().pipeline(expected.keys().map(|counter| format!("SET {counter} {START}")));
+
+        let load = &Load { port: source.port(), ..Load::default() };
+        thread::scope(|scope| {
+            let mut clients = Vec::new();
+            for (owner, tag) in tags.iter().chain(&tags).enumerate() {
+                let random = Random::from(random.below(usize::MAX) as u64);
+                clients.push(scope.spawn(move || load.run(tag, owner, random)));
+            }
+            let result = reshard(&cluster);
+            load.is_over.store(true, Ordering::Relaxed);
+            result.unwrap_or_else(|error| panic!("redis-cli --cluster reshard: {error}"));
+            for counter in clients.into_iter().flat_map(|client| client.join().unwrap()) {
+                *expected.get_mut(&counter).unwrap() += 1;
+            }
+        });
+
+        assert!(load.retries.load(Ordering::Relaxed) > 0, "no guard met a slot on its way");
+        assert!(expected.values().any(|value| *value > START), "no guarded write");
+        assert_eq!(source.dbsize(), 0);
+        let values = target.raw().pipeline(expected.keys().map(|counter| format!("GET {counter}")));
+        for ((counter, expected), value) in expected.iter().zip(values) {
+            assert_eq!(value.as_text(), expected.to_string(), "{counter}");
+        }
+    }
+}

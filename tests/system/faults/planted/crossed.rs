@@ -1,0 +1,240 @@
+//! Violations of the rules for lost writes, `TOKEN`, `WATCHDOG`, leases and counters.
+
+use super::{Script, TTL, script};
+use crate::faults::check::Rule;
+use crate::faults::history::{Kind, Loss, MS, NEVER, Outcome};
+
+const MAX_TTL: u64 = 2 * TTL;
+
+/// All of these requests are those of owner 1.
+impl Script {
+    fn loss(&mut self, from: u64, to: u64) -> &mut Self {
+        self.0.losses.push(Loss {
+            from: from * MS,
+            to: to * MS,
+        });
+        self
+    }
+
+    fn at(&mut self, at: u64, kind: Kind, outcome: Outcome) -> &mut Self {
+        let returned = if outcome == Outcome::Unknown {
+            NEVER
+        } else {
+            at + 1
+        };
+        self.op(1, kind, (at, returned), outcome)
+    }
+
+    fn reenter(&mut self, at: u64, outcome: Outcome) -> &mut Self {
+        self.at(at, Kind::Reenter { ttl: TTL }, outcome)
+    }
+
+    fn claim(&mut self, at: u64, is_inherited: bool) -> &mut Self {
+        let ttl = TTL;
+        self.at(at, Kind::Claim { ttl, is_inherited }, Outcome::Answer(1))
+    }
+
+    fn increment(&mut self, at: u64, value: i64) -> &mut Self {
+        self.at(at, Kind::Increment, Outcome::Value(value))
+    }
+
+    fn counter(&mut self, at: u64, value: i64) -> &mut Self {
+        self.at(at, Kind::ReadCounter, Outcome::Value(value))
+    }
+
+    fn lease(&mut self, at: u64, left: i64) -> &mut Self {
+        self.at(
+            at,
+            Kind::ReadLease { max_ttl: MAX_TTL },
+            Outcome::Value(left),
+        )
+    }
+}
+
+/// Owner 1 has held the lock since 0 ms, under the token 10.
+fn held() -> Script {
+    let mut script = script();
+    script.alone(1, 0, 10);
+    script
+}
+
+#[test]
+fn a_lost_grant_counts_until_its_lease_ends_or_its_owner_is_told() {
+    assert_eq!(held().loss(0, 5).alone(2, 20, 11).rules(), [Rule::Overlap]);
+    assert_eq!(held().loss(0, 5).alone(2, TTL, 11).rules(), []);
+    assert_eq!(
+        held()
+            .loss(0, 5)
+            .renew(1, TTL, 10, -1)
+            .alone(2, 20, 11)
+            .rules(),
+        []
+    );
+}
+
+#[test]
+fn a_failover_loses_only_what_was_not_replicated() {
+    assert_eq!(held().loss(3, 5).release(1, 10, -1).rules(), [Rule::Lost]);
+    let mut found_again = held();
+    found_again
+        .loss(0, 5)
+        .renew(1, TTL, 10, 1)
+        .release(1, 20, -1);
+    assert_eq!(found_again.rules(), [Rule::Lost]);
+    let after_lost_renewal = |at| {
+        held()
+            .loss(400, 600)
+            .renew(1, TTL, 500, 1)
+            .release(1, at, -1)
+            .rules()
+    };
+    assert_eq!(after_lost_renewal(TTL - 10), [Rule::Lost]);
+    assert_eq!(after_lost_renewal(TTL), []);
+}
+
+#[test]
+fn a_former_owner_reenters_its_stale_record() {
+    let asks_again = |at, token| {
+        held()
+            .loss(3, 10)
+            .release(1, 4, 1)
+            .alone(2, 6, 11)
+            .again(1, at, token)
+            .rules()
+    };
+    assert_eq!(asks_again(20, 10), [Rule::Overlap, Rule::Token]);
+    assert_eq!(asks_again(2 * TTL, 12), []);
+}
+
+#[test]
+fn only_a_lost_reentry_frees_a_lock_one_release_early() {
+    let reenters_at = |times: &[u64]| {
+        let mut script = held();
+        for at in times {
+            script.reenter(*at, Outcome::Granted(10));
+        }
+        script
+            .loss(10, 20)
+            .release(1, 30, 1)
+            .alone(2, 40, 11)
+            .rules()
+    };
+    assert_eq!(reenters_at(&[15]), []);
+    for times in [&[5][..], &[25], &[5, 15]] {
+        assert_eq!(reenters_at(times), [Rule::Overlap]);
+    }
+    let mut unreleased = held();
+    unreleased
+        .loss(10, 20)
+        .reenter(15, Outcome::Granted(10))
+        .alone(2, 40, 11);
+    assert_eq!(unreleased.rules(), [Rule::Overlap]);
+}
+
+#[test]
+fn a_reentry_by_token_that_grants_or_misses_its_hold() {
+    assert_eq!(
+        held().reenter(2 * TTL, Outcome::Granted(11)).rules(),
+        [Rule::Token]
+    );
+    assert_eq!(
+        script().reenter(5, Outcome::Granted(10)).rules(),
+        [Rule::Token]
+    );
+    assert_eq!(held().reenter(5, Outcome::Answer(0)).rules(), [Rule::Lost]);
+    assert_eq!(held().reenter(2 * TTL, Outcome::Answer(0)).rules(), []);
+}
+
+#[test]
+fn a_watchdog_that_ends_while_its_connection_is_open() {
+    let ping = |outcome| {
+        held()
+            .alone(2, 2 * TTL, 11)
+            .at(3 * TTL, Kind::Ping, outcome)
+            .rules()
+    };
+    assert_eq!(ping(Outcome::Answer(1)), [Rule::Overlap]);
+    assert_eq!(ping(Outcome::Unknown), []);
+}
+
+#[test]
+fn a_claim_that_does_not_start_the_lease_anew() {
+    let next_at = |at| held().claim(500, false).alone(2, at, 11).rules();
+    assert_eq!(next_at(TTL + 100), [Rule::Overlap]);
+    assert_eq!(next_at(TTL + 500), []);
+}
+
+#[test]
+fn a_lease_that_is_too_long() {
+    assert_eq!(script().lease(5, 2_000).rules(), []);
+    assert_eq!(script().lease(5, 2_010).rules(), [Rule::Lease]);
+    assert_eq!(script().lease(5, -1).rules(), [Rule::Lease]);
+    assert_eq!(held().lease(5, 1_000).rules(), []);
+    assert_eq!(
+        held().claim(2, false).lease(5, 2_000).rules(),
+        [Rule::Lease]
+    );
+    assert_eq!(held().claim(2, true).lease(5, 2_000).rules(), []);
+    assert_eq!(held().claim(2, true).lease(5, 2_010).rules(), [Rule::Lease]);
+    assert_eq!(held().lease(5, 1_010).rules(), [Rule::Lease]);
+    assert_eq!(held().renew(1, MAX_TTL, 2, 1).lease(5, 2_000).rules(), []);
+    assert_eq!(held().loss(0, 3).lease(5, 2_000).rules(), []);
+    assert_eq!(held().loss(0, 3).lease(5, 2_010).rules(), [Rule::Lease]);
+}
+
+#[test]
+fn a_counter_that_does_not_add_up() {
+    let second = |value| held().increment(2, 1).increment(4, value).rules();
+    assert_eq!(second(1), [Rule::Counter]);
+    assert_eq!(second(2), []);
+    assert_eq!(second(3), [Rule::Counter]);
+    let at_once = |value| {
+        held()
+            .increment(2, 1)
+            .increment(2, value)
+            .counter(9, value)
+            .rules()
+    };
+    assert_eq!(at_once(1), [Rule::Counter]);
+    assert_eq!(at_once(2), []);
+}
+
+#[test]
+fn an_increment_without_a_reply_may_count_and_a_refused_one_may_not() {
+    let ends_at = |outcome, value| {
+        held()
+            .at(2, Kind::Increment, outcome)
+            .counter(9, value)
+            .rules()
+    };
+    assert_eq!(ends_at(Outcome::Unknown, 0), []);
+    assert_eq!(ends_at(Outcome::Unknown, 1), []);
+    assert_eq!(ends_at(Outcome::Unknown, 2), [Rule::Counter]);
+    assert_eq!(ends_at(Outcome::Refused, 1), [Rule::Counter]);
+}
+
+#[test]
+fn a_failover_loses_only_its_own_increments() {
+    let reads = |first, second| {
+        let mut script = held();
+        script.increment(2, 1).loss(5, 9).increment(6, 2);
+        script.counter(10, first).counter(12, second).rules()
+    };
+    assert_eq!(reads(1, 1), []);
+    assert_eq!(reads(2, 2), []);
+    assert_eq!(reads(0, 0), [Rule::Counter; 2]);
+    assert_eq!(reads(2, 1), [Rule::Counter]);
+    assert_eq!(reads(1, 2), [Rule::Counter]);
+}
+
+#[test]
+fn a_guarded_write_without_the_lock() {
+    assert_eq!(
+        held().release(1, 2, 1).increment(4, 1).rules(),
+        [Rule::Balance]
+    );
+    assert_eq!(
+        held().alone(2, TTL, 11).increment(TTL + 5, 1).rules(),
+        [Rule::Overlap]
+    );
+}
