@@ -774,3 +774,28 @@ fn a_copy_of_a_release_that_ends_the_next_hold_is_found() {
     script.look(&[], false);
     script.finds(Some(Rule::Lost));
 }
+
+#[test]
+fn a_second_claim_that_shortens_the_lease_is_found() {
+    for (was_claimed, expected) in [(false, None), (true, Some(Rule::Lease))] {
+        let mut script = Script::new();
+        script.take("a", &[0], Mode::Exclusive);
+        let asked = script.question("b", 1, 5 * TTL);
+        let token = script.mint();
+        script.release_and("a", &[0], |script| {
+            script.write(asked, &[0], token, script.now + 5 * TTL);
+        });
+        if was_claimed {
+            let first = script.question("b", 1, 5 * TTL);
+            script.told(first, Outcome::Granted(token));
+        }
+        let claim = script.op("b", &[0], script.history.ops[asked].kind);
+        script.history.ops[claim].request = Some(1);
+        let deadline = script.now + TTL;
+        script.event(What::KeyDeadline { key: 0, deadline });
+        script.event(What::Ended(claim));
+        script.told(claim, Outcome::Granted(token));
+        script.look(&[], false);
+        script.finds(expected);
+    }
+}

@@ -282,9 +282,18 @@ impl Checker<'_> {
                 let Kind::Acquire { ttl, keep, .. } = copy.kind else {
                     return false;
                 };
-                Some(began) == last && deadline >= hold.deadline && is_from_now(ttl)
+                let is_allowed = deadline >= hold.deadline
+                    || keep.is_some() && !self.was_told(hold.token, began);
+                Some(began) == last && is_allowed && is_from_now(ttl)
                     || copy.outcome == Outcome::Gone && keep.is_some_and(is_from_now)
             })
+    }
+
+    /// Whether a copy that arrived before an event was answered with this token. Only the first claim of a kept place
+    /// may shorten its lease.
+    fn was_told(&self, token: i64, before: usize) -> bool {
+        let mut told = self.grants[&token].told.iter();
+        told.any(|op| self.began[*op] < Some(before))
     }
 
     /// A request is granted: it was not over, and its lease is not longer than anybody asked for.
