@@ -491,4 +491,24 @@ on_every_server! {
         wait_until("the memory to be freed", || used_memory() <= before + 64 * 1024);
         unload(&server);
     }
+
+    /// The random history meets this race only on a busy machine. A pipeline wins it every time.
+    fn a_grant_that_reached_nobody_closes_no_cycle(flavour) {
+        let server = Server::start(flavour);
+        let (mut alice, mut bob) = (server.raw(), server.raw());
+        let id = alice.id();
+        assert!(server.call(("LOCK.ACQUIRE", "{k}0", "carol", LONG)).as_int() > 0);
+        assert!(bob.call(("LOCK.ACQUIRE", "{k}1", "bob", LONG)).as_int() > 0);
+        alice.send_all([
+            format!("LOCK.ACQUIRE {{k}}0 alice {LONG} BLOCK 0"),
+            format!("LOCK.ACQUIRE {{k}}1 alice {LONG} BLOCK 1"),
+        ]);
+        server.wait_for_blocked(1);
+        bob.send(format!("LOCK.ACQUIRE {{k}}0 bob {LONG} BLOCK 0"));
+        server.wait_for_blocked(2);
+        server.raw().pipeline(["LOCK.RELEASE {k}0 carol", &format!("CLIENT UNBLOCK {id} ERROR")]);
+        assert_eq!(alice.read().error_code(), Some("UNBLOCKED"));
+        assert_eq!(alice.read(), Reply::NilBulk);
+        assert!(bob.read().as_int() > 0);
+    }
 }
