@@ -12,18 +12,51 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  all:
-    name: Everything that a change must pass
+  stages:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, test, modes, upgrade, fuzz, clients, benchmarks, package]
     runs-on: ubuntu-24.04
+    timeout-minutes: 45
     permissions: {contents: read}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # An upgrade begins at the last version.
+          # The upgrade tests build earlier releases.
           fetch-depth: 0
-      - run: .ci/run
-      - run: make test-upgrade
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        id: servers
+        with:
+          path: .servers
+          key: servers-${{ hashFiles('tools/servers.toml', 'scripts/fetch-servers') }}
+      # Debian's servers come through the apt of a Debian, and then run on any Linux.
+      - if: steps.servers.outputs.cache-hit != 'true'
+        run: |
+          docker run --rm --user "$(id -u)" --volume "$PWD:/source" python:3.13-slim-trixie /source/scripts/fetch-servers
+          scripts/fetch-servers --strict
+      - id: rust
+        run: echo "version=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.m2
+            ~/.npm
+            ~/go/pkg/mod
+            .tools
+            target
+          key: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'scripts/install-deps', 'clients/conformance/packages/*') }}
+          restore-keys: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-
+      - run: .ci/run "$STAGE"
+        env:
+          STAGE: ${{ matrix.stage }}
+          CARGO_INCREMENTAL: "0"
 
   packages:
     name: Packages for ${{ matrix.name }}
