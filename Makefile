@@ -16,7 +16,7 @@ on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 .PHONY: help run quorum build top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
 
 help: ## List what can be made
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: ## Build the module, start a server with it and play a short tour on it
 	scripts/install-deps
@@ -80,9 +80,10 @@ advisories: ## Look whether faults are known in what the module is built from
 	scripts/install-deps --lint
 	.tools/cargo-deny --locked check advisories
 
+# STRICT=1 fails if a server of the list cannot be fetched.
 servers: ## Fetch the servers that the tests run against
 	scripts/install-deps --test
-	scripts/fetch-servers
+	scripts/fetch-servers $(if $(STRICT),--strict)
 
 # REDIS_LOCK_OPERATIONS says for how long, for all servers and for some ("100000
 # valkey-9.1=1000000"), REDIS_LOCK_SEED repeats the choices of a run, and REDIS_LOCK_RESULTS names
@@ -121,20 +122,21 @@ soak: servers ## Run ten million operations on each server and see that memory i
 	cargo build --release --locked
 	python3 benches/run.py soak --server all
 
-# The tests of faults and random commands set their servers up themselves.
-WORKLOADS := system -k history:: -k cluster::a_ -k failover::
+# What runs in each mode: all but faults and random commands, which set up their servers themselves.
+IN_MODES := server system -k '^(?!faults::|random_commands::)'
 
 test-replicas: servers ## Run the tests of one server with a replica beside each server
-	scripts/test server $(call on,redis-8.8) --mode replicas
-	scripts/test $(WORKLOADS) $(call on,redis-8.8) --mode replicas
+	scripts/test docs top $(IN_MODES) $(call on,redis-8.8) --mode replicas
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
+# A new cluster waits two seconds before it serves, so many of those tests can run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
 test-configurations: servers ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
-	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test server $(call on,redis-8.8) --mode io-threads --mode neighbour
-	scripts/test server $(call on,redis-7.0) --mode tls
-	scripts/test server $(call on,valkey-9.1) --mode cluster --threads 16
+	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour
+	scripts/test $(IN_MODES) $(call on,redis-7.0) --mode tls
+	scripts/test $(IN_MODES) $(call on,valkey-9.1) --mode cluster --threads 24
 
+# This server allocates with libc, so that valgrind sees each allocation for itself.
 valgrind: servers ## Run the tests of one server under valgrind
 	scripts/install-deps --valgrind
 	scripts/fetch-servers valkey-9.1.2
@@ -187,6 +189,7 @@ test-package: ## Install and try what make package made for this machine
 
 test-oldest: servers ## Load the tarball in a Debian 11 and take a lock there, as root
 	scripts/install-deps --package
+	scripts/fetch-servers valkey-9.1.2
 	scripts/test-oldest dist/redis-lock-*-$(shell uname -m)-unknown-linux-gnu.tar.gz .servers/valkey-9.1.2/valkey-server
 
 # The module of a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.

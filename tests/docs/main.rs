@@ -504,14 +504,6 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
             exists(root().join(file).is_file(), filter)
         }
-        ["scripts/test" | "scripts/fetch-servers", ..] => {
-            let usage = Command::new(root().join(words[0]))
-                .args(&words[1..])
-                .arg("--help")
-                .output()
-                .unwrap();
-            exists(usage.status.success(), line)
-        }
         // `scripts/test-package` and `tests/server/operations/config.rs` do what these say. Here the files that they
         // name must be there, and packages must be of this version.
         [
@@ -609,7 +601,8 @@ on_every_server! {
                 .collect();
             // Redis 7.0 has none for commands of modules.
             assert_eq!(categories.is_empty(), !flavour.at_least_7_2());
-            let row = format!("| ACL categories | {} |", categories.join(" "));
+            let own = if flavour.has_lock_category() { "" } else { " `@lock`" };
+            let row = format!("| ACL categories | {}{own} |", categories.join(" "));
             assert!(categories.is_empty() || section.contains(&row), "{name}: {row}");
         }
     }

@@ -316,8 +316,10 @@ impl Described {
             ..
         } = self;
         // A module can say so only from 7.2 on.
-        let categories = if flavour.at_least_7_2() {
+        let categories = if flavour.has_lock_category() {
             self.categories
+        } else if flavour.at_least_7_2() {
+            self.categories.trim_end_matches(" @lock")
         } else {
             ""
         };

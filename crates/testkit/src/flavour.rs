@@ -98,6 +98,20 @@ impl Flavour {
         !self.is_redis() || self.at_least("redis-7.2")
     }
 
+    /// Whether a module can add an ACL category, here `@lock`.
+    pub fn has_lock_category(self) -> bool {
+        !self.is_redis() || self.at_least("redis-7.4")
+    }
+
+    /// The command that lists `@lock`. Before Redis 8, `ACL CAT` omits the commands of modules.
+    pub fn list_lock_category(self) -> &'static str {
+        if self.is("redis-7.4") {
+            "COMMAND LIST FILTERBY ACLCAT lock"
+        } else {
+            "ACL CAT lock"
+        }
+    }
+
     /// Whether it leaves a client in the database of an event that a module is told of (valkey#4024).
     /// There the module is told when a key goes away or is written over, and not of its deadline.
     pub fn misleads_clients(self) -> bool {

@@ -140,8 +140,8 @@ on_every_server! {
         }
         let count = |server: &Server| sorted(&server.call("COMMAND LIST")).len();
         assert_eq!(count(&server), count(&bare) + COMMANDS.len());
-        if flavour.at_least_7_2() {
-            assert_eq!(sorted(&server.call("ACL CAT lock")), names);
+        if flavour.has_lock_category() {
+            assert_eq!(sorted(&server.call(flavour.list_lock_category())), names);
         }
     }
 
@@ -185,7 +185,7 @@ on_every_server! {
         let names: Vec<String> =
             COMMANDS.iter().map(|command| format!("+{}", command.name.to_lowercase())).collect();
         let by_name = names.join(" ");
-        let rules = if flavour.at_least_7_2() { "+@lock" } else { by_name.as_str() };
+        let rules = if flavour.has_lock_category() { "+@lock" } else { by_name.as_str() };
         for rules in [rules, &by_name] {
             let mut client = user(&server, &format!("~lock:* {rules}"));
             for command in COMMANDS {

@@ -14,7 +14,7 @@ use testkit::{Flavour, Quorum, Raw, Reply, Server, ToWords, Words, on_every_serv
 /// The right to all commands of the module: by its category, or one by one where a server has no
 /// categories of modules.
 fn may_lock(flavour: Flavour) -> String {
-    if flavour.at_least_7_2() {
+    if flavour.has_lock_category() {
         return "+@lock".to_owned();
     }
     let names = COMMANDS

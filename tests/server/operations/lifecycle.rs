@@ -37,10 +37,10 @@ fn listed(server: &Server) -> Reply {
         .clone()
 }
 
-/// The commands of the ACL category of the module, in order. Redis 7.0 has no such categories.
+/// The commands of the ACL category of the module, in order. Redis before 7.4 has no such categories.
 fn category(server: &Server) -> Vec<String> {
-    let reply = server.call("ACL CAT lock");
-    if server.flavour().at_least_7_2() {
+    let reply = server.call(server.flavour().list_lock_category());
+    if server.flavour().has_lock_category() {
         let mut commands: Vec<String> = reply
             .items()
             .iter()
@@ -143,7 +143,7 @@ on_every_server! {
     /// As in the ACL file of a server that is upgraded: nobody edits it for that.
     fn permissions_outlive_the_module(flavour) {
         let server = Server::start(flavour);
-        let allowed = if flavour.at_least_7_2() { "+@lock" } else { "+lock.acquire" };
+        let allowed = if flavour.has_lock_category() { "+@lock" } else { "+lock.acquire" };
         server.call(format!("ACL SETUSER worker on nopass ~lock:* -@all {allowed}"));
         for round in 1..=2 {
             let mut worker = server.raw();

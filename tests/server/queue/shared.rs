@@ -31,9 +31,12 @@ fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
     let own = members.get(format!("t:{owner}").as_bytes());
     assert_eq!(own, Some(&-token), "{owner}, {members:?}");
     // The lease counts from the grant and not from the request.
-    assert_eq!(
-        members[format!("o:{owner}").as_bytes()],
-        token / 1_000 + LONG
+    let began = members[format!("o:{owner}").as_bytes()] - LONG;
+    // Shares that are granted in one step get consecutive tokens, which may cross a millisecond.
+    let earliest = token - i64::try_from(members.len()).unwrap();
+    assert!(
+        [earliest / 1_000, token / 1_000].contains(&began),
+        "{owner}, {members:?}"
     );
     assert_expires_with_the_last(server);
     token
@@ -284,8 +287,11 @@ on_every_server! {
             let mut client = server.raw();
             client.call(("SELECT", db));
             holder.call("LOCK.ACQUIRE k a 100000 LIMIT 2");
-            holder.call("LOCK.ACQUIRE k b 20 LIMIT 2");
-            let token = client.call("LOCK.ACQUIRE k c 100000 LIMIT 2 BLOCK 0").as_int();
+            holder.call("LOCK.ACQUIRE k b 100000 LIMIT 2");
+            client.send("LOCK.ACQUIRE k c 100000 LIMIT 2 BLOCK 0");
+            server.wait_for_blocked(1);
+            assert_eq!(holder.call("LOCK.RENEW k b 20"), 1);
+            let token = client.read().as_int();
             assert_eq!(holder.call("ZSCORE k t:c"), format!("-{token}").as_str());
             assert!(holder.call("LOCK.ACQUIRE k d 1 LIMIT 2").is_nil());
             let count = holder.call("ZCARD k");
@@ -299,17 +305,19 @@ on_every_server! {
     /// The key has no TTL then, and each share goes on having its deadline.
     fn shares_expire_in_a_key_that_was_made_to_persist(flavour) {
         let server = Server::start(flavour);
-        // 20 ms, or more where servers run slowly: the client has to come to wait before.
+        // 20 ms, or more where servers run slowly: the key has to persist before.
         let brief = deadline().as_millis() / 500;
-        let shared = |owner, ttl| format!("LOCK.ACQUIRE k {owner} {ttl} SHARED");
+        let shared = |owner| format!("LOCK.ACQUIRE k {owner} {LONG} SHARED");
+        let shorten = |(owner, ttl)| format!("LOCK.RENEW k {owner} {ttl}");
         for mode in ["", "LIMIT 1", "SHARED"] {
             let writer = (mode == "SHARED").then(|| {
-                server.call(shared("x", 2 * brief));
+                server.call(shared("x"));
                 waiter(&server, "w", "")
             });
-            server.raw().pipeline([shared("a", 2 * brief), shared("b", brief)]);
+            server.raw().pipeline([shared("a"), shared("b")]);
             let mut client = waiter(&server, "c", mode);
-            server.call("PERSIST k");
+            let renewals = [("x", 2 * brief), ("a", 2 * brief), ("b", brief)].map(shorten);
+            server.raw().pipeline(renewals.into_iter().chain(["PERSIST k".to_owned()]));
             if let Some(mut writer) = writer {
                 assert!(writer.read().as_int() > 0);
                 release(&server, "w");

@@ -301,12 +301,18 @@ on_every_server! {
         assert_eq!(seen, ["lock.released", "zrem", "zadd", "lock.handover"]);
         // Lapsed.
         let mut client = waiter(&server, "LOCK.ACQUIRE k d 100000 BLOCK 0 LIMIT 2");
-        server.call("LOCK.RENEW k c 20");
+        // The expiry may follow the renewal at once, so a first renewal shows how much to skip.
         onlooker.skip();
+        server.call("LOCK.RENEW k c 50000");
+        let renewal_writes = onlooker.stream.writes(&server).len();
+        let renewal_events = onlooker.events.so_far().len();
+        server.call("LOCK.RENEW k c 20");
         assert!(client.read().as_int() > 0);
         let writes = ["ZREM k t:c o:c", "ZADD k $o:d o:d $t:d t:d"];
         let events = ["zrem", "lock.expired", "zadd", "lock.handover"];
-        onlooker.saw(&writes, &events, "expired");
+        let writes = in_transaction(writes.map(|write| fill(&server, write)).into());
+        assert_eq!(shown(&onlooker.stream.writes(&server))[renewal_writes..], writes);
+        assert_eq!(names(&onlooker.events.so_far())[renewal_events..], events);
         replica.wait_in_sync_with(&server);
         assert_eq!(replica.snapshot(), server.snapshot());
     }
