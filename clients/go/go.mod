@@ -1,11 +1,12 @@
-module redislock
+// The domain is reserved, and stands in until the project has a public address.
+module redis-lock.invalid/redis-lock.git/clients/go
 
-go 1.26.0
+// These are the oldest versions that work. Raising one raises it in every application.
+go 1.22
 
-require github.com/redis/go-redis/v9 v9.24.1
+require github.com/redis/go-redis/v9 v9.0.5
 
 require (
-	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	github.com/cespare/xxhash/v2 v2.2.0 // indirect
+	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f // indirect
 )

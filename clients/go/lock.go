@@ -2,48 +2,29 @@ package redislock
 
 import (
 	"context"
-	"errors"
-	"sync"
-	"time"
+	"fmt"
 )
-
-var errReleased = errors.New("redislock: lock was released")
 
 // A Lock is held until [Lock.Release], unless it is lost. It is safe for concurrent use.
 type Lock struct {
-	request *request
-	token   int64
-
-	// The lease ends with ErrLost or errReleased, and the context of the work with the lease.
-	lease context.Context
-	end   context.CancelCauseFunc
-	work  context.Context
-
-	mu       sync.Mutex
-	released bool // Release was called.
-	renewal  *time.Timer
-	expiry   *time.Timer
+	locks   *Locks // Keeps the session shared.
+	lease   *lease
+	work    context.Context
+	endWork context.CancelCauseFunc
 }
 
-func newLock(r *request, token int64, asked time.Time) *Lock {
-	l := &Lock{request: r, token: token}
-	var endLease, endWork context.CancelCauseFunc
-	l.lease, endLease = context.WithCancelCause(r.sending)
-	l.work, endWork = context.WithCancelCause(r.ctx)
-	l.end = func(cause error) {
-		endLease(cause)
-		endWork(cause)
-	}
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.renewal = time.AfterFunc(time.Until(asked.Add(r.ttl/3)), l.renew)
-	l.expiry = time.AfterFunc(time.Until(asked.Add(r.ttl)), func() { l.end(ErrLost) })
-	return l
+func newLock(ctx context.Context, locks *Locks, g grant) *Lock {
+	work, endWork := context.WithCancelCause(ctx)
+	lease := newLease(ctx, locks.session, g, endWork)
+	lease.scheduleRenewal()
+	return &Lock{locks: locks, lease: lease, work: workContext{work, lease}, endWork: endWork}
 }
 
 // Token returns the fencing token: it is higher than that of every holder before.
-func (l *Lock) Token() int64 { return l.token }
+func (l *Lock) Token() int64 { return l.lease.grant.token }
+
+// Held reports whether the lock is neither released nor lost. It reads the clock, and sends nothing.
+func (l *Lock) Held() bool { return l.lease.state() == nil }
 
 // Context returns the context for the work under the lock. It is cancelled when the lock is lost, with
 // [ErrLost] as its cause, when the lock is released, and with the context that Acquire got.
@@ -54,65 +35,68 @@ func (l *Lock) Context() context.Context { return l.work }
 // Call it in any case, and with any context: the lock is released even if ctx is done already. If the server
 // cannot be reached, Release tries again until the lease or ctx ends, and in the background after that.
 func (l *Lock) Release(ctx context.Context) error {
-	l.mu.Lock()
-	isFirst := !l.released
-	l.released = true
-	l.renewal.Stop()
-	l.mu.Unlock()
-
-	if isFirst && l.release() != nil {
-		go retry(l.lease, l.release)
-	}
-	if l.lease.Err() == nil {
+	defer l.endWork(errReleased) // A later loss is of no concern to the work.
+	wasHeld, wasCancelled := l.Held(), ctx.Err() != nil
+	released := l.lease.release()
+	switch {
+	case !wasHeld:
+		sleep(context.Background(), cancellationGrace, released)
+	case wasCancelled:
+		sleep(context.Background(), grace, l.lease.ended)
+	default:
 		select {
-		case <-l.lease.Done():
+		case <-l.lease.ended:
 		case <-ctx.Done():
-			return ctx.Err()
+			sleep(context.Background(), cancellationGrace, l.lease.ended)
 		}
 	}
-	if err := context.Cause(l.lease); err != errReleased {
+	outcome := l.lease.state()
+	switch outcome {
+	case nil:
+		return withCause(ctx.Err(), l.locks.session.transport.cause(l.lease.grant.key))
+	case errReleased:
+		return nil
+	case ErrLost:
+		l.lease.logLoss() // The program may end next.
+	}
+	return outcome
+}
+
+// withCause adds to the error of a context why the server was out of reach.
+func withCause(err, cause error) error {
+	if cause == nil {
 		return err
 	}
-	return nil
+	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// release asks the server once. An answer ends the lease; an error is that there is none.
-func (l *Lock) release() error {
-	held, err := l.send("LOCK.RELEASE")
-	switch {
-	case isPassing(err):
-		return err
-	case err != nil:
-		l.end(err)
-	case held == 1:
-		l.end(errReleased)
-	default:
-		l.end(ErrLost)
+// A workContext reads the clock whenever it is asked. After a pause of the process, the work may run before any timer.
+type workContext struct {
+	context.Context
+	lease *lease
+}
+
+// No context has a value for readClocks, so looking for one reaches the contexts of all outer locks.
+type readClocks struct{}
+
+func (c workContext) Err() error {
+	c.Value(readClocks{})
+	return c.Context.Err()
+}
+
+func (c workContext) Done() <-chan struct{} {
+	c.Value(readClocks{})
+	return c.Context.Done()
+}
+
+// Value is how [context.Cause] asks.
+func (c workContext) Value(key any) any {
+	c.lease.state()
+	if key != (readClocks{}) {
+		c.Context.Value(readClocks{})
 	}
-	l.expiry.Stop()
-	return nil
+	return c.Context.Value(key)
 }
 
-func (l *Lock) renew() {
-	ttl := l.request.ttl
-	sent := time.Now()
-	held, err := l.send("LOCK.RENEW", ttl.Milliseconds())
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch {
-	case l.released || l.lease.Err() != nil:
-	case err != nil:
-		l.renewal.Reset(max(ttl/10, 50*time.Millisecond))
-	case held == 1:
-		l.renewal.Reset(time.Until(sent.Add(ttl / 3)))
-		l.expiry.Reset(time.Until(sent.Add(ttl)))
-	default:
-		l.end(ErrLost)
-	}
-}
-
-func (l *Lock) send(command string, words ...any) (int64, error) {
-	r := l.request
-	all := append([]any{command, r.key, r.owner}, words...)
-	return r.locks.client.Do(r.sending, append(all, "TOKEN", l.token)...).Int64()
-}
+// String keeps fmt from reading the lease without its mutex.
+func (c workContext) String() string { return fmt.Sprint(c.Context) }

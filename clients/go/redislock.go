@@ -8,15 +8,10 @@ package redislock
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math"
-	"os"
-	"time"
+	"sync"
 
 	"github.com/redis/go-redis/v9"
 )
-
-var hostname, _ = os.Hostname()
 
 // Why a lock was not granted, or is not held any more, for [errors.Is].
 var (
@@ -28,93 +23,117 @@ var (
 	ErrDeadlock = errors.New("redislock: deadlock")
 	// ErrQueueFull: the server lets nobody else wait.
 	ErrQueueFull = errors.New("redislock: queue is full")
-)
-
-const (
-	forever = time.Duration(math.MaxInt64)
-	// How long the last question of a caller whose time is over may take.
-	lastAnswer = 5 * time.Second
-	// How long a caller who cancels waits until the server knows.
-	withdrawal = 250 * time.Millisecond
+	// ErrClosed: [Locks.Close] was called. A closed Redis client gives [redis.ErrClosed].
+	ErrClosed = errors.New("redislock: closed")
 )
 
 // Locks acquires locks over one client. It is safe for concurrent use.
 type Locks struct {
-	client redis.UniversalClient
-	inbox  *inbox
+	session *session
+
+	mu       sync.Mutex
+	isClosed bool
+	calls    map[*call]struct{}
 }
 
-// New returns the locks of a client. Share them like the client: when a lock is contended for the
-// first time, they open a connection for messages, which closes with the client.
+// A call of Acquire lasts until it has the lock, or has left nothing on the server.
+type call struct {
+	cancel context.CancelCauseFunc
+	done   chan struct{}
+}
+
+// New returns the locks of a client. They borrow connections from its pool, and open one for notifications while
+// somebody waits.
 func New(client redis.UniversalClient) *Locks {
-	return &Locks{client: client, inbox: newInbox(client)}
-}
-
-// An Option changes how Acquire asks for a lock.
-type Option func(*request)
-
-// TTL sets the lease, 30 seconds by default. It is renewed until the release, so others wait for this
-// long only after a crash.
-func TTL(ttl time.Duration) Option {
-	return func(r *request) { r.ttl = ttl }
-}
-
-// Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.
-func Wait(wait time.Duration) Option {
-	return func(r *request) { r.wait = wait }
-}
-
-// Keep sets for how long the server keeps the place in the queue of a process that is silent, 10
-// seconds by default.
-func Keep(keep time.Duration) Option {
-	return func(r *request) { r.keep = keep }
-}
-
-// Owner names who holds the lock, for operators to read. The default is the host, the process id and a random
-// number.
-func Owner(owner string) Option {
-	return func(r *request) { r.owner = owner }
-}
-
-// Shared holds the lock together with other readers. Writers leave it out.
-func Shared() Option {
-	return func(r *request) { r.mode = append(r.mode, "SHARED") }
-}
-
-// Limit sets how many can hold the lock at once, as with a semaphore. Use the same number everywhere.
-func Limit(n int) Option {
-	return func(r *request) { r.mode = append(r.mode, "LIMIT", n) }
+	l := &Locks{calls: map[*call]struct{}{}}
+	l.session = sharedSession(client, l)
+	return l
 }
 
 // Acquire waits for a lock, in order of arrival, and holds it until [Lock.Release].
 //
 // The end of ctx cancels the wait and, later, the context of the lock. So limit the time to wait with
 // [Wait] and not with a deadline of ctx, unless that is for the work as well.
+//
+// Whatever the server does, Acquire returns within a second after the wait, and within 250 ms after the end of ctx.
 func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lock, error) {
-	r := &request{
-		locks: l,
-		key:   key,
-		id:    randomID(),
-		owner: fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID()),
-		ttl:   30 * time.Second,
-		keep:  10 * time.Second,
-		wait:  forever,
-
-		ctx:     ctx,
-		sending: context.WithoutCancel(ctx),
+	settings, err := newSettings(key, options)
+	if err != nil {
+		return nil, err
 	}
-	for _, option := range options {
-		option(r)
-	}
-	switch {
-	case r.ttl < time.Millisecond:
-		return nil, fmt.Errorf("redislock: TTL must be at least 1ms, not %v", r.ttl)
-	case r.keep < time.Millisecond:
-		return nil, fmt.Errorf("redislock: Keep must be at least 1ms, not %v", r.keep)
-	case r.wait < 0:
-		return nil, fmt.Errorf("redislock: Wait must not be negative, but is %v", r.wait)
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	return r.await()
+	wanted, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	c := &call{cancel, make(chan struct{})}
+	if !l.begin(c) {
+		return nil, ErrClosed
+	}
+
+	a := newAcquisition(l.session, settings)
+	g, err := a.run(wanted)
+	isCancelled := wanted.Err() != nil
+	if err == nil && !isCancelled {
+		l.end(c)
+		return newLock(ctx, l, *g), nil
+	}
+	go func() {
+		defer l.end(c)
+		a.withdraw(ctx)
+	}()
+	if !isCancelled {
+		return nil, err
+	}
+
+	// The program may end next, and the withdrawal with it.
+	l.session.transport.diagnose(key)
+	sleep(context.Background(), cancellationGrace, c.done)
+	if context.Cause(wanted) == ErrClosed {
+		return nil, ErrClosed
+	}
+	return nil, withCause(wanted.Err(), a.lastCause())
+}
+
+// Close fails waiting and later calls of Acquire with [ErrClosed], and gives up their places. It returns an error if
+// the server has not confirmed that within a second. Call it before you close the Redis client.
+//
+// Locks that are held stay held until their release.
+func (l *Locks) Close() error {
+	var calls []*call
+	l.mu.Lock()
+	l.isClosed = true
+	for c := range l.calls {
+		c.cancel(ErrClosed)
+		calls = append(calls, c)
+	}
+	l.mu.Unlock()
+
+	defer l.session.subscriber.stopIfIdle()
+	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	defer cancel()
+	for _, c := range calls {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			return errNoReply
+		}
+	}
+	return nil
+}
+
+func (l *Locks) begin(c *call) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isClosed {
+		l.calls[c] = struct{}{}
+	}
+	return !l.isClosed
+}
+
+func (l *Locks) end(c *call) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.calls, c)
+	close(c.done)
 }

@@ -48,3 +48,23 @@ func ExampleWait() {
 	}
 	// Output: somebody else writes the report
 }
+
+func ExampleOwner() {
+	ctx := context.Background()
+	client := redis.NewClient(&redis.Options{Addr: address})
+	defer client.Close()
+	locks := redislock.New(client)
+	defer locks.Close()
+
+	owner := redislock.Owner("transfer:4711")
+	from, err := locks.Acquire(ctx, "account:4", owner)
+	if err != nil {
+		panic(err)
+	}
+	defer from.Release(ctx)
+
+	_, err = locks.Acquire(ctx, "account:4", owner)
+	fmt.Println(errors.Is(err, redislock.ErrDeadlock)) // true
+
+	// Output: true
+}

@@ -125,7 +125,7 @@ func TestSharedAndLimited(t *testing.T) {
 
 // The examples run, so the code of the README does.
 func TestReadmeShowsTheExamples(t *testing.T) {
-	readme, err := os.ReadFile("README.md")
+	readme, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}

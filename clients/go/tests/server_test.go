@@ -18,19 +18,19 @@ import (
 var address string
 
 func TestMain(m *testing.M) {
-	server := startServer()
+	address = freeAddress()
+	server := startServer(address)
 	code := m.Run()
 	server.Process.Kill()
 	server.Wait()
 	os.Exit(code)
 }
 
-func startServer() *exec.Cmd {
-	address = freeAddress()
+func startServer(address string) *exec.Cmd {
 	_, port, _ := net.SplitHostPort(address)
-	servers := cmp.Or(os.Getenv("REDIS_LOCK_SERVERS"), "../../.servers")
-	module := cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../target/release/libredis_lock.so")
-	server := exec.Command(servers+"/redis-8.2.3/server",
+	servers := cmp.Or(os.Getenv("REDIS_LOCK_SERVERS"), "../../../.servers")
+	module := cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so")
+	server := exec.Command(servers+"/default/server",
 		"--port", port, "--bind", "127.0.0.1", "--save", "", "--loadmodule", module)
 	output, err := server.StdoutPipe()
 	if err == nil {

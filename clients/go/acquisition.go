@@ -1,0 +1,179 @@
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+)
+
+var errSlowLink = errors.New("redislock: the lease expired before the reply arrived: raise TTL")
+
+// An acquisition is the state of one call of Acquire, however many requests that takes.
+type acquisition struct {
+	settings
+	*session
+	id     string
+	wakeUp chan struct{}
+	pauses backoff
+
+	joinsQueue bool   // Requests ask for a place.
+	isWaiter   bool   // The subscriber counts this acquisition.
+	isPending  bool   // The server may have a place or a grant for the id.
+	late       *grant // A grant that arrived with its renewal due.
+	cause      error  // The last real error since the server last said that the lock is taken.
+}
+
+func newAcquisition(s *session, settings settings) *acquisition {
+	return &acquisition{
+		settings:   settings,
+		session:    s,
+		id:         randomID(),
+		wakeUp:     make(chan struct{}, 1),
+		joinsQueue: s.subscriber.isRunning(),
+	}
+}
+
+// run sends requests until there is an outcome, ctx ends, or the wait and the grace are over. A caller that does not
+// take a grant from it must call withdraw.
+func (a *acquisition) run(ctx context.Context) (*grant, error) {
+	defer a.stopListening()
+	deadline := time.Now().Add(a.wait)
+	waiting := ctx
+	if a.wait < forever {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
+	for waiting.Err() == nil {
+		if g, err := a.attempt(waiting, false); g != nil || err != nil {
+			return g, err
+		}
+	}
+
+	leaving, cancel := context.WithDeadline(ctx, deadline.Add(grace))
+	defer cancel()
+	diagnosis := time.AfterFunc(grace/2, func() { a.transport.diagnose(a.key) })
+	defer diagnosis.Stop()
+	a.pauses = 0
+	for leaving.Err() == nil {
+		if g, err := a.attempt(leaving, true); g != nil || err != nil {
+			return g, err
+		}
+	}
+	if a.late != nil && a.late.isRunning() {
+		return a.late, nil
+	}
+	return nil, cmp.Or(a.lastCause(), errNoReply)
+}
+
+// attempt sends one request. Without an outcome, it returns two nils when the next request is due.
+func (a *acquisition) attempt(ctx context.Context, isLast bool) (*grant, error) {
+	result := a.send(ctx, isLast)
+	reply, err := decodeAcquire(result)
+	switch {
+	case isTransient(err):
+		a.isPending = a.isPending || !result.sent.IsZero()
+		if err != errNoReply {
+			a.cause = err
+		}
+		sleep(ctx, a.pauses.next(), a.wakeUp)
+	case err != nil:
+		return nil, err
+	case reply.kind == granted:
+		a.isPending = true
+		return a.accept(ctx, &grant{a.holder, reply.token, result.sent.Add(a.ttl)}, isLast)
+	case isLast:
+		a.isPending = false
+		if reply.kind == ended && a.cause == errSlowLink {
+			return nil, errSlowLink
+		}
+		return nil, ErrBusy
+	case reply.kind == ended:
+		a.startOver(ctx)
+	default:
+		a.isPending = a.isPending || reply.kind == queued
+		a.awaitTurn(ctx, reply.kind)
+	}
+	return nil, nil
+}
+
+func (a *acquisition) send(ctx context.Context, isLast bool) result {
+	var queue []any
+	priority := acquiring
+	switch {
+	case isLast:
+		queue = leaveQueue
+		if a.isPending {
+			priority = releasing
+		}
+	case a.joinsQueue || a.isPending:
+		a.joinsQueue = true
+		a.subscriber.listen(a.id, a.wakeUp)
+		queue = joinQueue(a.keep, a.subscriber.channel)
+	}
+	return a.transport.send(ctx, priority, a.acquire(a.id, a.mode, queue))
+}
+
+func (a *acquisition) awaitTurn(ctx context.Context, kind replyKind) {
+	a.cause, a.late = nil, nil
+	if !a.isWaiter {
+		a.isWaiter = true
+		a.subscriber.addWaiter()
+	}
+	switch {
+	case kind == queued:
+		a.pauses = 0
+		sleep(ctx, a.keep/3, a.wakeUp)
+	case a.joinsQueue:
+		sleep(ctx, a.pauses.next(), a.wakeUp)
+	}
+	a.joinsQueue = true
+}
+
+// accept returns a grant if enough of its lease is left. The same request starts a lease anew, but on a slow link
+// every reply is late, so that is tried once.
+func (a *acquisition) accept(ctx context.Context, g *grant, isLast bool) (*grant, error) {
+	if time.Now().Before(g.renewalDue()) || a.late != nil && g.isRunning() {
+		return g, nil
+	}
+	a.cause = errSlowLink
+	switch {
+	case a.late == nil:
+		a.late = g
+	case isLast:
+		return nil, errSlowLink
+	case a.transport.retry(ctx, g.release(g.token)).err == nil:
+		a.startOver(ctx)
+	}
+	return nil, nil
+}
+
+// startOver takes a new id, since the grant of the old one is gone.
+func (a *acquisition) startOver(ctx context.Context) {
+	a.subscriber.forget(a.id)
+	a.id, a.isPending, a.late = randomID(), false, nil
+	sleep(ctx, a.pauses.next(), nil)
+}
+
+func (a *acquisition) stopListening() {
+	a.subscriber.forget(a.id)
+	if a.isWaiter {
+		a.subscriber.removeWaiter()
+	}
+}
+
+func (a *acquisition) lastCause() error { return cmp.Or(a.cause, a.transport.cause(a.key)) }
+
+// withdraw gives up the place or the grant. It retries for as long as the two can last.
+func (a *acquisition) withdraw(ctx context.Context) {
+	if !a.isPending {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.keep+a.ttl)
+	defer cancel()
+	reply, _ := decodeAcquire(a.transport.retry(ctx, a.acquire(a.id, a.mode, leaveQueue)))
+	if reply.kind == granted {
+		a.transport.retry(ctx, a.release(reply.token))
+	}
+}

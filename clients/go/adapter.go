@@ -1,0 +1,199 @@
+package redislock
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// An adapter hides the differences between the clients of go-redis.
+type adapter interface {
+	// limits returns how many connections of a server to borrow, and how many requests of a kind to send on each.
+	// A batch size of 1 rules out pipelines.
+	limits() (connections, batchSize int)
+	// serverOf names the server that probably has a key, without I/O.
+	serverOf(key string) string
+	// execute sends commands over one connection. It may outlast ctx, which go-redis ignores while it reads.
+	execute(ctx context.Context, commands []command) []result
+	// lookUpPrimary starts to refresh the client's view of its servers.
+	lookUpPrimary()
+	// publishers returns the clients to subscribe on.
+	publishers() []redis.UniversalClient
+	// hasLeft reports whether commands go to another server than the subscription to a channel.
+	hasLeft(ctx context.Context, channel string) bool
+	// dialError returns why the client has no connection, if it can tell.
+	dialError(ctx context.Context) error
+}
+
+// newAdapter goes by methods, so that it also recognises a client that is embedded in a type of the application.
+func newAdapter(client redis.UniversalClient) adapter {
+	base := &clientAdapter{client: client}
+	switch client.(type) {
+	case *redis.Client, *redis.ClusterClient, *redis.Ring:
+	default:
+		base.changesKeys.Store(true) // The application's own type may override Do.
+	}
+	switch client := client.(type) {
+	case ringClient:
+		base.poolSize = client.Options().PoolSize
+		return newRingAdapter(base, client)
+	case clusterClient:
+		base.poolSize = client.Options().PoolSize
+		return &clusterAdapter{clientAdapter: base, cluster: client}
+	case singleClient:
+		base.poolSize = client.Options().PoolSize
+	}
+	return base
+}
+
+type singleClient interface{ Options() *redis.Options }
+
+// A clientAdapter serves a client with one primary.
+type clientAdapter struct {
+	client   redis.UniversalClient
+	poolSize int // Zero if unknown.
+
+	// A pipeline has other hooks than Do, and one context for all commands. If the application changes keys, for
+	// example by a tenant's prefix, a pipeline could lock another key. So Do has to show first that it does not.
+	isTested, changesKeys atomic.Bool
+}
+
+func (a *clientAdapter) limits() (connections, batchSize int) {
+	poolSize := a.poolSize
+	if poolSize <= 0 {
+		poolSize = 10 * runtime.GOMAXPROCS(0) // The default of go-redis.
+	}
+	half := max(poolSize/2, 1)
+	if a.changesKeys.Load() {
+		return min(half, maxInFlight), 1
+	}
+	connections = min(half, maxConnections)
+	if !a.isTested.Load() {
+		return connections, 1
+	}
+	return connections, maxInFlight / connections
+}
+
+func (*clientAdapter) serverOf(string) string { return "" }
+
+// go-redis itself follows Sentinel's announcements, and drops a connection after a timeout or READONLY.
+func (*clientAdapter) lookUpPrimary() {}
+
+func (a *clientAdapter) publishers() []redis.UniversalClient {
+	return []redis.UniversalClient{a.client}
+}
+
+// When Sentinel announces a new primary, newer versions of go-redis move commands without any error, and leave
+// subscriptions behind.
+func (a *clientAdapter) hasLeft(ctx context.Context, channel string) bool {
+	client, ok := a.client.(singleClient)
+	if !ok || client.Options().Addr != "FailoverClient" {
+		return false
+	}
+	subscribers, err := a.client.PubSubNumSub(ctx, channel).Result()
+	return err == nil && subscribers[channel] == 0
+}
+
+func (a *clientAdapter) execute(ctx context.Context, commands []command) []result {
+	if len(commands) != 1 {
+		return a.executePipeline(ctx, commands)
+	}
+	reply := a.client.Do(ctx, arguments(commands[0])...)
+	if sent := reply.Args(); len(sent) < 2 || sent[1] != commands[0].key() {
+		a.changesKeys.Store(true)
+	}
+	if !needsLookup(reply.Err()) {
+		a.isTested.Store(true)
+	}
+	return []result{{value: reply.Val(), err: reply.Err()}}
+}
+
+func (a *clientAdapter) executePipeline(ctx context.Context, commands []command) []result {
+	results := make([]result, len(commands))
+	pipeline := a.client.Pipeline()
+	replies := make([]*redis.Cmd, len(commands))
+	for i, c := range commands {
+		replies[i] = pipeline.Do(ctx, arguments(c)...)
+	}
+	_, err := pipeline.Exec(ctx)
+	for i, reply := range replies {
+		// Versions of go-redis differ in which commands of a pipeline get its error: trust a value first.
+		switch {
+		case reply.Val() != nil:
+			results[i].value = reply.Val()
+		case reply.Err() != nil:
+			results[i].err = reply.Err()
+		case err != nil && !isNil(err):
+			results[i].err = err
+		default:
+			results[i].err = errNoReply
+		}
+	}
+	return results
+}
+
+// arguments copies a command, because hooks change arguments in place and a retry needs the original.
+func arguments(c command) []any { return append([]any(nil), c...) }
+
+func (a *clientAdapter) dialError(ctx context.Context) error {
+	client, ok := a.client.(singleClient)
+	if !ok || a.client.PoolStats().TotalConns > 0 {
+		return nil
+	}
+	options := client.Options()
+	connection, err := options.Dialer(ctx, options.Network, options.Addr)
+	if err == nil {
+		connection.Close()
+	}
+	return err
+}
+
+type clusterClient interface {
+	Options() *redis.ClusterOptions
+	MasterForKey(ctx context.Context, key string) (*redis.Client, error)
+	ReloadState(ctx context.Context)
+}
+
+type clusterAdapter struct {
+	*clientAdapter
+	cluster  clusterClient
+	hasSlots atomic.Bool // Until the client has loaded the slots, MasterForKey does I/O.
+}
+
+func (a *clusterAdapter) serverOf(key string) string {
+	if a.hasSlots.Load() {
+		if primary, err := a.cluster.MasterForKey(endedContext, key); err == nil {
+			return primary.Options().Addr
+		}
+	}
+	return ""
+}
+
+func (a *clusterAdapter) execute(ctx context.Context, commands []command) []result {
+	if !a.hasSlots.Load() {
+		if _, err := a.cluster.MasterForKey(ctx, commands[0].key()); err != nil {
+			return failures(len(commands), err)
+		}
+		a.hasSlots.Store(true)
+	}
+	return a.clientAdapter.execute(ctx, commands)
+}
+
+func (a *clusterAdapter) lookUpPrimary() { a.cluster.ReloadState(context.Background()) }
+
+// endedContext keeps a call of go-redis from doing I/O.
+var endedContext = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+func failures(count int, err error) []result {
+	results := make([]result, count)
+	for i := range results {
+		results[i].err = err
+	}
+	return results
+}

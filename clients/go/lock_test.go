@@ -1,0 +1,38 @@
+package redislock
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// The outer lease expires while its timer is far away, as after a pause of the process.
+func TestEveryCheckReadsTheClock(t *testing.T) {
+	for name, isLost := range map[string]func(outer, inner *Lock) bool{
+		"Held":        func(l, _ *Lock) bool { return !l.Held() },
+		"Err":         func(l, _ *Lock) bool { return l.Context().Err() != nil },
+		"Cause":       func(l, _ *Lock) bool { return context.Cause(l.Context()) == ErrLost },
+		"inner Err":   func(_, l *Lock) bool { return l.Context().Err() != nil },
+		"inner Cause": func(_, l *Lock) bool { return context.Cause(l.Context()) == ErrLost },
+		"Done": func(l, _ *Lock) bool {
+			select {
+			case <-l.Context().Done():
+				return true
+			default:
+				return false
+			}
+		},
+	} {
+		locks := &Locks{session: &session{}}
+		g := grant{holder{"k", "alice", time.Hour}, 1, time.Now().Add(time.Hour)}
+		outer := newLock(context.Background(), locks, g)
+		inner := newLock(outer.Context(), locks, g)
+		if isLost(outer, inner) {
+			t.Errorf("%s: lost too early", name)
+		}
+		outer.lease.grant.end = time.Now()
+		if !isLost(outer, inner) {
+			t.Errorf("%s: held after the lease", name)
+		}
+	}
+}

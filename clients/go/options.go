@@ -1,0 +1,71 @@
+package redislock
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"time"
+)
+
+const forever = time.Duration(math.MaxInt64)
+
+var hostname, _ = os.Hostname()
+
+type settings struct {
+	holder
+	wait, keep time.Duration
+	mode       []any // The arguments that share the lock.
+}
+
+func newSettings(key string, options []Option) (settings, error) {
+	owner := fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID())
+	s := settings{holder: holder{key, owner, 30 * time.Second}, wait: forever, keep: 10 * time.Second}
+	for _, option := range options {
+		option(&s)
+	}
+	switch {
+	case s.ttl < time.Millisecond:
+		return s, fmt.Errorf("redislock: TTL must be at least 1ms, not %v (a bare number is nanoseconds)", s.ttl)
+	case s.keep < time.Millisecond:
+		return s, fmt.Errorf("redislock: Keep must be at least 1ms, not %v (a bare number is nanoseconds)", s.keep)
+	case s.wait < 0:
+		return s, fmt.Errorf("redislock: Wait must not be negative, but is %v", s.wait)
+	}
+	return s, nil
+}
+
+// An Option changes how Acquire asks for a lock.
+type Option func(*settings)
+
+// TTL sets the lease, 30 seconds by default. It is renewed until the release, so others wait for this
+// long only after a crash.
+func TTL(ttl time.Duration) Option {
+	return func(s *settings) { s.ttl = ttl }
+}
+
+// Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.
+func Wait(wait time.Duration) Option {
+	return func(s *settings) { s.wait = wait }
+}
+
+// Keep sets for how long the server keeps the place in the queue of a process that is silent, 10
+// seconds by default.
+func Keep(keep time.Duration) Option {
+	return func(s *settings) { s.keep = keep }
+}
+
+// Owner names who holds the lock, for operators to read. The default is the host, the process id and a random
+// number, new for each call. The server detects deadlocks among goroutines that each use one owner for all their locks.
+func Owner(owner string) Option {
+	return func(s *settings) { s.owner = owner }
+}
+
+// Shared holds the lock together with other readers. Writers leave it out.
+func Shared() Option {
+	return func(s *settings) { s.mode = append(s.mode, "SHARED") }
+}
+
+// Limit sets how many can hold the lock at once, as with a semaphore. Use the same number everywhere.
+func Limit(n int) Option {
+	return func(s *settings) { s.mode = append(s.mode, "LIMIT", n) }
+}

@@ -1,0 +1,93 @@
+package redislock
+
+import (
+	"container/heap"
+	"sync"
+	"time"
+)
+
+// A scheduler runs the jobs of all leases on one timer, and has no goroutine in between.
+type scheduler struct {
+	mu    sync.Mutex
+	jobs  jobHeap
+	timer *time.Timer
+}
+
+type job struct {
+	run      func() // Must not block.
+	due      time.Time
+	slack    time.Duration // How much earlier it may run, together with another job.
+	position int           // In the heap, from 1. Zero: not scheduled.
+}
+
+// schedule sets or changes when a job runs next.
+func (s *scheduler) schedule(j *job, due time.Time, slack time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	j.due, j.slack = due, slack
+	if j.position == 0 {
+		heap.Push(&s.jobs, j)
+	} else {
+		heap.Fix(&s.jobs, j.position-1)
+	}
+	s.setTimer()
+}
+
+func (s *scheduler) cancel(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if j.position > 0 {
+		heap.Remove(&s.jobs, j.position-1)
+		s.setTimer()
+	}
+}
+
+func (s *scheduler) runDue() {
+	var due []*job
+	s.mu.Lock()
+	for len(s.jobs) > 0 && time.Until(s.jobs[0].due) <= s.jobs[0].slack {
+		due = append(due, heap.Pop(&s.jobs).(*job))
+	}
+	s.setTimer()
+	s.mu.Unlock()
+	for _, j := range due {
+		j.run()
+	}
+}
+
+// setTimer needs s.mu.
+func (s *scheduler) setTimer() {
+	switch {
+	case len(s.jobs) == 0:
+		s.timer.Stop()
+	case s.timer == nil:
+		s.timer = time.AfterFunc(time.Until(s.jobs[0].due), s.runDue)
+	default:
+		s.timer.Reset(time.Until(s.jobs[0].due))
+	}
+}
+
+// jobHeap implements [heap.Interface], with the next job first.
+type jobHeap []*job
+
+func (h jobHeap) Len() int           { return len(h) }
+func (h jobHeap) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
+
+func (h jobHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].position, h[j].position = i+1, j+1
+}
+
+func (h *jobHeap) Push(element any) {
+	j := element.(*job)
+	*h = append(*h, j)
+	j.position = len(*h)
+}
+
+func (h *jobHeap) Pop() any {
+	last := len(*h) - 1
+	j := (*h)[last]
+	(*h)[last], j.position = nil, 0
+	*h = (*h)[:last]
+	return j
+}

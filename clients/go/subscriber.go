@@ -1,0 +1,214 @@
+package redislock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A subscriber hands the notifications of one channel to the acquisitions that they name.
+type subscriber struct {
+	adapter adapter
+	channel string
+
+	mu           sync.Mutex
+	listeners    map[string]chan<- struct{}
+	waiters      int
+	cancel       context.CancelFunc // Ends the subscriptions. Nil if there are none.
+	idle         *time.Timer
+	hasWarned    bool
+	refusedUntil time.Time
+}
+
+func newSubscriber(adapter adapter) *subscriber {
+	return &subscriber{adapter: adapter, channel: "redis-lock:" + randomID(), listeners: map[string]chan<- struct{}{}}
+}
+
+// listen must precede the request, because a notification can overtake the reply.
+func (s *subscriber) listen(id string, wakeUp chan<- struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.listeners[id] = wakeUp
+}
+
+func (s *subscriber) forget(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.listeners, id)
+}
+
+func (s *subscriber) isRunning() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cancel != nil
+}
+
+// addWaiter subscribes in the background, and keeps the subscription until removeWaiter.
+func (s *subscriber) addWaiter() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiters++
+	if s.cancel == nil {
+		s.start()
+	}
+}
+
+func (s *subscriber) removeWaiter() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiters--
+	switch {
+	case s.waiters > 0:
+	case s.idle == nil:
+		s.idle = time.AfterFunc(subscriberIdleTime, s.stopIfIdle)
+	default:
+		s.idle.Reset(subscriberIdleTime)
+	}
+}
+
+func (s *subscriber) stopIfIdle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.waiters == 0 {
+		s.stop()
+	}
+}
+
+// restart moves the subscription to the current primary.
+func (s *subscriber) restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stop()
+	if s.waiters > 0 {
+		s.start()
+	}
+}
+
+// start needs s.mu.
+func (s *subscriber) start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.cancel = cancel
+	for _, client := range s.adapter.publishers() {
+		go s.run(ctx, client, time.Until(s.refusedUntil))
+	}
+}
+
+// stop needs s.mu.
+func (s *subscriber) stop() {
+	if s.cancel != nil {
+		s.cancel()
+		s.cancel = nil
+	}
+}
+
+// run subscribes after a pause, and again after each failure while somebody waits.
+func (s *subscriber) run(ctx context.Context, client redis.UniversalClient, pause time.Duration) {
+	var pauses backoff
+	for sleep(ctx, pause, nil) {
+		began := time.Now()
+		wasSubscribed, err := s.receive(ctx, client)
+		if wasSubscribed && time.Since(began) > maxBackoff {
+			pauses = 0
+		}
+		pause = pauses.next()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case errors.Is(err, redis.ErrClosed):
+			// The waiters' next request fails, unless only the client of one node or shard was closed.
+			s.wakeAll()
+			if sleep(ctx, maxBackoff, nil) {
+				s.restart()
+			}
+			return
+		case !wasSubscribed:
+			pause = max(pause, s.fallBack(err))
+		}
+		s.stopIfIdle()
+	}
+}
+
+// fallBack logs a failure to subscribe, and returns for how long a refusal rules out another attempt.
+func (s *subscriber) fallBack(err error) time.Duration {
+	s.mu.Lock()
+	if !isTransient(err) {
+		s.refusedUntil = time.Now().Add(refusedSubscription)
+	}
+	pause, isFirst := time.Until(s.refusedUntil), !s.hasWarned
+	s.hasWarned = true
+	s.mu.Unlock()
+	if isFirst {
+		slog.Warn(fmt.Sprintf("redislock: cannot subscribe, falling back to polling: %v", err))
+	}
+	return pause
+}
+
+// receive passes notifications on until the connection breaks or ignores a PING.
+func (s *subscriber) receive(ctx context.Context, client redis.UniversalClient) (isSubscribed bool, err error) {
+	subscription := client.Subscribe(ctx, s.channel)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { subscription.Close() })
+
+	expectsReply := true
+	for {
+		message, err := subscription.ReceiveTimeout(ctx, attemptTimeout)
+		switch {
+		case err == nil, isSubscribed && errorCode(err) != "": // A refused PING is a sign of life too.
+			expectsReply = false
+		case errors.Is(err, os.ErrDeadlineExceeded) && !expectsReply:
+			if err := subscription.Ping(ctx); err != nil {
+				return isSubscribed, err
+			}
+			expectsReply = true
+		default:
+			return isSubscribed, err
+		}
+		switch message := message.(type) {
+		case *redis.Message:
+			id, _, _ := strings.Cut(message.Payload, " ")
+			s.mu.Lock()
+			wake(s.listeners[id])
+			s.mu.Unlock()
+		case *redis.Subscription:
+			if !isSubscribed {
+				go s.followPrimary(ctx)
+			}
+			isSubscribed = true
+			s.mu.Lock()
+			s.hasWarned = false
+			s.mu.Unlock()
+			s.wakeAll() // Earlier notifications may be lost.
+		}
+	}
+}
+
+func (s *subscriber) followPrimary(ctx context.Context) {
+	for sleep(ctx, attemptTimeout, nil) {
+		if s.adapter.hasLeft(ctx, s.channel) && ctx.Err() == nil {
+			s.restart()
+		}
+	}
+}
+
+func (s *subscriber) wakeAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, listener := range s.listeners {
+		wake(listener)
+	}
+}
+
+func wake(listener chan<- struct{}) {
+	select {
+	case listener <- struct{}{}:
+	default:
+	}
+}

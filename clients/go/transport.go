@@ -1,0 +1,289 @@
+package redislock
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+)
+
+var errNoReply = fmt.Errorf("redislock: no reply from the server, or no free connection: %w", os.ErrDeadlineExceeded)
+
+// A priority orders the requests that wait for a connection.
+type priority int
+
+const (
+	renewing priority = iota
+	releasing
+	acquiring
+	priorities
+)
+
+// A request is one attempt to send a command.
+type request struct {
+	ctx      context.Context // Only its values count: the client's hooks get them.
+	command  command
+	priority priority
+	done     func(result) // Called once, unless the request is dropped. Must not block.
+
+	server *server
+	place  *list.Element // Nil once the request has left the queue.
+}
+
+// A server has the requests for one node, so that a silent node holds back no other.
+type server struct {
+	queues   [priorities]list.List
+	borrowed int   // Connections in use, those whose attempt has timed out included.
+	mixed    int   // Connections that carry more than renewals.
+	failed   bool  // The last attempt did not reach a primary.
+	cause    error // The client's last error, if no reply has come since.
+}
+
+// A transport sends requests over a bounded number of the client's connections. Requests that find none free wait,
+// and then share a pipeline.
+type transport struct {
+	adapter   adapter
+	recovered func() // Called when a server replies after a failure: it may be another one.
+
+	mu                             sync.Mutex
+	servers                        map[string]*server
+	lookups, recoveries, diagnosis rateLimit
+}
+
+func newTransport(adapter adapter, recovered func()) *transport {
+	return &transport{adapter: adapter, recovered: recovered, servers: map[string]*server{}}
+}
+
+// send makes one attempt. It returns errNoReply as soon as ctx ends.
+func (t *transport) send(ctx context.Context, p priority, c command) result {
+	done := make(chan result, 1)
+	r := &request{ctx: ctx, command: c, priority: p, done: func(r result) { done <- r }}
+	began := time.Now()
+	t.submit(r)
+	select {
+	case result := <-done:
+		return result
+	case <-ctx.Done():
+		if t.drop(r) {
+			return result{err: errNoReply}
+		}
+		return result{err: errNoReply, sent: began}
+	}
+}
+
+// retry repeats a release or a withdrawal after transient errors, until ctx ends.
+func (t *transport) retry(ctx context.Context, c command) result {
+	var pauses backoff
+	for {
+		r := t.send(ctx, releasing, c)
+		if !isTransient(r.err) || !sleep(ctx, pauses.next(), nil) {
+			return r
+		}
+	}
+}
+
+// submit starts an attempt without waiting for it.
+func (t *transport) submit(r *request) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.enqueue(r)
+}
+
+// drop removes a request that was not sent yet, and reports whether it did.
+func (t *transport) drop(r *request) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r.place == nil {
+		return false
+	}
+	r.server.queues[r.priority].Remove(r.place)
+	r.place = nil
+	return true
+}
+
+// cause returns why the server of a key is out of reach, or nil if the client has not said.
+func (t *transport) cause(key string) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.serverOf(key).cause
+}
+
+// diagnose looks for a cause in the background. go-redis may redial for longer than a caller waits, and says nothing
+// meanwhile.
+func (t *transport) diagnose(key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.serverOf(key)
+	if s.cause != nil || !t.diagnosis.allow() {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+		defer cancel()
+		if err := t.adapter.dialError(ctx); err != nil && ctx.Err() == nil {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			s.cause = err
+		}
+	}()
+}
+
+// serverOf needs t.mu.
+func (t *transport) serverOf(key string) *server {
+	name := t.adapter.serverOf(key)
+	if t.servers[name] == nil {
+		t.servers[name] = &server{}
+	}
+	return t.servers[name]
+}
+
+// enqueue needs t.mu.
+func (t *transport) enqueue(r *request) {
+	r.server = t.serverOf(r.command.key())
+	r.place = r.server.queues[r.priority].PushBack(r)
+	t.dispatch(r.server)
+}
+
+// dispatch starts a batch on each free connection. It needs t.mu.
+func (t *transport) dispatch(s *server) {
+	connections, batchSize := t.adapter.limits()
+	for s.borrowed < connections {
+		batch := s.take(nil, renewing, batchSize)
+		renewals := len(batch)
+		// The last connection is kept for renewals, unless it is the only one.
+		if s.mixed < max(connections-1, 1) && (renewals == 0 || batchSize > 1) {
+			batch = s.take(batch, releasing, renewals+batchSize)
+			batch = s.take(batch, acquiring, renewals+batchSize)
+		}
+		if len(batch) == 0 {
+			return
+		}
+		isMixed := len(batch) > renewals
+		s.borrowed++
+		if isMixed {
+			s.mixed++
+		}
+		go t.run(s, batch, isMixed)
+	}
+}
+
+// take moves requests from a queue to a batch, until the batch has the given size.
+func (s *server) take(batch []*request, p priority, size int) []*request {
+	for queue := &s.queues[p]; queue.Len() > 0 && len(batch) < size; {
+		r := queue.Remove(queue.Front()).(*request)
+		r.place = nil
+		batch = append(batch, r)
+	}
+	return batch
+}
+
+// run sends a batch. Its requests fail after the attempt timeout, but the connection counts as borrowed until
+// go-redis returns: otherwise a silent server would drain the application's pool.
+func (t *transport) run(s *server, batch []*request, isMixed bool) {
+	commands := make([]command, len(batch))
+	for i, r := range batch {
+		commands[i] = r.command
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(batch[0].ctx), attemptTimeout)
+	defer cancel()
+	sent := time.Now()
+	finish := func(results []result) {
+		for i, r := range batch {
+			results[i].sent = sent
+			r.done(results[i])
+		}
+	}
+	returned := make(chan struct{})
+	stopTimeout := context.AfterFunc(ctx, func() {
+		finish(failures(len(batch), errNoReply))
+		t.watchSilent(s, returned)
+	})
+
+	results := t.adapter.execute(ctx, commands)
+	isInTime := stopTimeout()
+	close(returned)
+	for i := range results {
+		// This deadline is the attempt's, and must not pass for the caller's.
+		if errors.Is(results[i].err, context.DeadlineExceeded) {
+			results[i].err = errNoReply
+		}
+	}
+
+	t.mu.Lock()
+	t.observe(s, results[len(results)-1].err)
+	s.borrowed--
+	if isMixed {
+		s.mixed--
+	}
+	t.dispatch(s)
+	t.mu.Unlock()
+	if isInTime {
+		finish(results)
+	}
+}
+
+// watchSilent looks for a new primary while a connection hangs, and moves the waiting requests there.
+func (t *transport) watchSilent(s *server, returned <-chan struct{}) {
+	ticker := time.NewTicker(lookupInterval)
+	defer ticker.Stop()
+	for {
+		t.mu.Lock()
+		t.observe(s, errNoReply)
+		for p := range priorities {
+			for _, r := range s.take(nil, p, s.queues[p].Len()) {
+				t.enqueue(r)
+			}
+		}
+		t.mu.Unlock()
+		select {
+		case <-returned:
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// observe records how an attempt ended. It needs t.mu.
+func (t *transport) observe(s *server, err error) {
+	if needsLookup(err) {
+		s.failed = true
+		if err != errNoReply {
+			s.cause = err
+		}
+		if t.lookups.allow() {
+			t.adapter.lookUpPrimary()
+		}
+		return
+	}
+	s.cause = nil
+	if s.failed && t.recoveries.allow() {
+		s.failed = false
+		go t.recovered()
+	}
+}
+
+// A rateLimit allows something once per lookup interval.
+type rateLimit struct{ last time.Time }
+
+func (r *rateLimit) allow() bool {
+	if time.Since(r.last) < lookupInterval {
+		return false
+	}
+	r.last = time.Now()
+	return true
+}
+
+// sleep waits for a time or a wake-up, and reports whether ctx is still alive.
+func sleep(ctx context.Context, duration time.Duration, wakeUp <-chan struct{}) bool {
+	timer := time.NewTimer(duration)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-wakeUp:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
