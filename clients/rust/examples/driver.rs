@@ -3,63 +3,227 @@
 
 use std::collections::HashMap;
 use std::error::Error;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::future::try_join_all;
+use redis::aio::MultiplexedConnection;
 use redis::cluster::ClusterClient;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{
     Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo, RedisError,
-    TlsCertificates,
+    TlsCertificates, cmd,
 };
-use redis_lock_client::{Error as LockError, Lock, Locks};
+use redis_lock_client::{Error as LockError, Lock, LockGuard, Locks};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
-use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Mutex, OnceCell};
 
-#[tokio::main]
+type Outcome = Result<Value, LockError>;
+
+struct Application {
+    locks: Locks,
+    client: Client,
+    /// For the application's own commands.
+    connection: OnceCell<MultiplexedConnection>,
+}
+
+/// One thread, so that a request can block the whole runtime.
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
+    log::set_logger(&StandardError).expect("the only logger");
+    log::set_max_level(log::LevelFilter::Warn);
     let mut lines = BufReader::new(stdin()).lines();
-    let connect = lines.next_line().await?.ok_or("there is no request")?;
-    let connect: Value = serde_json::from_str(&connect)?;
-    let locks = loop {
-        // redis-rs gives up after a second, which a busy machine can take.
-        match open(&connect).await {
-            Err(error) if error.downcast_ref().is_some_and(RedisError::is_timeout) => {}
-            outcome => break outcome?,
-        }
-    };
-    println!("{}", json!({"id": connect["id"], "ok": true}));
-
+    let mut application: Option<Arc<Application>> = None;
     // Each acquisition has a task, which gets the later requests for its lock.
     let mut tasks: HashMap<u64, UnboundedSender<Value>> = HashMap::new();
     while let Some(line) = lines.next_line().await? {
         let request: Value = serde_json::from_str(&line)?;
-        let id = &request["id"];
-        if request["op"] == "acquire" {
-            let (sender, requests) = unbounded_channel();
-            tasks.insert(id.as_u64().ok_or("id")?, sender);
-            tokio::spawn(hold(locks.clone(), request, requests));
-        } else {
-            if request["op"] == "cancel" {
-                println!("{}", json!({"id": id, "ok": true}));
+        match text(&request, "op") {
+            "connect" => application = connect(&request).await.map(Arc::new),
+            "disconnect" => {
+                application = None;
+                answer(&request, Ok(json!({"ok": true})));
             }
-            let acquisition = request["lock"]
-                .as_u64()
-                .or(request["acquire"].as_u64())
-                .ok_or("lock")?;
-            // A task that has ended needs no cancelling.
-            let _ = tasks[&acquisition].send(request);
+            "exit" => {
+                application.ok_or("not connected")?.locks.close().await;
+                return Ok(());
+            }
+            "cancel" => {
+                answer(&request, Ok(json!({"ok": true})));
+                // A task that has ended needs no cancelling.
+                let _ = tasks[&number(&request, "acquire")].send(request);
+            }
+            operation @ ("release" | "lost" | "held" | "release_many") => {
+                let field = if operation == "release_many" {
+                    "locks"
+                } else {
+                    "lock"
+                };
+                if let Err(ended) = tasks[&number(&request, field)].send(request)
+                    && ended.0["op"] != "lost"
+                {
+                    // The release has consumed the guard.
+                    answer(&ended.0, Ok(json!({"held": false})));
+                }
+            }
+            _ => {
+                let application = application.clone().ok_or("not connected")?;
+                let (sender, later) = unbounded_channel();
+                tasks.insert(number(&request, "id"), sender);
+                tokio::spawn(async move {
+                    answer(&request, perform(&application, &request, later).await)
+                });
+            }
         }
     }
     std::process::exit(0);
 }
 
-/// Acquires a lock, and does what is asked for while it is held.
-async fn hold(locks: Locks, request: Value, mut requests: UnboundedReceiver<Value>) {
-    let id = &request["id"];
+async fn perform(
+    application: &Application,
+    request: &Value,
+    mut later: UnboundedReceiver<Value>,
+) -> Outcome {
+    let Application {
+        locks,
+        client,
+        connection,
+    } = application;
+    let key = text(request, "key");
+    match text(request, "op") {
+        "acquire" => {
+            let lock = lock(key, request);
+            let guard = tokio::select! {
+                outcome = lock.acquire(locks) => outcome?,
+                _ = later.recv() => return Ok(json!({"error": "cancelled"})),
+            };
+            let token = guard.token();
+            tokio::spawn(hold(guard, later));
+            return Ok(json!({"token": token}));
+        }
+        "hold_many" => {
+            let mut guards = Vec::new();
+            for index in 0..number(request, "count") {
+                let key = format!("{}{index}", text(request, "prefix"));
+                guards.push(lock(&key, request).acquire(locks).await?);
+            }
+            tokio::spawn(async move {
+                if let Some(request) = later.recv().await {
+                    answer(&request, Ok(json!({"held": release_all(guards).await})));
+                }
+            });
+        }
+        "contend" => return contend(locks, request).await,
+        "nest" => nest(locks, request).await?,
+        "get" => {
+            let connection = connection
+                .get_or_try_init(|| client.get_multiplexed_async_connection())
+                .await?;
+            cmd("GET")
+                .arg(key)
+                .exec_async(&mut connection.clone())
+                .await?;
+        }
+        "listen" => {
+            let mut subscription = client.get_async_pubsub().await?;
+            subscription.subscribe(text(request, "channel")).await?;
+            let message = subscription.on_message().next().await.expect("a message");
+            return Ok(json!({"message": message.get_payload::<String>()?}));
+        }
+        "misconfigure" => {
+            let set = if request["setting"] == "ttl" {
+                Lock::ttl
+            } else {
+                Lock::keep
+            };
+            if let Err(panic) =
+                std::panic::catch_unwind(|| set(Lock::new("k"), Duration::from_micros(1)))
+            {
+                return Ok(json!({"error": "other", "text": panic.downcast_ref::<&str>()}));
+            }
+        }
+        "close" => locks.close().await,
+        other => panic!("unknown request {other}"),
+    }
+    Ok(json!({"ok": true}))
+}
+
+/// Does what is asked for while a lock is held.
+async fn hold(guard: LockGuard, mut requests: UnboundedReceiver<Value>) {
+    let mut listeners = Vec::new();
+    loop {
+        let request = tokio::select! {
+            request = requests.recv() => request,
+            () = guard.lost(), if !listeners.is_empty() => {
+                answer(&listeners.remove(0), Ok(json!({"lost": true})));
+                continue;
+            }
+        };
+        let Some(request) = request else { return };
+        match text(&request, "op") {
+            "lost" => listeners.push(request),
+            "held" => {
+                std::thread::sleep(Duration::from_millis(number(&request, "block")));
+                let is_lost = futures_util::FutureExt::now_or_never(guard.lost()).is_some();
+                answer(&request, Ok(json!({"held": !is_lost || guard.is_held()})));
+            }
+            "release" => {
+                return answer(&request, Ok(json!({"held": guard.release().await.is_ok()})));
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn contend(locks: &Locks, request: &Value) -> Outcome {
+    let lock = Lock::new(text(request, "key"));
+    let inside = AtomicU64::new(0);
+    let workers = (0..number(request, "workers")).map(|_| async {
+        let mut counts = Vec::new();
+        for _ in 0..number(request, "rounds") {
+            let guard = lock.acquire(locks).await?;
+            counts.push(inside.fetch_add(1, Ordering::SeqCst) + 1);
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            inside.fetch_sub(1, Ordering::SeqCst);
+            guard.release().await?;
+        }
+        Ok::<_, LockError>(counts)
+    });
+    let counts = try_join_all(workers).await?.concat();
+    Ok(json!({"entered": counts.len(), "most_inside": counts.iter().max()}))
+}
+
+async fn nest(locks: &Locks, request: &Value) -> Result<(), LockError> {
+    let owner = format!("{}:{}", std::process::id(), request["id"]);
+    let mut guards = Vec::new();
+    let outcome = async {
+        for key in request["keys"].as_array().expect("keys") {
+            let lock = lock(key.as_str().expect("a key"), request).owner(&owner);
+            guards.push(lock.acquire(locks).await?);
+        }
+        Ok(())
+    }
+    .await;
+    release_all(guards).await;
+    outcome
+}
+
+/// Returns how many were held to the end.
+async fn release_all(guards: Vec<LockGuard>) -> usize {
+    let mut held = 0;
+    for guard in guards {
+        held += usize::from(guard.release().await.is_ok());
+    }
+    held
+}
+
+fn lock(key: &str, request: &Value) -> Lock {
     let duration = |field: &str| request[field].as_u64().map(Duration::from_millis);
-    let mut lock = Lock::new(request["key"].as_str().unwrap_or_default());
+    let mut lock = Lock::new(key);
     if let Some(ttl) = duration("ttl") {
         lock = lock.ttl(ttl);
     }
@@ -75,41 +239,73 @@ async fn hold(locks: Locks, request: Value, mut requests: UnboundedReceiver<Valu
     if let Some(limit) = request["limit"].as_u64() {
         lock = lock.limit(limit.try_into().expect("limit"));
     }
-    let outcome = tokio::select! {
-        outcome = lock.acquire(&locks) => outcome,
-        _ = requests.recv() => return println!("{}", json!({"id": id, "error": "cancelled"})),
-    };
-    let lock = match outcome {
-        Ok(lock) => lock,
-        Err(error) => {
-            let name = match error {
-                LockError::Busy => "busy",
-                LockError::Lost => "lost",
-                LockError::Deadlock(_) => "deadlock",
-                LockError::QueueFull(_) => "queue-full",
-                _ => "other",
-            };
-            return println!(
-                "{}",
-                json!({"id": id, "error": name, "text": error.to_string()})
-            );
-        }
-    };
-    println!("{}", json!({"id": id, "token": lock.token()}));
-    while let Some(request) = requests.recv().await {
-        let id = &request["id"];
-        if request["op"] == "lost" {
-            lock.lost().await;
-            println!("{}", json!({"id": id, "lost": true}));
-        } else if request["op"] == "release" {
-            let held = lock.release().await.is_ok();
-            return println!("{}", json!({"id": id, "held": held}));
+    lock
+}
+
+fn text<'a>(request: &'a Value, field: &str) -> &'a str {
+    request[field].as_str().unwrap_or_default()
+}
+
+fn number(request: &Value, field: &str) -> u64 {
+    request[field].as_u64().unwrap_or_default()
+}
+
+fn answer(request: &Value, outcome: Outcome) {
+    let mut answer = outcome.unwrap_or_else(|error| {
+        let name = match error {
+            LockError::Busy => "busy",
+            LockError::Lost => "lost",
+            LockError::Deadlock(_) => "deadlock",
+            LockError::QueueFull(_) => "queue-full",
+            LockError::Closed => "closed",
+            _ => "other",
+        };
+        json!({"error": name, "text": error.to_string()})
+    });
+    answer["id"] = request["id"].clone();
+    println!("{answer}");
+}
+
+struct StandardError;
+
+impl log::Log for StandardError {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        eprintln!("{}", record.args());
+    }
+
+    fn flush(&self) {}
+}
+
+async fn connect(request: &Value) -> Option<Application> {
+    loop {
+        match open(request).await {
+            Ok((locks, client)) => {
+                answer(request, Ok(json!({"ok": true})));
+                return Some(Application {
+                    locks,
+                    client,
+                    connection: OnceCell::new(),
+                });
+            }
+            // redis-rs gives up after a second, which a busy machine can take.
+            Err(error) if error.downcast_ref().is_some_and(RedisError::is_timeout) => {}
+            Err(error) => {
+                answer(
+                    request,
+                    Ok(json!({"error": "other", "text": error.to_string()})),
+                );
+                return None;
+            }
         }
     }
 }
 
 /// Creates the client and its connection as an application would: with their default settings.
-async fn open(request: &Value) -> Result<Locks, Box<dyn Error>> {
+async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
     let host = request["host"].as_str().ok_or("host")?.to_owned();
     let port = request["port"].as_u64().ok_or("port")?.try_into()?;
     let password = request["password"].as_str();
@@ -139,20 +335,23 @@ async fn open(request: &Value) -> Result<Locks, Box<dyn Error>> {
         let mut client =
             SentinelClient::build(vec![server], "main", None, SentinelServerType::Master)?;
         let connection = client.get_async_connection().await?;
-        return Ok(Locks::new(Mutex::new(client), connection));
+        let primary = client.async_get_client().await?;
+        return Ok((Locks::new(Mutex::new(client), connection), primary));
     }
     let client = match certificates {
         Some(certificates) => Client::build_with_tls(server.clone(), certificates)?,
         None => Client::open(server.clone())?,
     };
-    Ok(if request["kind"] == "cluster" {
-        let connection = ClusterClient::new([server])?.get_async_connection().await?;
-        Locks::new(client, connection)
-    } else if request["client"] == "manager" {
-        let connection = client.get_connection_manager().await?;
-        Locks::new(client, connection)
-    } else {
-        let connection = client.get_multiplexed_async_connection().await?;
-        Locks::new(client, connection)
-    })
+    let source = client.clone();
+    let locks = match (text(request, "kind"), text(request, "client")) {
+        // A cluster has no connection manager: the two names test its two constructors.
+        ("cluster", "manager") => Locks::cluster(ClusterClient::new([server])?, source).await?,
+        ("cluster", _) => Locks::new(
+            source,
+            ClusterClient::new([server])?.get_async_connection().await?,
+        ),
+        (_, "manager") => Locks::new(source, client.get_connection_manager().await?),
+        _ => Locks::new(source, client.get_multiplexed_async_connection().await?),
+    };
+    Ok((locks, client))
 }

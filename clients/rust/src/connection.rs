@@ -1,15 +1,19 @@
-//! How locks use the connection of the application.
+//! Adapters for the connections of redis-rs.
 
-use std::future::Future;
+use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
-use redis::aio::{ConnectionLike, ConnectionManager, MultiplexedConnection, PubSub};
-use redis::{Client, Cmd, RedisResult};
-use tokio::sync::Mutex;
+use redis::aio::{
+    ConnectionLike, ConnectionManager, ConnectionManagerConfig, MultiplexedConnection, PubSub,
+};
+use redis::{AsyncConnectionConfig, Client, Cmd, RedisResult, Value, cmd};
+
+use crate::protocol::CONNECT_TIMEOUT;
+use crate::sync::locked;
 
 /// Where locks get further connections from: the client that made the application's connection `C`.
 pub trait Source<C>: Send + Sync + 'static {
-    /// Replaces a connection that is broken.
+    /// Replaces a connection that is broken or silent, or whose server is no longer the primary.
     fn reconnect(&self, broken: C) -> impl Future<Output = RedisResult<C>> + Send;
 
     /// Opens the connection for messages.
@@ -17,8 +21,15 @@ pub trait Source<C>: Send + Sync + 'static {
 }
 
 impl Source<MultiplexedConnection> for Client {
-    async fn reconnect(&self, _: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
-        self.get_multiplexed_async_connection().await
+    async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
+        // The transport limits the time. The defaults of redis-rs are too short for a slow link.
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None);
+        let new = self
+            .get_multiplexed_async_connection_with_config(&config)
+            .await?;
+        Ok(if_authenticated(new).await.unwrap_or(broken))
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {
@@ -26,10 +37,16 @@ impl Source<MultiplexedConnection> for Client {
     }
 }
 
-/// A connection manager connects again by itself.
+/// A connection manager reconnects by itself, but not after a timeout or `READONLY`.
 impl Source<ConnectionManager> for Client {
     async fn reconnect(&self, broken: ConnectionManager) -> RedisResult<ConnectionManager> {
-        Ok(broken)
+        // The manager's own retries would hide why it cannot connect.
+        let config = ConnectionManagerConfig::new()
+            .set_number_of_retries(0)
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(None);
+        let new = self.get_connection_manager_with_config(config).await?;
+        Ok(if_authenticated(new).await.unwrap_or(broken))
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {
@@ -37,79 +54,70 @@ impl Source<ConnectionManager> for Client {
     }
 }
 
-/// So does a connection to a cluster. The client is that of any of its nodes, since messages reach
-/// all of them.
-#[cfg(feature = "cluster")]
-impl Source<redis::cluster_async::ClusterConnection> for Client {
-    async fn reconnect(
-        &self,
-        broken: redis::cluster_async::ClusterConnection,
-    ) -> RedisResult<redis::cluster_async::ClusterConnection> {
-        Ok(broken)
-    }
-
-    async fn pubsub(&self) -> RedisResult<PubSub> {
-        self.get_async_pubsub().await
+/// The application's connection may have credentials that its client lacks. Then it has to stay.
+async fn if_authenticated<C: ConnectionLike>(mut connection: C) -> Option<C> {
+    match cmd("PING").exec_async(&mut connection).await {
+        Err(error) if error.code() == Some("NOAUTH") => None,
+        _ => Some(connection),
     }
 }
 
 #[cfg(feature = "sentinel")]
-impl Source<MultiplexedConnection> for Mutex<redis::sentinel::SentinelClient> {
-    async fn reconnect(&self, _: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
-        self.lock().await.get_async_connection().await
+impl Source<MultiplexedConnection> for tokio::sync::Mutex<redis::sentinel::SentinelClient> {
+    async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
+        let primary = self.lock().await.async_get_client().await?;
+        primary.reconnect(broken).await
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {
-        self.lock()
-            .await
-            .async_get_client()
-            .await?
-            .get_async_pubsub()
-            .await
+        let primary = self.lock().await.async_get_client().await?;
+        primary.get_async_pubsub().await
     }
 }
 
-/// The same for all types of connections.
-pub(crate) trait Link: Send + Sync {
-    /// Sends a command, and returns the integer or nil that the server answers.
-    fn send(&self, command: Cmd) -> BoxFuture<'_, RedisResult<Option<i64>>>;
+/// Hides the type of the connection.
+pub(crate) trait Adapter: Send + Sync {
+    fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>>;
+
+    /// Connects to the current primary. Returns whether the subscriber has to follow.
+    fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>>;
 
     fn pubsub(&self) -> BoxFuture<'_, RedisResult<PubSub>>;
+
+    /// Numbers the server that probably has a key.
+    fn server_of(&self, _key: &str) -> usize {
+        0
+    }
 }
 
-pub(crate) struct SharedConnection<C, S> {
-    /// The connection, and how many it has replaced.
-    current: Mutex<(u64, C)>,
+pub(crate) struct SourceAdapter<C, S> {
+    connection: Mutex<C>,
     source: S,
 }
 
-impl<C, S> SharedConnection<C, S> {
+impl<C, S> SourceAdapter<C, S> {
     pub(crate) fn new(source: S, connection: C) -> Self {
-        let current = Mutex::new((0, connection));
-        Self { current, source }
+        let connection = Mutex::new(connection);
+        Self { connection, source }
     }
 }
 
-impl<C, S> Link for SharedConnection<C, S>
+impl<C, S> Adapter for SourceAdapter<C, S>
 where
     C: ConnectionLike + Clone + Send + Sync + 'static,
     S: Source<C>,
 {
-    fn send(&self, command: Cmd) -> BoxFuture<'_, RedisResult<Option<i64>>> {
+    fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
+        let mut connection = locked(&self.connection).clone();
+        Box::pin(async move { command.query_async(&mut connection).await })
+    }
+
+    fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>> {
+        let broken = locked(&self.connection).clone();
         Box::pin(async move {
-            let (number, mut connection) = self.current.lock().await.clone();
-            let answer = command.query_async(&mut connection).await;
-            if answer
-                .as_ref()
-                .is_err_and(redis::RedisError::is_unrecoverable_error)
-            {
-                let mut current = self.current.lock().await;
-                // Of all the requests that failed with the connection, the first one replaces it.
-                if current.0 == number {
-                    *current = (number + 1, self.source.reconnect(connection).await?);
-                }
-            }
-            answer
+            let new = self.source.reconnect(broken).await?;
+            *locked(&self.connection) = new;
+            Ok(true)
         })
     }
 

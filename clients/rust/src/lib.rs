@@ -16,43 +16,24 @@
 //! # }
 //! ```
 
-mod acquire;
+mod acquisition;
+#[cfg(feature = "cluster")]
+mod cluster;
 mod connection;
+mod error;
 mod guard;
+mod lease;
+mod lock;
 mod locks;
+mod protocol;
+mod scheduler;
+mod session;
+mod subscriber;
+mod sync;
+mod transport;
 
-pub use acquire::Lock;
 pub use connection::Source;
+pub use error::Error;
 pub use guard::LockGuard;
+pub use lock::Lock;
 pub use locks::Locks;
-
-/// Why a lock was not granted, or not kept.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// The lock was not granted within the time that the caller would wait.
-    #[error("the lock was not granted in time")]
-    Busy,
-    /// The lock was lost before it was released, so somebody else may have worked at the same time.
-    #[error("the lock was lost")]
-    Lost,
-    /// The owner would wait for itself, directly or through other owners.
-    #[error("{0}")]
-    Deadlock(#[source] redis::RedisError),
-    /// As many requests wait already as the server allows.
-    #[error("{0}")]
-    QueueFull(#[source] redis::RedisError),
-    /// The command failed, or had no answer.
-    #[error(transparent)]
-    Redis(redis::RedisError),
-}
-
-impl From<redis::RedisError> for Error {
-    fn from(error: redis::RedisError) -> Self {
-        match error.code() {
-            Some("DEADLOCK") => Self::Deadlock(error),
-            Some("QUEUEFULL") => Self::QueueFull(error),
-            _ => Self::Redis(error),
-        }
-    }
-}

@@ -1,6 +1,9 @@
 //! A server with the module.
 
+#![allow(dead_code, reason = "each test program uses a part")]
+
 use std::env;
+use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -14,33 +17,69 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Server {
     port: u16,
     process: Child,
+    folder: PathBuf,
+}
+
+fn path(variable: &str, default: &str) -> PathBuf {
+    let path = env::var_os(variable).map_or_else(|| PathBuf::from(default), PathBuf::from);
+    path.canonicalize().expect(variable)
+}
+
+fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0")
+        .and_then(|probe| probe.local_addr())
+        .expect("a free port")
+        .port()
 }
 
 impl Server {
     pub(crate) fn start() -> Self {
-        let setting =
-            |name, default| env::var_os(name).map_or_else(|| PathBuf::from(default), PathBuf::from);
-        let servers = setting("REDIS_LOCK_SERVERS", "../../.servers");
-        let module = setting("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so");
-        let port = TcpListener::bind("127.0.0.1:0")
-            .and_then(|probe| probe.local_addr())
-            .expect("a free port")
-            .port();
-        let process = Command::new(servers.join("redis-8.2.3/server"))
-            .args([
-                "--port",
-                &port.to_string(),
-                "--bind",
-                "127.0.0.1",
-                "--save",
-                "",
-                "--loadmodule",
-            ])
-            .arg(module.canonicalize().expect("the module is built"))
+        Self::with_module("")
+    }
+
+    /// A cluster of one node.
+    pub(crate) async fn cluster() -> Self {
+        let bus = free_port();
+        let server = Self::with_module(&format!(
+            "cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1"
+        ));
+        server.call::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+        let info = || server.call::<String>(&["CLUSTER", "INFO"]);
+        wait_until("the cluster is up", || info().contains("cluster_state:ok")).await;
+        server
+    }
+
+    /// A sentinel that knows this server as "main".
+    pub(crate) fn sentinel(&self) -> Self {
+        let settings = format!("sentinel monitor main 127.0.0.1 {} 1", self.port);
+        Self::launch(&settings, &["--sentinel"])
+    }
+
+    fn with_module(settings: &str) -> Self {
+        let module = path("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so");
+        let module = module.to_str().expect("a path in UTF-8");
+        Self::launch(settings, &["--save", "", "--loadmodule", module])
+    }
+
+    fn launch(settings: &str, arguments: &[&str]) -> Self {
+        let port = free_port();
+        let folder = env::temp_dir().join(format!("redis-lock-{}-{port}", std::process::id()));
+        fs::create_dir(&folder).expect("a new folder");
+        let settings = format!("bind 127.0.0.1\nport {port}\n{settings}\n");
+        fs::write(folder.join("server.conf"), settings).expect("a new file");
+        let program = path("REDIS_LOCK_SERVERS", "../../.servers").join("default/server");
+        let process = Command::new(program)
+            .arg("server.conf")
+            .args(arguments)
+            .current_dir(&folder)
             .stdout(Stdio::null())
             .spawn()
             .expect("the server is there");
-        let server = Self { port, process };
+        let server = Self {
+            port,
+            process,
+            folder,
+        };
         let deadline = Instant::now() + PATIENCE;
         while server.try_call::<String>(&["PING"]).is_err() {
             assert!(Instant::now() < deadline, "the server does not answer");
@@ -60,6 +99,10 @@ impl Server {
             .len()
     }
 
+    pub(crate) fn call<T: redis::FromRedisValue>(&self, arguments: &[&str]) -> T {
+        self.try_call(arguments).expect("a reply")
+    }
+
     fn try_call<T: redis::FromRedisValue>(&self, words: &[&str]) -> redis::RedisResult<T> {
         let mut connection = Client::open(self.url())?.get_connection()?;
         cmd(words[0]).arg(&words[1..]).query(&mut connection)
@@ -70,6 +113,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+        let _ = fs::remove_dir_all(&self.folder);
     }
 }
 

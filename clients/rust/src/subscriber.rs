@@ -1,0 +1,199 @@
+//! Hands the notifications of one channel to the acquisitions that they name.
+
+use std::collections::HashMap;
+use std::mem;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+
+use futures_util::StreamExt;
+use redis::aio::{PubSub, PubSubSink};
+use redis::{RedisError, RedisResult, Value};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, Backoff, CONNECT_TIMEOUT, MAX_BACKOFF, REFUSED_SUBSCRIPTION,
+    SUBSCRIBER_IDLE_TIME, is_transient, random_id,
+};
+use crate::sync::{locked, within};
+use crate::transport::Transport;
+
+pub(crate) struct Subscriber {
+    pub(crate) channel: String,
+    transport: Arc<Transport>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    listeners: HashMap<String, Arc<Notify>>,
+    waiters: usize,
+    last_wait: Option<Instant>,
+    task: Option<JoinHandle<()>>,
+    has_warned: bool,
+    refused_until: Option<Instant>,
+}
+
+impl State {
+    /// The task also ends with its runtime, which `Locks` may outlive.
+    fn is_running(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| !task.is_finished())
+    }
+
+    fn stop(&mut self) {
+        if let Some(task) = self.task.take() {
+            task.abort();
+        }
+    }
+}
+
+/// Keeps the subscription until it is dropped.
+pub(crate) struct Waiter<'a>(&'a Subscriber);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let mut state = locked(&self.0.state);
+        state.waiters -= 1;
+        state.last_wait = Some(Instant::now());
+    }
+}
+
+impl Subscriber {
+    pub(crate) fn new(transport: Arc<Transport>) -> Self {
+        Self {
+            channel: format!("redis-lock:{}", random_id()),
+            transport,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Must precede the request, because a notification can overtake the reply.
+    pub(crate) fn listen(&self, id: &str, wake_up: &Arc<Notify>) {
+        locked(&self.state)
+            .listeners
+            .insert(id.to_owned(), wake_up.clone());
+    }
+
+    pub(crate) fn forget(&self, id: &str) {
+        locked(&self.state).listeners.remove(id);
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        locked(&self.state).is_running()
+    }
+
+    /// Subscribes in the background, unless that is done.
+    pub(crate) fn add_waiter(self: &Arc<Self>) -> Waiter<'_> {
+        let mut state = locked(&self.state);
+        state.waiters += 1;
+        if !state.is_running() {
+            let subscriber = self.clone();
+            state.task = Some(tokio::spawn(async move {
+                tokio::select! {
+                    () = subscriber.stay_subscribed() => {}
+                    () = subscriber.stop_when_idle() => {}
+                }
+            }));
+        }
+        Waiter(self)
+    }
+
+    pub(crate) fn stop(&self) {
+        locked(&self.state).stop();
+    }
+
+    async fn stop_when_idle(&self) {
+        let mut pause = SUBSCRIBER_IDLE_TIME;
+        loop {
+            sleep(pause).await;
+            let mut state = locked(&self.state);
+            pause = match state.last_wait {
+                Some(last) if state.waiters == 0 => {
+                    SUBSCRIBER_IDLE_TIME.saturating_sub(last.elapsed())
+                }
+                _ => SUBSCRIBER_IDLE_TIME,
+            };
+            if pause.is_zero() {
+                return state.stop();
+            }
+        }
+    }
+
+    /// Subscribes, and again after each failure while somebody waits.
+    async fn stay_subscribed(&self) {
+        let mut backoff = Backoff::default();
+        loop {
+            let refused_until = locked(&self.state).refused_until;
+            if let Some(end) = refused_until {
+                sleep_until(end).await;
+            }
+            let began = Instant::now();
+            let subscription = async {
+                self.receive(within(CONNECT_TIMEOUT, self.subscribe()).await?)
+                    .await;
+                Ok(())
+            };
+            let outcome = tokio::select! {
+                outcome = subscription => outcome,
+                () = self.transport.moved.notified() => Ok(()),
+            };
+            match outcome {
+                Ok(()) if began.elapsed() > MAX_BACKOFF => backoff = Backoff::default(),
+                Ok(()) => {}
+                Err(error) => self.fall_back(&error),
+            }
+            sleep(backoff.next()).await;
+            let mut state = locked(&self.state);
+            if state.waiters == 0 {
+                return state.stop();
+            }
+        }
+    }
+
+    async fn subscribe(&self) -> RedisResult<PubSub> {
+        let mut connection = self.transport.adapter.pubsub().await?;
+        connection.subscribe(&self.channel).await?;
+        let mut state = locked(&self.state);
+        state.has_warned = false;
+        // Earlier notifications may be lost.
+        state
+            .listeners
+            .values()
+            .for_each(|listener| listener.notify_one());
+        Ok(connection)
+    }
+
+    /// Returns when the connection is broken or silent.
+    async fn receive(&self, connection: PubSub) {
+        let (sink, messages) = connection.split();
+        let mut messages = pin!(messages.take_until(silence(sink)));
+        while let Some(message) = messages.next().await {
+            let text = String::from_utf8_lossy(message.get_payload_bytes());
+            let id = text.split(' ').next().unwrap_or_default();
+            if let Some(listener) = locked(&self.state).listeners.get(id) {
+                listener.notify_one();
+            }
+        }
+    }
+
+    fn fall_back(&self, error: &RedisError) {
+        if !is_transient(error) {
+            locked(&self.state).refused_until = Some(Instant::now() + REFUSED_SUBSCRIPTION);
+        }
+        if !mem::replace(&mut locked(&self.state).has_warned, true) {
+            log::warn!("cannot subscribe, falling back to polling: {error}");
+        }
+    }
+}
+
+/// Returns when a `PING` gets no reply. An error reply is a sign of life too.
+async fn silence(mut sink: PubSubSink) {
+    loop {
+        sleep(ATTEMPT_TIMEOUT).await;
+        let reply = within(ATTEMPT_TIMEOUT, sink.ping::<Value>()).await;
+        if reply.is_err_and(|error| error.code().is_none()) {
+            return;
+        }
+    }
+}

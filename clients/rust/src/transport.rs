@@ -1,0 +1,171 @@
+//! Sends attempts: bounds, priority, the attempt timeout, and finding the primary. The multiplexed
+//! connection pipelines them.
+
+use std::collections::HashMap;
+use std::mem;
+use std::sync::{Arc, Mutex};
+
+use redis::{Cmd, RedisError, RedisResult, Value};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::connection::Adapter;
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, Backoff, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, is_transient,
+    needs_lookup,
+};
+use crate::sync::{locked, within};
+
+/// Each kind of request has its own share of a server's bound, and never waits for another kind.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Lane {
+    Renewal,
+    Release,
+    Acquisition,
+}
+
+impl Lane {
+    fn capacity(self) -> usize {
+        match self {
+            Self::Renewal => MAX_IN_FLIGHT,
+            Self::Release | Self::Acquisition => MAX_IN_FLIGHT / 2,
+        }
+    }
+}
+
+/// Room for one request in flight.
+pub(crate) struct Permit {
+    _room: OwnedSemaphorePermit,
+}
+
+#[derive(Default)]
+struct Lookups {
+    /// How many have succeeded. An attempt from before the last one says nothing about the primary.
+    generation: u64,
+    task: Option<JoinHandle<()>>,
+    last_start: Option<Instant>,
+    /// Why the last one failed, if no reply has come since.
+    error: Option<RedisError>,
+    /// Whether a primary has replied since the last one began.
+    has_reply: bool,
+    moves_subscriber: bool,
+}
+
+pub(crate) struct Transport {
+    pub(crate) adapter: Box<dyn Adapter>,
+    /// Notified at the first reply over a new connection, which may lead to another server.
+    pub(crate) moved: Notify,
+    lanes: Mutex<HashMap<(usize, Lane), Arc<Semaphore>>>,
+    lookups: Mutex<Lookups>,
+}
+
+impl Transport {
+    pub(crate) fn new(adapter: Box<dyn Adapter>) -> Self {
+        Self {
+            adapter,
+            moved: Notify::new(),
+            lanes: Mutex::default(),
+            lookups: Mutex::default(),
+        }
+    }
+
+    /// Waits for room, in order of arrival.
+    pub(crate) async fn admit(&self, key: &str, lane: Lane) -> Permit {
+        let server = self.adapter.server_of(key);
+        let room = locked(&self.lanes)
+            .entry((server, lane))
+            .or_insert_with(|| Arc::new(Semaphore::new(lane.capacity())))
+            .clone();
+        Permit {
+            _room: room.acquire_owned().await.expect("lanes are never closed"),
+        }
+    }
+
+    /// Makes one attempt.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        permit: Permit,
+        command: &Cmd,
+    ) -> RedisResult<Value> {
+        let generation = locked(&self.lookups).generation;
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
+        let reply = within(ATTEMPT_TIMEOUT, self.adapter.send(command)).await;
+        if reply.as_ref().is_err_and(RedisError::is_timeout) {
+            // The connection's own timeout may be shorter, and the request is still in flight.
+            tokio::spawn(async move {
+                sleep_until(deadline).await;
+                drop(permit);
+            });
+        }
+        let mut lookups = locked(&self.lookups);
+        match reply {
+            _ if generation != lookups.generation => reply,
+            Err(error) if needs_lookup(&error) => {
+                let is_broken = error.is_unrecoverable_error();
+                self.start_lookup(&mut lookups, is_broken);
+                // "Broken pipe" says less than why there is no new connection.
+                Err(lookups.error.clone().filter(|_| is_broken).unwrap_or(error))
+            }
+            _ => {
+                lookups.has_reply = true;
+                lookups.error = None;
+                if mem::take(&mut lookups.moves_subscriber) {
+                    self.moved.notify_waiters();
+                }
+                reply
+            }
+        }
+    }
+
+    /// Repeats a release or a withdrawal after transient errors.
+    pub(crate) async fn retry(self: &Arc<Self>, key: &str, command: &Cmd) -> RedisResult<Value> {
+        let mut backoff = Backoff::default();
+        loop {
+            let permit = self.admit(key, Lane::Release).await;
+            match self.send(permit, command).await {
+                Err(error) if is_transient(&error) => sleep(backoff.next()).await,
+                reply => return reply,
+            }
+        }
+    }
+
+    /// Why there is no connection, if that is known and more than a timeout.
+    pub(crate) fn cause(&self) -> Option<RedisError> {
+        locked(&self.lookups)
+            .error
+            .clone()
+            .filter(|error| !error.is_timeout())
+    }
+
+    /// Looks up the primary in a task, so that a caller who leaves does not interrupt it.
+    fn start_lookup(self: &Arc<Self>, lookups: &mut Lookups, is_broken: bool) {
+        if lookups
+            .task
+            .as_ref()
+            .is_some_and(|task| !task.is_finished())
+        {
+            return;
+        }
+        // A connection that worked and was closed is replaced at once: short leases cannot wait.
+        let start = match lookups.last_start {
+            Some(last) if !(is_broken && lookups.has_reply) => {
+                Instant::now().max(last + LOOKUP_INTERVAL)
+            }
+            _ => Instant::now(),
+        };
+        lookups.last_start = Some(start);
+        lookups.has_reply = false;
+        let transport = self.clone();
+        lookups.task = Some(tokio::spawn(async move {
+            sleep_until(start).await;
+            let outcome = within(CONNECT_TIMEOUT, transport.adapter.look_up_primary()).await;
+            let mut lookups = locked(&transport.lookups);
+            if let Ok(moves_subscriber) = outcome {
+                lookups.generation += 1;
+                lookups.moves_subscriber = moves_subscriber;
+            }
+            lookups.error = outcome.err();
+        }));
+    }
+}
