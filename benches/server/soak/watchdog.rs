@@ -17,8 +17,8 @@ use testkit::{Flavour, Raw, Server, wait_until};
 pub(crate) const CYCLES: usize = sized(1_000_000, 20);
 /// Connections at a time: half of them hold, half of them wait.
 const BATCH: usize = sized(400, 20);
-/// The ttl of the locks of the cycles, in milliseconds.
-const BRIEF: u64 = 20;
+/// The ttl of the locks of the cycles, in milliseconds. A server that is busy for that long closes the connections.
+const BRIEF: u64 = sized(200, 1_000);
 /// Memory that may come and go by itself, in bytes: less than the smallest leak of one cycle in a
 /// hundred.
 const NOISE: u64 = 128 * 1024;

@@ -19,7 +19,9 @@ const COMMANDS: [Command; 18] = [
     },
     Command {
         words: "LOCK.RACQUIRE key owner 100000",
-        options: &["BLOCK 0", "WATCHDOG", "REQID r", "QUEUE 9", "NOTIFY c"],
+        options: &[
+            "BLOCK 0", "WATCHDOG", "REQID r", "QUEUE 9", "NOTIFY c", "TOKEN 5",
+        ],
     },
     Command {
         words: "LOCK.RELEASE key owner",

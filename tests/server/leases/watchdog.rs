@@ -488,8 +488,6 @@ on_every_server! {
             } else {
                 holder.send_all([acquire.as_str(), "DEBUG SLEEP 0.05"]);
             }
-            // The replies may or may not get out before the server closes the connection.
-            while holder.try_read().is_ok() {}
             holder.wait_until_closed();
             wait_until("the loss", || lost(&server) == before + 1);
             assert_eq!((watchdogs(&server), server.dbsize()), (0, i64::from(waits)));

@@ -15,7 +15,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut client = server.raw();
         for ttl in [300, 900] {
-            assert!(client.call(format!("LOCK.ACQUIRE short{ttl} o {ttl} WATCHDOG")).as_int() > 0);
+            assert!(server.raw().call(format!("LOCK.ACQUIRE short{ttl} o {ttl} WATCHDOG")).as_int() > 0);
         }
         for tag in ["{a}", "{b}"] {
             let keys: Vec<String> = (0..1_000).map(|number| format!("{tag}{number}")).collect();

@@ -983,7 +983,8 @@ on_every_server! {
         let mut client = server.raw();
         for key in names {
             for owner in names {
-                let reply = client.call(("LOCK.ACQUIRE", key, owner, 60, "WATCHDOG"));
+                let mut holder = server.raw();
+                let reply = holder.call(("LOCK.ACQUIRE", key, owner, 300, "WATCHDOG"));
                 assert!(reply.as_int() > 0);
                 server.call(("DEL", key));
                 let show = |name: &[u8]| name[..name.len().min(64)].escape_ascii().to_string();

@@ -576,11 +576,11 @@ on_every_server! {
     fn a_watched_share_that_is_taken_out_by_hand_is_lost(flavour) {
         let server = Server::start(flavour);
         let mut events = server.events();
-        let mut holder = server.raw();
         for (owner, command) in [
             ("a", "ZREM k o:a"), ("b", "ZREM k o:b t:b"), ("c", "ZADD k -5 t:c"), ("d", "DEL k"),
         ] {
             let request = format!("LOCK.ACQUIRE k {owner} 300 SHARED WATCHDOG");
+            let mut holder = server.raw();
             assert!(holder.call(request).as_int() > 0);
             share(&server, "z");
             let lost = server.info_number("lock", "lock_lost");
