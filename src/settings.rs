@@ -34,12 +34,9 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::number(c"max-keep", 60_000, 1..=DAY_MS, |locks| {
         &mut locks.max_keep_ms
     }),
-    Setting::number(
-        c"max-request-memory",
-        64 << 20,
-        (64 << 10)..=(1 << 30),
-        |locks| &mut locks.max_request_bytes,
-    ),
+    Setting::number(c"max-request-memory", 64 << 20, 1..=(1 << 30), |locks| {
+        &mut locks.max_request_bytes
+    }),
     Setting::number(
         c"max-watches-per-client",
         MAX_WAITERS,

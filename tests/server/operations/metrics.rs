@@ -140,7 +140,7 @@ const SETTINGS: [(&str, i64, i64, i64); 19] = [
     ("lock.max-waiters-per-user", 100_000, 0, 10_000_000),
     ("lock.max-waiters-per-client", 10_000, 0, 10_000_000),
     ("lock.max-keep", 60_000, 1, 86_400_000),
-    ("lock.max-request-memory", 64 << 20, 64 << 10, 1 << 30),
+    ("lock.max-request-memory", 64 << 20, 1, 1 << 30),
     ("lock.max-watches-per-client", 10_000_000, 0, 10_000_000),
     ("lock.max-watches-per-user", 10_000_000, 0, 10_000_000),
     ("lock.max-renewals-per-user", 100_000, 0, 10_000_000),
