@@ -23,6 +23,9 @@ use uuid::Uuid;
 /// How many lines a command shows that was not told.
 pub const DEFAULT_COUNT: usize = 10;
 
+/// The most lines that can be asked for: the largest integer that every client writes exactly.
+const MAX_COUNT: u64 = (1 << 53) - 1;
+
 /// The longest name of a channel, in bytes.
 const MAX_CHANNEL_LEN: usize = 512;
 
@@ -321,7 +324,10 @@ fn timeout(bytes: &[u8]) -> Result<Timeout, Error> {
 
 /// How many lines to show at most.
 fn count(bytes: &[u8]) -> Result<usize, Error> {
-    usize::try_from(positive(bytes, "COUNT")?).map_err(|_| Error::NotAnInteger("COUNT"))
+    usize::try_from(positive(bytes, "COUNT")?)
+        .ok()
+        .filter(|count| *count as u64 <= MAX_COUNT)
+        .ok_or(Error::NotAnInteger("COUNT"))
 }
 
 /// The most holders that a shared lock may have.

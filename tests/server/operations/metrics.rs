@@ -823,7 +823,8 @@ on_every_server! {
         assert!(fields(&server, "everything").is_empty());
         assert_eq!(server.call(("MODULE", "LOAD", module_path().to_str().unwrap())), "OK");
         let after = fields(&server, "lock");
-        assert!(after.values().all(|value| *value == 0), "{after:?}");
+        let initial = |name: &str| if name == "request_window_ms" { 30_000 } else { 0 };
+        assert!(after.iter().all(|(name, value)| *value == initial(name)), "{after:?}");
         assert_eq!(after.len(), before.len());
     }
 
