@@ -1,110 +1,290 @@
 package io.github.redislock;
 
-import java.util.ArrayList;
-import java.util.List;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Future;
-import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
+import java.util.function.BiConsumer;
 
 /**
- * One request for a lock, by the thread that wants it. It asks again when a message names the request, and after a
- * while in any case. The server knows by the id that these questions are the same request.
+ * One call that wants a lock. It asks again after a notification, and at the poll interval in any
+ * case.
+ *
+ * <p>It is a chain of steps, each started by the end of the one before, so it needs neither a
+ * thread nor a mutex. Other threads only wake it or {@linkplain #abort abort} it.
  */
 final class Acquisition {
-    /** For how long a caller whose time is over waits for an answer. */
-    private static final long PATIENCE = TimeUnit.SECONDS.toNanos(1);
+    /** The grant, or nothing if the lock stayed busy. */
+    final CompletableFuture<Optional<Grant>> result = new CompletableFuture<>();
 
-    private final Holder holder;
-    private final WakeUps wakeUps;
+    /**
+     * Completes when the server has nothing of this acquisition but its result, or cleaning up was
+     * given up.
+     */
+    final CompletableFuture<Void> settled = new CompletableFuture<>();
+
+    private final Transport transport;
+    private final Subscriber subscriber;
+    private final Key key;
+    private final String owner;
+    private final LockOptions options;
     private final long deadline;
-    private final Semaphore news = new Semaphore(0);
-    private String id = RedisLocks.randomId();
-    private boolean isInQueue;
 
-    Acquisition(Holder holder, long waitNanos) {
-        this.holder = holder;
-        wakeUps = holder.locks().wakeUps;
-        // Half of all time is for ever, too, and its end can be compared.
-        deadline = System.nanoTime() + Math.min(waitNanos, Long.MAX_VALUE / 2);
-        isInQueue = wakeUps.isStarted.get();
+    private String id = Protocol.randomId();
+    private boolean joinsQueue;
+
+    /** Whether the server may have a place or a grant for the id. */
+    private boolean needsWithdrawal;
+
+    private int retries;
+    private volatile Throwable lastFailure;
+    private volatile CompletableFuture<?> step = CompletableFuture.completedFuture(null);
+    private volatile CompletableFuture<Void> notification = new CompletableFuture<>();
+
+    Acquisition(
+            Transport transport,
+            Subscriber subscriber,
+            Key key,
+            String owner,
+            LockOptions options,
+            long wait) {
+        this.transport = transport;
+        this.subscriber = subscriber;
+        this.key = key;
+        this.owner = owner;
+        this.options = options;
+        deadline = System.nanoTime() + Math.max(0, Math.min(wait, Protocol.FOREVER));
+        joinsQueue = subscriber.isActive();
+    }
+
+    void start() {
+        transport.keepConnectedUntil(settled);
+        Scheduler.unlessDone(
+                result,
+                timeLeft() + Protocol.GRACE,
+                () -> fail(new TimeoutException("the wait is over")));
+        ask();
+    }
+
+    /** Fails the caller at once, unless it has its result, and cleans up in the background. */
+    void abort(RuntimeException reason) {
+        if (result.completeExceptionally(reason)) {
+            step.cancel(false);
+        }
     }
 
     /**
-     * Returns the lease, or null when the time is over. An interrupted thread calls this again to go on, or
-     * {@link #cancel()}.
+     * Gives cleaning up a moment, since the caller may close its client next. Returns whether it is
+     * done.
      */
-    Lease await() throws InterruptedException {
-        try {
-            while (true) {
-                long sent = System.nanoTime();
-                boolean isLast = sent - deadline >= 0;
-                Long token = ask(isLast, Math.max(deadline - sent, 0) + PATIENCE);
-                if (token == null && isLast) {
-                    return null;
-                } else if (token != null && token == 0) {
-                    long pause = Math.min(holder.options().keep().toNanos() / 3, deadline - System.nanoTime());
-                    news.tryAcquire(pause, TimeUnit.NANOSECONDS);
-                    news.drainPermits();
-                } else if (token != null && System.nanoTime() - sent < holder.options().ttl().toNanos() / 3) {
-                    return new Lease(holder, token, sent);
-                } else {
-                    // If the answer took long, little of the lease may be left. A question with QUEUE starts it anew.
-                    isInQueue = true;
-                }
-            }
-        } finally {
-            wakeUps.requests.remove(id);
-        }
+    boolean awaitSettled() {
+        Scheduler.await(
+                settled, Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE));
+        return settled.isDone();
     }
 
-    private Long ask(boolean isLast, long patience) throws InterruptedException {
-        Future<Long> answer = holder.insist(deadline, "LOCK.ACQUIRE", question(isLast));
-        try {
-            return answer.get(patience, TimeUnit.NANOSECONDS);
-        } catch (ExecutionException | TimeoutException failed) {
-            Throwable failure = failed instanceof ExecutionException ? failed.getCause() : failed;
-            if (LockException.code(failure).equals("ENDED")) {
-                // The lock was granted to this id, and lost before anybody knew. Or the last question was sent twice.
-                wakeUps.requests.remove(id);
-                id = RedisLocks.randomId();
-                return null;
-            }
-            if (failed instanceof TimeoutException || holder.locks().isTransient(failure)) {
-                cancel();
-            }
-            throw LockException.explain(failure);
-        } finally {
-            answer.cancel(false);
+    private void ask() {
+        if (result.isDone()) {
+            withdraw();
+            return;
         }
-    }
-
-    private Object[] question(boolean isLast) {
-        LockOptions options = holder.options();
-        List<Object> words = new ArrayList<>(List.of(options.ttl().toMillis(), "REQID", id));
-        if (options.limit() == Integer.MAX_VALUE) {
-            words.add("SHARED");
-        } else if (options.limit() > 1) {
-            words.addAll(List.of("LIMIT", options.limit()));
-        }
+        boolean isLast = Scheduler.isPast(deadline);
+        Request request = Request.acquire(key, owner, options, id);
         if (isLast) {
-            words.addAll(List.of("QUEUE", 0));
-        } else if (isInQueue) {
-            wakeUps.add(id, news::release);
-            words.addAll(List.of("QUEUE", options.keep().toMillis(), "NOTIFY", wakeUps.channel));
+            request = request.last();
+        } else if (joinsQueue) {
+            // Listen first: the notification may overtake the reply.
+            notification = new CompletableFuture<>();
+            subscriber.listen(id, () -> notification.complete(null));
+            request = request.queueing(options.keep(), subscriber.channel);
         }
-        return words.toArray();
+        Attempt attempt = transport.send(request);
+        then(
+                attempt.reply,
+                (reply, failure) -> {
+                    if (result.isDone()) {
+                        needsWithdrawal |= !attempt.dropIfUnsent();
+                        withdraw();
+                    } else {
+                        onReply(Protocol.decode(reply, failure), attempt.sentAt(), isLast);
+                    }
+                });
     }
 
-    /** Leaves the queue, or releases the lock, in the background. */
-    void cancel() {
-        long end = System.nanoTime() + holder.options().keep().plus(holder.options().ttl()).toNanos();
-        Runnable withdraw = () -> holder.insist(end, "LOCK.ACQUIRE", question(true)).thenAccept(token -> {
-            if (token != null) {
-                holder.insist(end, "LOCK.RELEASE", "TOKEN", token);
-            }
-        });
-        RedisLocks.BACKGROUND.execute(withdraw);
+    private void onReply(Protocol.Reply reply, long sent, boolean isLast) {
+        if (reply instanceof Protocol.Failed failed) {
+            onFailure(failed.cause());
+            return;
+        }
+        lastFailure = null;
+        if (reply instanceof Protocol.Granted granted) {
+            onGranted(grant(granted, sent));
+        } else if (isLast) {
+            subscriber.forget(id);
+            settled.complete(null);
+            result.complete(Optional.empty());
+        } else if (reply instanceof Protocol.Queued) {
+            onQueued();
+        } else if (reply instanceof Protocol.Ended) {
+            startOver();
+        } else if (joinsQueue) {
+            backOff();
+        } else {
+            joinsQueue = true;
+            ask();
+        }
+    }
+
+    private void onQueued() {
+        needsWithdrawal = true;
+        retries = 0;
+        subscriber.startWaiting(id);
+        pause(notification, Math.min(Protocol.nanos(options.keep()) / 3, timeLeft()));
+    }
+
+    private void onFailure(Throwable failure) {
+        needsWithdrawal |= transport.isUnanswered(failure);
+        if (!(failure instanceof TimeoutException)) {
+            lastFailure = failure;
+        }
+        if (transport.isTransient(failure)) {
+            backOff();
+        } else {
+            fail(failure);
+            withdraw();
+        }
+    }
+
+    private void onGranted(Grant grant) {
+        subscriber.granted(id);
+        if (!Scheduler.isPast(grant.renewalTime())) {
+            deliver(grant);
+            return;
+        }
+        // Little of the lease is left. Restart it only once, since a slow link makes every reply
+        // this late.
+        Attempt renewal = transport.send(Request.renew(grant));
+        then(
+                renewal.reply,
+                (reply, failure) -> {
+                    if (failure != null) {
+                        deliver(grant);
+                    } else if (Protocol.wasHeld(reply)) {
+                        deliver(grant.renewed(renewal.sentAt()));
+                    } else {
+                        discard(grant);
+                    }
+                });
+    }
+
+    private void deliver(Grant grant) {
+        if (!Scheduler.isPast(grant.end()) && result.complete(Optional.of(grant))) {
+            settled.complete(null);
+        } else {
+            discard(grant);
+        }
+    }
+
+    /** Releases a grant that came too late for its lease or its caller. */
+    private void discard(Grant grant) {
+        lastFailure =
+                new LockException(
+                        "the lease expired before the reply arrived: ttl is too short for this"
+                                + " link",
+                        null);
+        if (Scheduler.isPast(deadline)) {
+            fail(lastFailure);
+        }
+        cleanUp(Request.release(grant)).whenComplete((reply, failure) -> startOver());
+    }
+
+    private void startOver() {
+        subscriber.forget(id);
+        id = Protocol.randomId();
+        needsWithdrawal = false;
+        ask();
+    }
+
+    /** Gives up the place, or releases the lock if it was granted meanwhile. */
+    private void withdraw() {
+        subscriber.forget(id);
+        if (!needsWithdrawal) {
+            settled.complete(null);
+            return;
+        }
+        cleanUp(Request.acquire(key, owner, options, id).last())
+                .whenComplete(
+                        (reply, failure) -> {
+                            if (Protocol.decode(reply, failure)
+                                    instanceof Protocol.Granted granted) {
+                                Request release =
+                                        Request.release(grant(granted, System.nanoTime()));
+                                cleanUp(release)
+                                        .whenComplete(
+                                                (released, ignored) -> settled.complete(null));
+                            } else {
+                                settled.complete(null);
+                            }
+                        });
+    }
+
+    /** Retries until whatever the server may have of this acquisition has expired. */
+    private CompletableFuture<Long> cleanUp(Request request) {
+        return transport.retry(
+                request,
+                System.nanoTime() + Protocol.nanos(options.keep()) + Protocol.nanos(options.ttl()));
+    }
+
+    private Grant grant(Protocol.Granted granted, long sent) {
+        return new Grant(
+                key, owner, granted.token(), options.ttl(), sent + Protocol.nanos(options.ttl()));
+    }
+
+    private void fail(Throwable failure) {
+        Throwable earlier = lastFailure;
+        Throwable cause =
+                transport.realCause(
+                        failure instanceof TimeoutException && earlier != null ? earlier : failure);
+        abort(
+                transport.adapter.isClosed()
+                        ? new LockException.Closed(cause)
+                        : LockException.explain(cause));
+    }
+
+    private void backOff() {
+        // The last request goes out at the deadline, and is retried until the grace ends.
+        long backoff = Protocol.backoff(retries++);
+        long left = timeLeft();
+        pause(new CompletableFuture<>(), left > 0 ? Math.min(backoff, left) : backoff);
+    }
+
+    private void pause(CompletableFuture<Void> wakeUp, long longest) {
+        if (subscriber.isClosed()) {
+            abort(new LockException.Closed(lastFailure));
+        }
+        Scheduler.unlessDone(wakeUp, longest, () -> wakeUp.complete(null));
+        then(wakeUp, (woken, cancelled) -> ask());
+    }
+
+    /** Continues when the future is done or the acquisition is aborted. */
+    private <T> void then(CompletableFuture<T> future, BiConsumer<T, Throwable> next) {
+        step = future;
+        if (result.isDone()) {
+            future.cancel(false);
+        }
+        future.whenComplete(
+                (value, failure) -> {
+                    try {
+                        next.accept(value, failure);
+                    } catch (RuntimeException | Error broken) {
+                        // A future would swallow this, and the caller would wait for ever.
+                        abort(LockException.explain(broken));
+                        needsWithdrawal = true;
+                        withdraw();
+                    }
+                });
+    }
+
+    private long timeLeft() {
+        return deadline - System.nanoTime();
     }
 }

@@ -1,120 +1,153 @@
 package io.github.redislock;
 
-import java.util.ArrayList;
-import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
-/** A lock that was granted. It is renewed until it is released or lost. */
+/** A held lock, until it is released or lost. It belongs to no thread. */
 final class Lease {
-    private static final long SHORTEST_RETRY = TimeUnit.MILLISECONDS.toNanos(50);
+    private static final long LONGEST_RENEWAL_GRID = TimeUnit.MILLISECONDS.toNanos(50);
 
-    final long token;
-    /** The limit of each hold that the thread has to unlock. No other thread uses this. */
-    final List<Integer> holds = new ArrayList<>();
+    final LossListeners listeners = new LossListeners();
 
-    private final Holder holder;
+    private final Transport transport;
     private final long ttl;
-    /** Whether the lock was held until it was released. */
+
+    /** Whether the lock was held until its release. */
     private final CompletableFuture<Boolean> outcome = new CompletableFuture<>();
+
+    private volatile Grant grant;
+    private volatile BooleanSupplier isWanted = () -> false;
     private volatile boolean isReleasing;
-    private volatile long end;
+    private volatile String expiryCause = "no reply from the server";
     private Future<?> timer = CompletableFuture.completedFuture(null);
+    private volatile Attempt renewal;
 
-    /** The lease counts from when the question that the server granted was sent, by {@link System#nanoTime()}. */
-    Lease(Holder holder, long token, long sent) {
-        this.holder = holder;
-        this.token = token;
-        ttl = holder.options().ttl().toNanos();
-        holds.add(holder.options().limit());
-        restart(sent);
+    Lease(Transport transport, Grant grant) {
+        this.transport = transport;
+        this.grant = grant;
+        ttl = Protocol.nanos(grant.ttl());
+        transport.keepConnectedUntil(outcome);
+        outcome.whenComplete((wasHeld, failure) -> stop());
     }
 
-    /** Runs a task when the lock is lost, or at once if it is. */
-    void onLost(Runnable task) {
-        outcome.thenAcceptAsync(wasHeld -> {
-            if (!wasHeld) {
-                task.run();
-            }
-        }, RedisLocks.BACKGROUND);
+    /**
+     * Puts the lease on the scheduler, which renews it while the condition holds and notices its
+     * end.
+     */
+    void renewWhile(BooleanSupplier condition) {
+        isWanted = condition;
+        scheduleRenewal();
     }
 
-    /** Returns whether the lock is held. Once it is not, no late answer to a renewal changes that. */
+    long token() {
+        return grant.token();
+    }
+
+    /** Reads the clock. Once the lock is not held, no late reply changes that. */
     boolean isHeld() {
-        if (System.nanoTime() - end >= 0) {
-            finish(false);
+        if (!outcome.isDone() && Scheduler.isPast(grant.end())) {
+            lose("its lease expired: " + expiryCause);
         }
         return !outcome.isDone();
     }
 
-    /** Returns this lease, unless the lock is lost. */
-    Lease requireHeld() {
-        if (!isHeld()) {
-            throw new LockException.Lost(holder.key());
-        }
-        return this;
-    }
-
-    /** Adds a hold. Its limit can't be lower than that of the grant: more threads may hold the lock already. */
-    void reenter(int limit) {
-        if (limit < requireHeld().holder.options().limit()) {
-            throw new LockException.Deadlock("this thread would wait for its own share of " + holder.key(), null);
-        }
-        holds.add(limit);
-    }
-
-    /** Releases the lock. The answer says whether it was held until then. */
+    /** Releases the lock, and tells by the end of the lease whether it was held until then. */
     CompletableFuture<Boolean> release() {
+        isHeld();
         isReleasing = true;
-        holder.insist(end, "LOCK.RELEASE", "TOKEN", token).whenComplete((answer, failure) -> {
-            if (failure == null || holder.locks().isTransient(failure)) {
-                finish(failure == null && answer == 1);
-            } else {
-                outcome.completeExceptionally(failure);
-            }
-        });
+        // An expired lease is released too, since the server may have run a renewal whose reply was
+        // lost.
+        transport
+                .retry(Request.release(grant), grant.end())
+                .whenComplete(
+                        (reply, failure) -> {
+                            if (Protocol.wasHeld(reply)) {
+                                outcome.complete(true);
+                            } else if (failure == null) {
+                                lose("the server no longer had it at its release");
+                            } else if (transport.isTransient(failure)) {
+                                lose("its lease expired: " + failure);
+                            } else {
+                                outcome.completeExceptionally(failure);
+                            }
+                        });
         return outcome;
     }
 
-    private void restart(long sent) {
-        end = sent + ttl;
-        wakeAt(sent + ttl / 3);
+    private void scheduleRenewal() {
+        // Rounding down makes neighbours share a wake-up and a pipeline.
+        long due = grant.renewalTime();
+        wakeAt(due - Math.floorMod(due, Math.min(ttl / 30, LONGEST_RENEWAL_GRID)), () -> renew(0));
     }
 
-    private synchronized void wakeAt(long time) {
-        timer.cancel(false);
-        if (!outcome.isDone()) {
-            timer = RedisLocks.schedule(this::wake, time - System.nanoTime());
-        }
-    }
-
-    private void wake() {
-        long sent = System.nanoTime();
+    private void renew(int retries) {
         if (!isHeld()) {
             return;
         }
-        // The lease ends by this clock if no answer comes.
-        wakeAt(end);
+        wakeAt(grant.end(), this::isHeld);
         if (isReleasing) {
             return;
         }
-        long millis = holder.options().ttl().toMillis();
-        holder.send("LOCK.RENEW", millis, "TOKEN", token).whenComplete((answer, failure) -> {
-            if (failure != null) {
-                long retry = System.nanoTime() + Math.max(ttl / 10, SHORTEST_RETRY);
-                wakeAt(retry - end < 0 ? retry : end);
-            } else if (answer == 1) {
-                restart(sent);
-            } else if (!isReleasing) {
-                // Otherwise the release may have been faster, and its own answer counts.
-                finish(false);
-            }
-        });
+        if (!isWanted.getAsBoolean()) {
+            expiryCause = "its holder ended without releasing it";
+            return;
+        }
+        Attempt attempt = transport.send(Request.renew(grant));
+        renewal = attempt;
+        attempt.reply.whenComplete(
+                (reply, failure) -> {
+                    // A release may have overtaken the renewal, and then only its own reply counts.
+                    if (isReleasing || !isHeld()) {
+                        return;
+                    }
+                    if (failure != null) {
+                        retryRenewal(retries, failure);
+                    } else if (Protocol.wasHeld(reply)) {
+                        grant = grant.renewed(attempt.sentAt());
+                        scheduleRenewal();
+                    } else {
+                        lose("the server no longer had it at its renewal");
+                    }
+                });
     }
 
-    private synchronized void finish(boolean wasHeld) {
-        outcome.complete(wasHeld);
+    private void retryRenewal(int retries, Throwable failure) {
+        expiryCause = transport.realCause(failure).toString();
+        long pause =
+                Math.min(Protocol.backoff(retries), Math.max(ttl / 10, Protocol.FIRST_BACKOFF));
+        long time = System.nanoTime() + pause;
+        if (time - grant.end() < 0) {
+            wakeAt(time, () -> renew(retries + 1));
+        }
+    }
+
+    private synchronized void wakeAt(long time, Runnable task) {
         timer.cancel(false);
+        if (!outcome.isDone()) {
+            timer = Scheduler.after(time - System.nanoTime(), task);
+        }
+    }
+
+    private void lose(String cause) {
+        // One step for the holder, who could otherwise see the loss and close the listeners before
+        // they fire.
+        synchronized (listeners) {
+            if (!outcome.complete(false)) {
+                return;
+            }
+            listeners.fire();
+        }
+        Callbacks.run(() -> Log.lost(grant.key().name(), cause));
+    }
+
+    private void stop() {
+        synchronized (this) {
+            timer.cancel(false);
+        }
+        if (renewal != null) {
+            renewal.reply.cancel(false);
+        }
     }
 }

@@ -1,26 +1,44 @@
 package io.github.redislock;
 
+import java.util.concurrent.CancellationException;
+
 /** A lock was not granted, or not kept. Failures of the Redis client are thrown as they are. */
 @SuppressWarnings("serial")
 public class LockException extends RuntimeException {
-    private LockException(String message, Throwable cause) {
+    LockException(String message, Throwable cause) {
         super(message, cause);
     }
 
-    /** Returns the first word of an error, by which the server tells what it is. */
-    static String code(Throwable failure) {
-        return String.valueOf(failure.getMessage()).split(" ", 2)[0];
+    static LockException unexpectedReply() {
+        return new LockException(
+                "unexpected reply: a lock command answers an integer or nil", null);
     }
 
     /** Returns what the caller is to see of a failed command. */
     static RuntimeException explain(Throwable failure) {
-        return switch (code(failure)) {
+        if (String.valueOf(failure.getMessage()).startsWith("ERR unknown command")) {
+            return new LockException(
+                    "the redis-lock module is not loaded: " + failure.getMessage(), failure);
+        }
+        if (failure instanceof Error) {
+            return new LockException("the Redis client failed: " + failure, failure);
+        }
+        return switch (Protocol.code(failure)) {
             case "DEADLOCK" -> new Deadlock(failure.getMessage(), failure);
             case "QUEUEFULL" -> new QueueFull(failure);
-            default -> failure instanceof RuntimeException known
-                    ? known
-                    : new LockException("there is no answer from the server", failure);
+            default ->
+                    failure instanceof RuntimeException known
+                                    && !(known instanceof CancellationException)
+                            ? known
+                            : new LockException("there is no answer from the server", failure);
         };
+    }
+
+    /** The {@link RedisLocks} or their Redis client were closed. */
+    public static final class Closed extends LockException {
+        Closed(Throwable cause) {
+            super("the locks or their Redis client are closed", cause);
+        }
     }
 
     /** The lock is no longer held, so somebody else may have worked at the same time. */
@@ -31,8 +49,8 @@ public class LockException extends RuntimeException {
     }
 
     /**
-     * The thread would wait for itself: it shares the lock already, or the holder waits, maybe through others, for a
-     * lock of this thread.
+     * The thread would wait for itself: it shares the lock already, or the holder waits, maybe
+     * through others, for a lock of this thread.
      */
     public static final class Deadlock extends LockException {
         Deadlock(String message, Throwable cause) {

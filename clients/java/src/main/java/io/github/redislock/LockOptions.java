@@ -50,7 +50,11 @@ public record LockOptions(Duration ttl, Duration keep, String owner, int limit) 
     }
 
     private static void requireMillisecond(String name, Duration duration) {
-        if (duration.toMillis() < 1) {
+        Objects.requireNonNull(duration, () -> name + " must be a Duration of at least a millisecond, not null");
+        if (duration.compareTo(Duration.ofMillis(Long.MAX_VALUE)) > 0) {
+            throw new IllegalArgumentException(name + " has too many milliseconds: " + duration);
+        }
+        if (duration.isNegative() || duration.toMillis() < 1) {
             throw new IllegalArgumentException(name + " must be at least a millisecond, not " + duration);
         }
     }

@@ -3,12 +3,12 @@ package io.github.redislock;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** What locks need of a Redis client. There is one for Lettuce and one for Jedis. */
+/** What locks need of a Redis client. The package has connectors for Lettuce, Jedis and Spring Data Redis. */
 public interface RedisConnector extends AutoCloseable {
     /**
      * Sends a command about a lock, by the client's own routing and with its key prefix.
      *
-     * <p>This may block for as long as the client waits for an answer.
+     * <p>This is called on threads of the package, and may block for as long as the client waits for an answer.
      *
      * @return the integer that the server answers, or null for nil
      */

@@ -120,7 +120,7 @@ class RedisLockTest {
         RedisReadWriteLock lock = locks.getReadWriteLock("k");
         lock.readLock().lock();
         assertThrows(LockException.Deadlock.class, lock.writeLock()::lock);
-        assertThrows(LockException.Deadlock.class, lock.writeLock()::tryLock);
+        assertFalse(lock.writeLock().tryLock());
         assertThrows(IllegalMonitorStateException.class, lock.writeLock()::unlock);
         lock.readLock().unlock();
         lock.writeLock().lock();

@@ -1,0 +1,56 @@
+package io.github.redislock;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Adapts a connector that the application has written. Its methods may block, so they run on other
+ * threads.
+ */
+final class CustomAdapter implements Adapter, Adapter.Server {
+    private final RedisConnector connector;
+
+    CustomAdapter(RedisConnector connector) {
+        this.connector = connector;
+    }
+
+    @Override
+    public Server route(Key key) {
+        return this;
+    }
+
+    @Override
+    public Style style() {
+        return Style.BLOCKING_CALL;
+    }
+
+    @Override
+    public void send(List<Attempt> attempts) {
+        for (Attempt attempt : attempts) {
+            Request request = attempt.request;
+            CompletableFuture<?> reply =
+                    connector.send(
+                            request.command(),
+                            request.key().name(),
+                            request.owner(),
+                            request.arguments().toArray());
+            reply.whenComplete(attempt::complete);
+        }
+    }
+
+    @Override
+    public boolean isUnanswered(Throwable failure) {
+        return connector.isUnanswered(failure);
+    }
+
+    @Override
+    public void subscribe(Subscription subscription) {
+        connector.subscribe(subscription.channel, subscription::confirm, subscription.onMessage);
+    }
+
+    /** Only closing a connector ends its subscription, and it need not work after that. */
+    @Override
+    public boolean canResubscribe() {
+        return false;
+    }
+}

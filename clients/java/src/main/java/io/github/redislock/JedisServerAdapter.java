@@ -1,0 +1,40 @@
+package io.github.redislock;
+
+import redis.clients.jedis.util.Pool;
+
+import java.util.function.Supplier;
+
+/**
+ * Jedis with one primary. Under Sentinel, the client replaces its pool when it hears of a failover.
+ */
+final class JedisServerAdapter extends JedisAdapter {
+    private final Supplier<Pool<?>> currentPool;
+
+    JedisServerAdapter(Supplier<Pool<?>> currentPool, JedisCommands commands) {
+        super(commands);
+        this.currentPool = currentPool;
+    }
+
+    @Override
+    JedisNode nodeOfKey(Key key) {
+        return nodeOf(currentPool.get());
+    }
+
+    @Override
+    public void subscribe(Subscription subscription) {
+        nodeOf(currentPool.get()).subscribe(subscription);
+    }
+
+    /** New connections follow a name or a proxy that has moved to another server. */
+    @Override
+    public void findPrimary() {
+        disconnect();
+    }
+
+    @Override
+    public boolean isClosed() {
+        // A failover closes a pool too, but only after replacing it.
+        Pool<?> pool = currentPool.get();
+        return pool.isClosed() && pool == currentPool.get();
+    }
+}

@@ -1,0 +1,112 @@
+package io.github.redislock;
+
+import io.lettuce.core.RedisChannelHandler;
+import io.lettuce.core.api.StatefulConnection;
+import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
+
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
+
+/**
+ * Lettuce with one primary, possibly under Sentinel.
+ *
+ * <p>Lettuce asks Sentinel or DNS only when it connects, so a connection stays with a silent or
+ * demoted primary. Cutting the application's connection would make Lettuce repeat the application's
+ * commands. Requests therefore move to a replacement, which only locks use.
+ */
+final class LettuceServerAdapter extends LettuceAdapter implements Adapter.Server {
+    private final StatefulConnection<String, ?> shared;
+    private final AtomicLong lookups = new AtomicLong();
+    private volatile StatefulConnection<String, ?> current;
+    private long currentLookup;
+
+    LettuceServerAdapter(
+            StatefulConnection<String, ?> shared,
+            Supplier<StatefulRedisPubSubConnection<String, String>> connectPubSub) {
+        super(shared, connectPubSub);
+        this.shared = shared;
+        current = shared;
+    }
+
+    @Override
+    public Server route(Key key) {
+        return this;
+    }
+
+    @Override
+    public Style style() {
+        return Style.NON_BLOCKING;
+    }
+
+    @Override
+    public void send(List<Attempt> attempts) {
+        StatefulConnection<String, ?> connection = isClosed() ? shared : current;
+        attempts.forEach(
+                attempt -> commands.dispatch(connection, attempt).whenComplete(attempt::complete));
+    }
+
+    @Override
+    public boolean isReconnecting() {
+        Object connection = current;
+        return connection instanceof RedisChannelHandler<?, ?> handler
+                && !handler.isOpen()
+                && !isClosed();
+    }
+
+    @Override
+    public void findPrimary() {
+        Optional<String> uri = LettuceInternals.uri(shared);
+        Optional<Integer> database = LettuceInternals.database(shared);
+        if (uri.isEmpty() || database.isEmpty()) {
+            // A master/replica connection has no single URI, and follows the primary by itself.
+            return;
+        }
+        long lookup = lookups.incrementAndGet();
+        StatefulRedisPubSubConnection<String, String> replacement = connectPubSub.get();
+        boolean isUsed = false;
+        try {
+            // Another server or database would grant a held lock a second time.
+            if (uri.equals(LettuceInternals.uri(replacement))) {
+                if (!database.equals(LettuceInternals.database(replacement))) {
+                    replacement.sync().select(database.get());
+                }
+                isUsed = switchTo(replacement, lookup, Protocol.ATTEMPT_TIMEOUT);
+            }
+        } finally {
+            if (!isUsed) {
+                close(replacement);
+            }
+        }
+    }
+
+    /** The shared connection may still be with the old primary. */
+    @Override
+    public boolean staysConnected() {
+        return current != shared;
+    }
+
+    @Override
+    public void disconnect() {
+        switchTo(shared, lookups.incrementAndGet(), 0);
+    }
+
+    /**
+     * Switches unless a later lookup was faster. The delay lets requests on the previous connection
+     * finish.
+     */
+    private synchronized boolean switchTo(
+            StatefulConnection<String, ?> connection, long lookup, long closeDelay) {
+        if (lookup < currentLookup) {
+            return false;
+        }
+        StatefulConnection<String, ?> previous = current;
+        current = connection;
+        currentLookup = lookup;
+        if (previous != shared && previous != connection) {
+            Scheduler.after(closeDelay, () -> close(previous));
+        }
+        return true;
+    }
+}

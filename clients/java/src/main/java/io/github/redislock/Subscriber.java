@@ -1,0 +1,202 @@
+package io.github.redislock;
+
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * Keeps one subscription up while anybody waits, and hands each notification to the request that it
+ * names.
+ */
+final class Subscriber {
+    /** Covers a first connection with its handshakes, which takes several round trips. */
+    private static final long SUBSCRIBE_TIMEOUT = 3 * Protocol.ATTEMPT_TIMEOUT;
+
+    /** Bounds the threads that hang in connecting to a silent server. */
+    private static final int MAX_CALLS = 12;
+
+    final String channel = "redis-lock:" + Protocol.randomId();
+
+    private final Transport transport;
+    private final Map<String, Runnable> listeners = new ConcurrentHashMap<>();
+    private final Set<String> waiters = ConcurrentHashMap.newKeySet();
+    private final Semaphore calls = new Semaphore(MAX_CALLS);
+
+    private volatile Subscription current;
+    private volatile long lastMessage = System.nanoTime();
+    private volatile long lastWait;
+    private long notBefore = System.nanoTime();
+    private int retries;
+    private int recoveries;
+    private boolean hasWarned;
+    private boolean isTicking;
+    private volatile boolean isClosed;
+
+    Subscriber(Transport transport) {
+        this.transport = transport;
+    }
+
+    boolean isClosed() {
+        return isClosed;
+    }
+
+    boolean isActive() {
+        return current != null;
+    }
+
+    /**
+     * Runs the task, which must not block, when a notification names the id or notifications may
+     * have been lost.
+     */
+    void listen(String id, Runnable wakeUp) {
+        listeners.put(id, wakeUp);
+    }
+
+    /** Notes that the request has a place in a queue, and so needs the subscription. */
+    synchronized void startWaiting(String id) {
+        waiters.add(id);
+        subscribeIfNeeded();
+        if (!isTicking) {
+            isTicking = true;
+            Scheduler.after(Scheduler.TICK, this::tick);
+        }
+    }
+
+    /**
+     * Forgets a request that got its lock. A wait that ends without any message hints at a dead
+     * subscription.
+     */
+    void granted(String id) {
+        if (forget(id) && Scheduler.isPast(lastMessage + Protocol.IDLE_TIME)) {
+            lastMessage = System.nanoTime();
+            unsubscribe();
+        }
+    }
+
+    /** Returns whether the request was waiting. */
+    boolean forget(String id) {
+        listeners.remove(id);
+        boolean wasWaiting = waiters.remove(id);
+        if (wasWaiting) {
+            lastWait = System.nanoTime();
+        }
+        return wasWaiting;
+    }
+
+    synchronized CompletableFuture<Void> close() {
+        isClosed = true;
+        Subscription last = current;
+        current = null;
+        return last == null ? CompletableFuture.completedFuture(null) : last.close();
+    }
+
+    private synchronized void subscribeIfNeeded() {
+        boolean isNeeded =
+                current == null && !waiters.isEmpty() && !isClosed && !transport.adapter.isClosed();
+        if (isNeeded && Scheduler.isPast(notBefore) && calls.tryAcquire()) {
+            Subscription subscription =
+                    new Subscription(channel, this::onSubscribed, this::onMessage);
+            current = subscription;
+            lastMessage = subscription.startedAt;
+            recoveries = transport.lookup.recoveries();
+            Scheduler.BLOCKING.execute(() -> subscribe(subscription));
+        }
+    }
+
+    private void subscribe(Subscription subscription) {
+        try {
+            transport.adapter.subscribe(subscription);
+        } catch (Exception | LinkageError failure) {
+            onFailure(subscription, failure);
+        } finally {
+            calls.release();
+        }
+    }
+
+    private void onSubscribed() {
+        synchronized (this) {
+            hasWarned = false;
+        }
+        lastMessage = System.nanoTime();
+        wakeAll();
+    }
+
+    private void onMessage(String message) {
+        lastMessage = System.nanoTime();
+        Runnable listener = listeners.get(message.split(" ", 2)[0]);
+        if (listener != null) {
+            listener.run();
+        }
+    }
+
+    private synchronized void onFailure(Subscription subscription, Throwable failure) {
+        subscription.close();
+        if (subscription != current) {
+            return;
+        }
+        current = null;
+        if (!subscription.isConfirmed() && !hasWarned) {
+            hasWarned = true;
+            Callbacks.run(() -> Log.polling(failure));
+        }
+        // A connection that is cut right after each confirmation keeps backing off.
+        if (subscription.isConfirmed()
+                && Scheduler.isPast(subscription.startedAt + Protocol.LONGEST_BACKOFF)) {
+            retries = 0;
+        }
+        long pause =
+                Protocol.isRefusal(failure)
+                        ? Protocol.REFUSED_SUBSCRIPTION_PAUSE
+                        : Protocol.backoff(retries++);
+        notBefore = System.nanoTime() + pause;
+        if (pause < Scheduler.TICK) {
+            Scheduler.after(pause, this::subscribeIfNeeded);
+        }
+    }
+
+    private void tick() {
+        boolean isClientClosed = transport.adapter.isClosed();
+        if (isClientClosed) {
+            // Their next request tells the waiters.
+            wakeAll();
+        }
+        synchronized (this) {
+            if (isClosed
+                    || isClientClosed
+                    || (waiters.isEmpty() && Scheduler.isPast(lastWait + Protocol.IDLE_TIME))) {
+                isTicking = false;
+                unsubscribe();
+                return;
+            }
+            Scheduler.after(Scheduler.TICK, this::tick);
+            if (current != null && transport.adapter.canResubscribe()) {
+                check(current);
+            }
+            subscribeIfNeeded();
+        }
+    }
+
+    private void check(Subscription subscription) {
+        if (!subscription.isConfirmed()) {
+            if (Scheduler.isPast(subscription.startedAt + SUBSCRIBE_TIMEOUT)) {
+                onFailure(subscription, new TimeoutException("no reply to SUBSCRIBE"));
+            }
+        } else if (!subscription.isUsable() || recoveries != transport.lookup.recoveries()) {
+            unsubscribe();
+        }
+    }
+
+    private synchronized void unsubscribe() {
+        if (current != null && transport.adapter.canResubscribe()) {
+            current.close();
+            current = null;
+        }
+    }
+
+    private void wakeAll() {
+        listeners.values().forEach(Runnable::run);
+    }
+}

@@ -1,0 +1,40 @@
+package io.github.redislock;
+
+import java.lang.management.ManagementFactory;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * What one thread holds, and the owner by which the server knows the thread and finds its
+ * deadlocks.
+ */
+final class ThreadHolds {
+    /** The process id and the host, for operators who look for a holder. */
+    private static final String PROCESS = ManagementFactory.getRuntimeMXBean().getName();
+
+    /**
+     * A lease, the limit with which it was granted, and the limit of each entry that has yet to be
+     * unlocked.
+     */
+    record Hold(Lease lease, int grantedLimit, List<Integer> entries) {}
+
+    final Map<String, Hold> byKey = new HashMap<>();
+
+    private String name;
+
+    String owner(LockOptions options) {
+        if (name == null) {
+            name = PROCESS + ":" + Protocol.randomId();
+        }
+        return options.owner() + name;
+    }
+
+    /**
+     * Takes a new owner, because the server may still have a place or a grant of the old one. It
+     * would take the next request for one that waits for itself.
+     */
+    void changeOwner() {
+        name = null;
+    }
+}

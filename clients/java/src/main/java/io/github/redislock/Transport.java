@@ -1,0 +1,194 @@
+package io.github.redislock;
+
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * Sends requests through an adapter without blocking, follows the primary, and closes connections
+ * that nobody needs.
+ */
+final class Transport {
+    private record Route(Adapter.Server server, boolean isForRenewals) {}
+
+    final Adapter adapter;
+    final PrimaryLookup lookup;
+
+    private final Map<Route, Lane> lanes = new HashMap<>();
+    private int users;
+    private long lastUse = System.nanoTime();
+    private boolean isTicking;
+    private boolean isClosing;
+
+    Transport(Adapter adapter) {
+        this.adapter = adapter;
+        // A late lookup may open a connection after the last user has left.
+        lookup = new PrimaryLookup(adapter, this::startTicking);
+    }
+
+    /** Sends a request once. */
+    Attempt send(Request request) {
+        Attempt attempt = new Attempt(request);
+        attempt.outcome.whenComplete(
+                (reply, failure) -> {
+                    if (failure == null) {
+                        lookup.confirm();
+                        attempt.reply.complete(reply);
+                        return;
+                    }
+                    attempt.reply.completeExceptionally(failure);
+                    if (isUnanswered(failure) || Protocol.isNotPrimary(failure)) {
+                        lookup.request();
+                    }
+                });
+        if (adapter.isReconnecting()) {
+            lookup.request();
+        }
+        enqueue(attempt);
+        return attempt;
+    }
+
+    /**
+     * Sends a request, and again after transient failures until a time by {@link
+     * System#nanoTime()}.
+     */
+    CompletableFuture<Long> retry(Request request, long end) {
+        CompletableFuture<Long> result = new CompletableFuture<>();
+        keepConnectedUntil(result);
+        retry(request, end, 0, result);
+        return result;
+    }
+
+    boolean isUnanswered(Throwable failure) {
+        if (failure instanceof LockException || failure instanceof Error || adapter.isClosed()) {
+            return false;
+        }
+        return failure instanceof TimeoutException || adapter.isUnanswered(failure);
+    }
+
+    boolean isTransient(Throwable failure) {
+        return isUnanswered(failure) || Protocol.isTransientError(failure);
+    }
+
+    /**
+     * Replaces the package's own timeout by the reason why the server cannot be reached, if that is
+     * known.
+     */
+    Throwable realCause(Throwable failure) {
+        return failure instanceof TimeoutException ? lookup.failure().orElse(failure) : failure;
+    }
+
+    synchronized void keepConnectedUntil(CompletableFuture<?> done) {
+        users++;
+        startTicking();
+        done.whenComplete((value, failure) -> removeUser());
+    }
+
+    /** Disconnects as soon as no lock is in use. The future covers the case that none is now. */
+    synchronized CompletableFuture<Void> close() {
+        isClosing = true;
+        return users == 0 ? disconnect() : CompletableFuture.completedFuture(null);
+    }
+
+    private void retry(Request request, long end, int retries, CompletableFuture<Long> result) {
+        send(request)
+                .reply
+                .whenComplete(
+                        (reply, failure) -> {
+                            if (failure == null) {
+                                result.complete(reply);
+                            } else if (isTransient(failure) && !Scheduler.isPast(end)) {
+                                Scheduler.after(
+                                        Protocol.backoff(retries),
+                                        () -> retry(request, end, retries + 1, result));
+                            } else {
+                                result.completeExceptionally(failure);
+                            }
+                        });
+    }
+
+    private void enqueue(Attempt attempt) {
+        Optional<Route> route = route(attempt);
+        if (route.isEmpty()) {
+            return;
+        }
+        Lane lane;
+        synchronized (this) {
+            lane =
+                    lanes.computeIfAbsent(
+                            route.get(), added -> new Lane(added.server(), added.isForRenewals()));
+            lane.add(attempt);
+        }
+        lane.flush();
+    }
+
+    /** Fails the attempt if it has no route. */
+    private Optional<Route> route(Attempt attempt) {
+        Request request = attempt.request;
+        try {
+            return Optional.of(
+                    new Route(
+                            adapter.route(request.key()),
+                            request.priority() == Request.Priority.RENEWAL));
+        } catch (RuntimeException | LinkageError failure) {
+            attempt.fail(failure);
+            return Optional.empty();
+        }
+    }
+
+    private synchronized void removeUser() {
+        users--;
+        lastUse = System.nanoTime();
+    }
+
+    private synchronized void startTicking() {
+        if (!isTicking) {
+            isTicking = true;
+            Scheduler.after(Scheduler.TICK, this::tick);
+        }
+    }
+
+    private void tick() {
+        boolean isClientClosed = adapter.isClosed();
+        boolean staysConnected = adapter.staysConnected();
+        Map<Route, Lane> busy;
+        synchronized (this) {
+            lanes.values().removeIf(Lane::isUnused);
+            boolean isIdle = !staysConnected && Scheduler.isPast(lastUse + Protocol.IDLE_TIME);
+            if (users == 0 && (isClosing || isClientClosed || isIdle)) {
+                isTicking = false;
+                disconnect();
+                return;
+            }
+            busy = Map.copyOf(lanes);
+        }
+        Scheduler.after(Scheduler.TICK, this::tick);
+        busy.forEach(this::unblock);
+        if (!busy.isEmpty() && adapter.isReconnecting()) {
+            lookup.request();
+        }
+    }
+
+    /**
+     * Helps requests that are queued behind a silent server: unsent, they have no timeout to move
+     * them on.
+     */
+    private void unblock(Route route, Lane lane) {
+        lane.peek()
+                .flatMap(this::route)
+                .ifPresent(
+                        current -> {
+                            if (!current.equals(route)) {
+                                lane.drain().forEach(this::enqueue);
+                            } else if (lane.isStill()) {
+                                lookup.request();
+                            }
+                        });
+    }
+
+    private CompletableFuture<Void> disconnect() {
+        return CompletableFuture.runAsync(adapter::disconnect, Scheduler.BLOCKING);
+    }
+}

@@ -1,0 +1,117 @@
+package io.github.redislock;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.concurrent.Callable;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+
+/**
+ * A server with the module. It needs no Redis client, and so serves tests that run with every
+ * version of them.
+ */
+class ServerProcess implements AutoCloseable {
+    static final String HOST = "127.0.0.1";
+
+    private static final Duration TIMEOUT = Duration.ofSeconds(60);
+    private static final Path ROOT = Path.of("../..");
+
+    final int port;
+
+    private final Process process;
+
+    ServerProcess() throws Exception {
+        this(freePort());
+    }
+
+    ServerProcess(int port) throws Exception {
+        this.port = port;
+        Path servers = setting("REDIS_LOCK_SERVERS", ROOT.resolve(".servers"));
+        Path server = setting("REDIS_LOCK_SERVER", servers.resolve("default/server"));
+        Path module = setting("REDIS_LOCK_MODULE", ROOT.resolve("target/release/libredis_lock.so"));
+        process =
+                new ProcessBuilder(
+                                server.toString(),
+                                "--port",
+                                String.valueOf(port),
+                                "--bind",
+                                HOST,
+                                "--save",
+                                "",
+                                "--loadmodule",
+                                module.toRealPath().toString())
+                        .redirectOutput(ProcessBuilder.Redirect.DISCARD)
+                        .start();
+        waitUntil(
+                "the server answers",
+                () -> {
+                    if (!process.isAlive()) {
+                        throw new IllegalStateException("the server ended");
+                    }
+                    try {
+                        return call("PING").equals("+PONG");
+                    } catch (IOException notYet) {
+                        return false;
+                    }
+                });
+    }
+
+    /** Sends an inline command, and returns the reply as it is on the wire. */
+    final String call(String command) throws IOException {
+        try (Socket socket = new Socket(HOST, port)) {
+            socket.setSoTimeout((int) TIMEOUT.toMillis());
+            socket.getOutputStream()
+                    .write((command + "\r\nQUIT\r\n").getBytes(StandardCharsets.UTF_8));
+            String replies =
+                    new String(socket.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+            return replies.substring(0, replies.lastIndexOf("\r\n+OK"));
+        }
+    }
+
+    /** Returns how many wait for a lock. */
+    final long waiters(String key) throws IOException {
+        return Long.parseLong(call("LOCK.QUEUE " + key).split("\r\n")[0].substring(1));
+    }
+
+    /** Returns a number of {@code INFO}. */
+    final long info(String name) throws IOException {
+        return Long.parseLong(call("INFO everything").split("\n" + name + ":")[1].split("\r")[0]);
+    }
+
+    static void waitUntil(String what, Callable<Boolean> isSo) throws Exception {
+        long deadline = System.nanoTime() + TIMEOUT.toNanos();
+        while (!isSo.call()) {
+            if (System.nanoTime() - deadline > 0) {
+                throw new AssertionError("it is not so that " + what);
+            }
+            Thread.sleep(10);
+        }
+    }
+
+    static <T> Future<T> inThread(Callable<T> call) {
+        FutureTask<T> task = new FutureTask<>(call);
+        new Thread(task).start();
+        return task;
+    }
+
+    static int freePort() throws IOException {
+        try (ServerSocket probe = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+            return probe.getLocalPort();
+        }
+    }
+
+    @Override
+    public void close() {
+        process.destroy();
+    }
+
+    private static Path setting(String name, Path otherwise) {
+        String value = System.getenv(name);
+        return value == null ? otherwise : Path.of(value);
+    }
+}

@@ -1,0 +1,284 @@
+package io.github.redislock.driver;
+
+import io.github.redislock.LockException;
+import io.github.redislock.LockOptions;
+import io.github.redislock.RedisLock;
+import io.github.redislock.RedisLocks;
+
+import org.json.JSONObject;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.InputStreamReader;
+import java.io.OutputStream;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+
+/**
+ * The driver of this package for the conformance suite, which describes the requests and the
+ * answers.
+ */
+public final class Driver {
+    private static final Map<String, Object> OK = Map.of("ok", true);
+    private static final Map<String, Object> BUSY = Map.of("error", "busy");
+    private static final Executor NEW_THREAD = task -> daemon(task).start();
+    private static final Map<Class<?>, String> ERRORS =
+            Map.of(
+                    InterruptedException.class, "cancelled",
+                    LockException.Lost.class, "lost",
+                    LockException.Deadlock.class, "deadlock",
+                    LockException.QueueFull.class, "queue-full",
+                    LockException.Closed.class, "closed");
+
+    private final Map<Integer, Holder> holders = new HashMap<>();
+    private volatile Application application;
+    private volatile RedisLocks locks;
+
+    private Driver() {}
+
+    public static void main(String[] arguments) throws IOException {
+        Driver driver = new Driver();
+        BufferedReader lines =
+                new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+            JSONObject request = new JSONObject(line);
+            if (request.getString("op").equals("exit")) {
+                driver.locks.close();
+                driver.application.close();
+                return;
+            }
+            driver.dispatch(request);
+        }
+        Runtime.getRuntime().halt(0);
+    }
+
+    static Thread daemon(Runnable task) {
+        Thread thread = new Thread(task);
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    private void dispatch(JSONObject request) {
+        int id = request.getInt("id");
+        String op = request.getString("op");
+        switch (op) {
+            case "acquire", "hold_many" -> {
+                Holder holder = new Holder();
+                holders.put(id, holder);
+                run(
+                        id,
+                        holder.thread,
+                        () ->
+                                op.equals("acquire")
+                                        ? acquire(holder, request)
+                                        : holdMany(holder, request));
+            }
+            case "cancel" -> {
+                holders.get(request.getInt("acquire")).cancel();
+                answer(id, OK);
+            }
+            case "lost" ->
+                    holders.get(request.getInt("lock"))
+                            .lost
+                            .thenRun(() -> answer(id, Map.of("lost", true)));
+            case "held" -> {
+                Holder holder = holders.get(request.getInt("lock"));
+                run(
+                        id,
+                        holder.thread,
+                        () -> {
+                            Thread.sleep(request.getLong("block"));
+                            return Map.of("held", holder.isHeld());
+                        });
+            }
+            case "release" -> {
+                Holder holder = holders.get(request.getInt("lock"));
+                run(id, holder.thread, () -> Map.of("held", holder.release() == 1));
+            }
+            case "release_many" -> {
+                Holder holder = holders.get(request.getInt("locks"));
+                run(id, holder.thread, () -> Map.of("held", holder.release()));
+            }
+            case "listen" -> {
+                CompletableFuture<String> first = new CompletableFuture<>();
+                first.thenAccept(message -> answer(id, Map.of("message", message)));
+                NEW_THREAD.execute(
+                        () -> application.listen(request.getString("channel"), first::complete));
+            }
+            case "contend" -> run(id, NEW_THREAD, () -> contend(request));
+            case "nest" -> run(id, NEW_THREAD, () -> nest(request, 0));
+            default -> run(id, NEW_THREAD, () -> perform(op, request));
+        }
+    }
+
+    private Map<String, Object> perform(String op, JSONObject request) throws Exception {
+        switch (op) {
+            case "connect" -> connect(request);
+            case "get" -> application.get(request.getString("key"));
+            case "blpop" -> application.blpop(request.getString("key"));
+            case "close" -> locks.close();
+            case "disconnect" -> application.close();
+            case "misconfigure" -> {
+                Duration bad = Duration.ofNanos(1000);
+                boolean isTtl = request.getString("setting").equals("ttl");
+                locks.get(
+                                "k",
+                                isTtl
+                                        ? LockOptions.DEFAULT.withTtl(bad)
+                                        : LockOptions.DEFAULT.withKeep(bad))
+                        .lock();
+            }
+            default -> throw new IllegalArgumentException("op: " + op);
+        }
+        return OK;
+    }
+
+    private void connect(JSONObject request) throws Exception {
+        boolean tls = !request.isNull("tls_ca");
+        if (tls) {
+            trust(Path.of(request.getString("tls_ca")));
+        }
+        Settings settings =
+                new Settings(
+                        request.getString("kind"),
+                        request.getString("host"),
+                        request.getInt("port"),
+                        request.optString("password", null),
+                        tls,
+                        request.getString("prefix"),
+                        request.optInt("pool"));
+        application = Application.open(request.getString("client"), settings);
+        locks = new RedisLocks(application.connector());
+    }
+
+    private Map<String, Object> acquire(Holder holder, JSONObject request)
+            throws InterruptedException {
+        try {
+            RedisLock lock = locks.get(request.getString("key"), options(request));
+            return holder.acquire(lock, request) ? Map.of("token", lock.token()) : BUSY;
+        } finally {
+            holder.endIfEmpty();
+        }
+    }
+
+    private Map<String, Object> holdMany(Holder holder, JSONObject request)
+            throws InterruptedException {
+        LockOptions options = options(request);
+        for (int number = 0; number < request.getInt("count"); number++) {
+            holder.acquire(locks.get(request.getString("prefix") + number, options), request);
+        }
+        return OK;
+    }
+
+    private Map<String, Object> contend(JSONObject request) throws Exception {
+        RedisLock lock = locks.get(request.getString("key"));
+        AtomicInteger inside = new AtomicInteger();
+        List<Integer> seen = new CopyOnWriteArrayList<>();
+        Callable<Void> worker =
+                () -> {
+                    for (int round = 0; round < request.getInt("rounds"); round++) {
+                        lock.lock();
+                        seen.add(inside.incrementAndGet());
+                        Thread.sleep(5);
+                        inside.decrementAndGet();
+                        lock.unlock();
+                    }
+                    return null;
+                };
+        ExecutorService threads = Executors.newCachedThreadPool(Driver::daemon);
+        for (Future<Void> done :
+                threads.invokeAll(Collections.nCopies(request.getInt("workers"), worker))) {
+            done.get();
+        }
+        threads.shutdown();
+        return Map.of("entered", seen.size(), "most_inside", Collections.max(seen));
+    }
+
+    private Map<String, Object> nest(JSONObject request, int depth) throws InterruptedException {
+        if (depth == request.getJSONArray("keys").length()) {
+            return OK;
+        }
+        RedisLock lock = locks.get(request.getJSONArray("keys").getString(depth));
+        if (!Holder.lock(lock, request)) {
+            return BUSY;
+        }
+        try {
+            return nest(request, depth + 1);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private static LockOptions options(JSONObject request) {
+        LockOptions options =
+                LockOptions.DEFAULT.withTtl(Duration.ofMillis(request.getLong("ttl")));
+        if (!request.isNull("keep")) {
+            options = options.withKeep(Duration.ofMillis(request.getLong("keep")));
+        }
+        return request.optBoolean("shared")
+                ? options.withShared()
+                : options.withLimit(request.optInt("limit", 1));
+    }
+
+    private static void run(int id, Executor thread, Callable<Map<String, Object>> operation) {
+        thread.execute(
+                () -> {
+                    try {
+                        answer(id, operation.call());
+                    } catch (Exception | LinkageError failure) {
+                        String text =
+                                Stream.iterate(failure, Objects::nonNull, Throwable::getCause)
+                                        .map(Throwable::toString)
+                                        .collect(Collectors.joining(": "));
+                        answer(
+                                id,
+                                Map.of(
+                                        "error",
+                                        ERRORS.getOrDefault(failure.getClass(), "other"),
+                                        "text",
+                                        text));
+                    }
+                });
+    }
+
+    private static void answer(int id, Map<String, Object> fields) {
+        System.out.println(new JSONObject(fields).put("id", id));
+    }
+
+    /** Makes a certificate authority known to all clients of this process. */
+    private static void trust(Path certificate) throws Exception {
+        char[] password = "changeit".toCharArray();
+        KeyStore store = KeyStore.getInstance("PKCS12");
+        store.load(null, password);
+        try (InputStream file = Files.newInputStream(certificate)) {
+            store.setCertificateEntry(
+                    "authority", CertificateFactory.getInstance("X.509").generateCertificate(file));
+        }
+        Path trusted = Files.createTempFile(certificate.getParent(), "trusted", ".p12");
+        try (OutputStream file = Files.newOutputStream(trusted)) {
+            store.store(file, password);
+        }
+        System.setProperty("javax.net.ssl.trustStore", trusted.toString());
+        System.setProperty("javax.net.ssl.trustStorePassword", new String(password));
+    }
+}
