@@ -15,7 +15,12 @@ SETTINGS = ROOT / "tools/lint"
 # Code in a folder of one of these names is a test, and needs no type annotations.
 TEST_FOLDERS = {"test", "tests", "conformance"}
 # The folders from which Python code imports its packages.
-IMPORT_ROOTS = [ROOT / "tools", ROOT / "benches", ROOT / "clients/python", ROOT / "clients/conformance"]
+IMPORT_ROOTS = [
+    ROOT / "tools",
+    ROOT / "benches",
+    ROOT / "clients/python",
+    ROOT / "clients/conformance",
+]
 
 
 def tool(name: str) -> Path:
