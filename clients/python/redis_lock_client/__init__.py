@@ -1,7 +1,18 @@
 """Distributed locks for Redis and Valkey servers that have the redis-lock module."""
 
-from redis_lock_client._asyncio import AsyncLock
-from redis_lock_client._protocol import Deadlock, LockBusy, LockError, LockLost, QueueFull
-from redis_lock_client._threads import Lock
+from ._asyncio import AsyncLock, aclose
+from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
+from ._threads import Lock, close
 
-__all__ = ["AsyncLock", "Deadlock", "Lock", "LockBusy", "LockError", "LockLost", "QueueFull"]
+__all__ = [
+    "AsyncLock",
+    "Deadlock",
+    "Lock",
+    "LockBusy",
+    "LockClosed",
+    "LockError",
+    "LockLost",
+    "QueueFull",
+    "aclose",
+    "close",
+]

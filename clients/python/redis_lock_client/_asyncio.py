@@ -1,48 +1,19 @@
-"""Locks for `redis.asyncio.Redis` and `redis.asyncio.RedisCluster`."""
+"""Locks for asyncio clients."""
 
 import asyncio
-import contextlib
-import math
-import time
-from collections.abc import Callable, Coroutine
-from typing import Any, Self
+from typing import TypeVar
 
-import redis.asyncio
+from ._asyncio_runtime import AsyncioRuntime
+from ._cancellation import Canceller
+from ._library import Client
+from ._link import link_of
+from ._lock import BaseLock
+from ._waiters import waiters_of
 
-from redis_lock_client._protocol import BaseLock, Link, LockLost
-
-# The event loop itself does not keep a task alive.
-_tasks: set[asyncio.Task[None]] = set()
+Self = TypeVar("Self", bound="AsyncLock")
 
 
-class AsyncioLink(Link):
-    CLIENTS = (redis.asyncio.Redis, redis.asyncio.RedisCluster)
-    POOL = redis.asyncio.ConnectionPool
-
-    async def result(self, call: Any, until: float = math.inf) -> Any:
-        if until == math.inf:
-            return await call
-        async with asyncio.timeout(until - time.monotonic()):
-            return await call
-
-    def new_bell(self) -> asyncio.Event:
-        return asyncio.Event()
-
-    async def wait(self, bell: Any, seconds: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await bell.wait()
-
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        _tasks.add(task)
-        task.add_done_callback(_tasks.discard)
-
-    def call_later(self, seconds: float, function: Callable[[], None]) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(seconds, function)
-
-
-class AsyncLock(BaseLock["redis.asyncio.Redis | redis.asyncio.RedisCluster"]):
+class AsyncLock(BaseLock):
     """`Lock` for asyncio, with the same settings.
 
         async with AsyncLock(client, "order:17") as lock:
@@ -52,37 +23,35 @@ class AsyncLock(BaseLock["redis.asyncio.Redis | redis.asyncio.RedisCluster"]):
     `asyncio.timeout`, and the block raises `LockLost`.
     """
 
-    _link_type = AsyncioLink
+    _runtime = AsyncioRuntime
 
-    async def acquire(self) -> None:
-        """Waits for the lock. Raises `LockBusy`, `Deadlock` or `QueueFull` if it is not granted."""
-        await self._acquire()
+    async def acquire(self) -> bool:
+        """Waits for the lock and returns True, or raises a `LockError` such as `LockBusy`."""
+        await self._acquire(is_block=False)
+        return True
 
     async def release(self) -> bool:
         """Releases the lock, and returns whether it was held to the end."""
         return await self._release()
 
-    async def __aenter__(self) -> Self:
-        await self.acquire()
-        self._scope = asyncio.timeout(None)
-        await self._scope.__aenter__()
-        lease = self._granted()
-        lease.on_change = self._move_scope
-        self._move_scope()
+    async def __aenter__(self: Self) -> Self:
+        task = asyncio.current_task()
+        if task is None:
+            raise RuntimeError("AsyncLock must be used inside a task")
+        hold = await self._acquire(is_block=True)
+        canceller = Canceller(task)
+        hold.lease.on_loss = canceller.cancel
+        hold.disarm = canceller.disarm
         return self
 
-    def _move_scope(self) -> None:
-        """Lets the work go on until the lease ends."""
-        remaining = self._granted().end - time.monotonic()
-        self._scope.reschedule(asyncio.get_running_loop().time() + remaining)
-
-    async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        self._granted().on_change = None
-        try:
-            await self._scope.__aexit__(kind, error, trace)
-        except TimeoutError:
-            # The work was cancelled because of the loss, and by nobody else.
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        hold = self._end_block()
+        if hold.disarm and hold.disarm() and isinstance(error, asyncio.CancelledError):
             error = None
-        # The error of the work itself says more than that the lock was lost.
-        if not await self.release() and error is None:
-            raise LockLost(f"{self._key!r} was not held to the end")
+        await self._exit(hold, error)
+
+
+async def aclose(client: Client) -> None:
+    """`close` for an asyncio client."""
+    link = link_of(client, AsyncioRuntime)
+    await waiters_of(client).close(link)

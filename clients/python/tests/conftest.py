@@ -4,6 +4,7 @@ import pathlib
 import sys
 
 import pytest
+import redis
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "conformance"))
 from servers import Server  # noqa: E402
@@ -14,3 +15,9 @@ def server(tmp_path):
     server = Server(tmp_path / "server")
     yield server
     server.stop()
+
+
+@pytest.fixture
+def client(server):
+    with redis.Redis(port=server.port) as client:
+        yield client

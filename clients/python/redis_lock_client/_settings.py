@@ -1,0 +1,67 @@
+"""Checks the arguments of a lock."""
+
+import math
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import SupportsFloat
+
+from ._protocol import Command
+
+# What redis-py takes as the argument of a command.
+Name = str | bytes | bytearray | memoryview | int | float
+
+
+@dataclass(frozen=True)
+class Settings:
+    key: Name
+    owner: Name | None
+    ttl_ms: int
+    keep_ms: int
+    wait: float
+    shared: bool
+    limit: int | None
+
+    @property
+    def mode(self) -> Command:
+        """The options of LOCK.ACQUIRE that share the lock: none for an exclusive one."""
+        shared = (b"SHARED",) if self.shared else ()
+        return shared if self.limit is None else (*shared, b"LIMIT", self.limit)
+
+
+def check_name(setting: str, value: object) -> Name:
+    if isinstance(value, bool) or not isinstance(value, Name):
+        raise TypeError(f"{setting} must be str or bytes, not {value!r}")
+    return value
+
+
+def check_milliseconds(setting: str, value: object) -> int:
+    seconds = _seconds(setting, value)
+    if not 0.001 <= seconds < math.inf:
+        raise ValueError(f"{setting} must be finite and at least 0.001 seconds, not {value!r}")
+    return round(seconds * 1000)
+
+
+def check_wait(value: object) -> float:
+    seconds = math.inf if value is None else _seconds("wait", value)
+    if math.isnan(seconds) or seconds < 0:
+        raise ValueError(f"wait must be None or at least 0 seconds, not {value!r}")
+    return seconds
+
+
+def check_limit(value: object) -> int | None:
+    if value is None:
+        return None
+    if not str(value).removeprefix("-").isdecimal():
+        raise TypeError(f"limit must be a whole number of holders, not {value!r}")
+    limit = int(str(value))
+    if limit < 1:
+        raise ValueError(f"limit must be at least 1 holder, not {value!r}")
+    return limit
+
+
+def _seconds(setting: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, (int, float, SupportsFloat)):
+        return float(value)
+    raise TypeError(f"{setting} must be a number of seconds or a timedelta, not {value!r}")

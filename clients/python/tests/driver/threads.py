@@ -1,0 +1,169 @@
+"""Acquires on the main thread, which signals interrupt, and on others while it is busy."""
+
+import contextlib
+import json
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from redis_lock_client import Lock, LockError, LockLost, close
+
+from .common import OK, create_client, failure, keys_of, reply, settings_of
+
+
+class Cancelled(BaseException):
+    """Raised by a signal handler, like KeyboardInterrupt and the time limits of task queues."""
+
+
+class Threads:
+    def __init__(self):
+        self.client = None
+        self.locks = {}
+        self.for_main = queue.SimpleQueue()
+        self.main_is_busy = False
+        self.interruptible = None
+        self.cancelled = set()
+        signal.signal(signal.SIGUSR1, self.interrupt)
+
+    def run(self, first):
+        self.serve(first)
+        threading.Thread(target=self.read, daemon=True).start()
+        while request := self.for_main.get():
+            outcome = self.acquire_interruptibly(request)
+            self.main_is_busy = False
+            reply(request, outcome)
+
+    def read(self):
+        for line in sys.stdin:
+            request = json.loads(line)
+            if request["op"] == "exit":
+                self.close(request)
+                self.disconnect(request)
+                self.for_main.put(None)
+                return
+            if request["op"] == "acquire" and not self.main_is_busy:
+                self.main_is_busy = True
+                self.for_main.put(request)
+            else:
+                threading.Thread(target=self.serve, args=(request,), daemon=True).start()
+        os._exit(0)
+
+    def serve(self, request):
+        if outcome := self.outcome(request):
+            reply(request, outcome)
+
+    def outcome(self, request):
+        try:
+            return getattr(self, request["op"])(request)
+        except Exception as error:
+            return failure(error)
+
+    def interrupt(self, *_):
+        if self.interruptible in self.cancelled:
+            self.cancelled.remove(self.interruptible)
+            raise Cancelled
+
+    def acquire_interruptibly(self, request):
+        try:
+            self.interruptible = request["id"]
+            self.interrupt()
+            outcome = self.outcome(request)
+            self.interruptible = None
+        except Cancelled:
+            # The signal can come just after the grant.
+            lock = self.locks.get(request["id"])
+            outcome = {"token": lock.token} if lock and lock.held else {"error": "cancelled"}
+        return outcome
+
+    def connect(self, request):
+        self.client = create_client(request)
+        return OK
+
+    def acquire(self, request):
+        lock = self.locks[request["id"]] = Lock(self.client, request["key"], **settings_of(request))
+        lock.acquire()
+        return {"token": lock.token}
+
+    def cancel(self, request):
+        self.cancelled.add(request["acquire"])
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        return OK
+
+    def release(self, request):
+        return {"held": self.locks[request["lock"]].release()}
+
+    def lost(self, request):
+        try:
+            while True:
+                self.locks[request["lock"]].check()
+                time.sleep(0.05)
+        except LockLost:
+            return {"lost": True}
+        except LockError:
+            return None
+
+    def held(self, request):
+        time.sleep(request["block"] / 1000)
+        return {"held": self.locks[request["lock"]].held}
+
+    def contend(self, request):
+        lock, inside, counts = Lock(self.client, request["key"]), [], []
+
+        def work(worker):
+            for _ in range(request["rounds"]):
+                with lock:
+                    inside.append(worker)
+                    counts.append(len(inside))
+                    time.sleep(0.005)
+                    inside.remove(worker)
+
+        with ThreadPoolExecutor(request["workers"]) as pool:
+            list(pool.map(work, range(request["workers"])))
+        return {"entered": len(counts), "most_inside": max(counts)}
+
+    def nest(self, request):
+        with contextlib.ExitStack() as stack:
+            for key in request["keys"]:
+                stack.enter_context(Lock(self.client, key, **settings_of(request)))
+        return OK
+
+    def hold_many(self, request):
+        locks = [Lock(self.client, key, **settings_of(request)) for key in keys_of(request)]
+        self.locks[request["id"]] = locks
+        for lock in locks:
+            lock.acquire()
+        return OK
+
+    def release_many(self, request):
+        return {"held": sum(lock.release() for lock in self.locks.pop(request["locks"]))}
+
+    def get(self, request):
+        self.client.get(request["key"])
+        return OK
+
+    def blpop(self, request):
+        self.client.blpop(request["key"], 60)
+        return OK
+
+    def listen(self, request):
+        pubsub = self.client.pubsub(ignore_subscribe_messages=True)
+        pubsub.subscribe(request["channel"])
+        return {"message": next(pubsub.listen())["data"].decode()}
+
+    def misconfigure(self, request):
+        Lock(self.client, "k", **{request["setting"]: "soon"}).acquire()
+        return OK
+
+    def close(self, _request):
+        close(self.client)
+        return OK
+
+    def disconnect(self, _request):
+        self.client.close()
+        self.client = None
+        self.locks.clear()
+        return OK

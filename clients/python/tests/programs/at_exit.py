@@ -1,0 +1,17 @@
+"""From Python 3.12 on, an exit handler may be unable to start a thread."""
+
+import atexit
+import os
+
+import redis
+
+from redis_lock_client import Lock
+
+
+@atexit.register
+def work():
+    with lock:
+        assert lock.held
+
+
+lock = Lock(redis.Redis(port=int(os.environ["PORT"])), "k")
