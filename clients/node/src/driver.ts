@@ -1,109 +1,182 @@
 // Drives the package for the conformance suite, as clients/conformance/README.md describes.
 
-import { readFileSync } from "node:fs";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { Cluster, Redis } from "ioredis";
-import { createClient, createCluster, createSentinel } from "redis";
-import { acquire, type IoRedis, type Lock, LockError, type NodeRedis } from "./index.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { acquire, close, type Lock, LockError } from "./index.js";
+import { type Application, type Connect, connect } from "./test/application.js";
 
-interface Connect {
-  kind: "standalone" | "cluster" | "sentinel";
-  host: string;
-  port: number;
-  password: string | null;
-  tls_ca: string | null;
-  prefix: string;
-  client: string;
+/** The fields of all requests. Each operation reads its own. */
+interface Request extends Connect {
+  id: number;
+  op: keyof typeof operations;
+  key: string;
+  keys: string[];
+  ttl: number;
+  wait: number | null;
+  keep: number | null;
+  shared: boolean;
+  limit: number;
+  acquire: number;
+  lock: number;
+  locks: number;
+  block: number;
+  workers: number;
+  rounds: number;
+  count: number;
+  channel: string;
+  setting: string;
 }
 
-let client: IoRedis | NodeRedis;
+const OK = { ok: true };
+const CANCELLED = new Error("cancelled");
+
+let application: Application;
 const waits = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
+const batches = new Map<number, Lock[]>();
 
-const operations: Record<string, (request: any) => Promise<object>> = {
-  async connect(request: Connect) {
-    client = request.client === "node-redis" ? await nodeRedis(request) : ioRedis(request);
-    client.on("error", (error) => console.error(error.message));
-    return { ok: true };
+const operations = {
+  async connect(request: Request) {
+    application = await connect(request);
+    return OK;
   },
 
-  async acquire({ id, key, ttl, wait, keep, shared, limit }) {
+  async acquire({ id, key, ttl, wait, keep, shared, limit }: Request) {
     const cancellation = new AbortController();
     waits.set(id, cancellation);
     const { signal } = cancellation;
-    const times = { ttl, wait: wait ?? undefined, keep: keep ?? undefined };
-    const lock = await acquire(client, key, { ...times, shared, limit, signal });
+    const times = { ttl, wait: wait ?? Infinity, ...(keep === null ? {} : { keep }) };
+    const lock = await acquire(application.client, key, { ...times, shared, limit, signal });
     locks.set(id, lock);
     return { token: lock.token };
   },
 
-  async cancel({ acquire }) {
-    waits.get(acquire)?.abort(new Error("cancelled"));
-    return { ok: true };
+  async cancel(request: Request) {
+    waits.get(request.acquire)?.abort(CANCELLED);
+    return OK;
   },
 
-  async release({ lock }) {
-    return { held: await locks.get(lock)!.release() };
+  async release(request: Request) {
+    return { held: await lockOf(request).release() };
   },
 
-  async lost({ lock }) {
-    const { signal } = locks.get(lock)!;
-    if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+  async lost(request: Request) {
+    const { signal } = lockOf(request);
+    if (!signal.aborted) await once(signal, "abort");
     return { lost: true };
+  },
+
+  async held(request: Request) {
+    const lock = lockOf(request);
+    const { signal } = lock;
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, request.block);
+    return { held: !signal.aborted || lock.held };
+  },
+
+  async contend({ key, workers, rounds }: Request) {
+    const result = { entered: 0, most_inside: 0 };
+    let inside = 0;
+    const work = async () => {
+      for (let round = 0; round < rounds; round++) {
+        await using _lock = await acquire(application.client, key);
+        result.entered++;
+        result.most_inside = Math.max(result.most_inside, ++inside);
+        await sleep(5);
+        inside--;
+      }
+    };
+    await Promise.all(Array.from({ length: workers }, work));
+    return result;
+  },
+
+  async nest({ keys, wait }: Request) {
+    const options = { owner: randomUUID(), wait: wait ?? Infinity };
+    const held: Lock[] = [];
+    try {
+      for (const key of keys) held.unshift(await acquire(application.client, key, options));
+    } finally {
+      for (const lock of held) await lock.release();
+    }
+    return OK;
+  },
+
+  async hold_many({ id, prefix, count, ttl }: Request) {
+    const held: Lock[] = [];
+    for (let n = 0; n < count; n++)
+      held.push(await acquire(application.client, prefix + n, { ttl }));
+    batches.set(id, held);
+    return OK;
+  },
+
+  async release_many(request: Request) {
+    let held = 0;
+    for (const lock of batches.get(request.locks) ?? []) held += Number(await lock.release());
+    return { held };
+  },
+
+  async get({ key }: Request) {
+    await application.get(key);
+    return OK;
+  },
+
+  async blpop({ key }: Request) {
+    await application.blpop(key);
+    return OK;
+  },
+
+  listen({ channel }: Request) {
+    return new Promise<object>((resolve, reject) => {
+      application.listen(channel, (message) => resolve({ message })).catch(reject);
+    });
+  },
+
+  async misconfigure({ setting }: Request) {
+    await acquire(application.client, "k", { [setting]: "soon" });
+    return OK;
+  },
+
+  async close() {
+    await close(application.client);
+    return OK;
+  },
+
+  async disconnect() {
+    await application.disconnect();
+    return OK;
   },
 };
 
-function ioRedis({ kind, host, port, password, tls_ca, prefix }: Connect): IoRedis {
-  const tls = tls_ca === null ? {} : { tls: { ca: readFileSync(tls_ca) } };
-  const secrets = { ...(password === null ? {} : { password }), ...tls };
-  switch (kind) {
-    case "standalone":
-      return new Redis({ host, port, keyPrefix: prefix, ...secrets });
-    case "cluster":
-      return new Cluster([{ host, port }], { keyPrefix: prefix, redisOptions: secrets });
-    case "sentinel":
-      return new Redis({
-        sentinels: [{ host, port }],
-        name: "main",
-        keyPrefix: prefix,
-        ...secrets,
-      });
-  }
+function lockOf(request: Request): Lock {
+  const lock = locks.get(request.lock);
+  if (!lock) throw new Error(`there is no lock ${request.lock}`);
+  return lock;
 }
 
-function nodeRedis({ kind, host, port, password, tls_ca, prefix }: Connect): Promise<NodeRedis> {
-  const tls = tls_ca === null ? {} : { tls: true as const, ca: readFileSync(tls_ca) };
-  const secrets = password === null ? {} : { password };
-  const keyPrefix = prefix;
-  switch (kind) {
-    case "standalone":
-      return createClient({ socket: { host, port, ...tls }, keyPrefix, ...secrets }).connect();
-    case "cluster":
-      return createCluster({
-        rootNodes: [{ socket: { host, port } }],
-        defaults: { socket: tls, ...secrets },
-        keyPrefix,
-      }).connect();
-    case "sentinel":
-      return createSentinel({
-        name: "main",
-        sentinelRootNodes: [{ host, port }],
-        nodeClientOptions: { socket: tls, ...secrets },
-        keyPrefix,
-      }).connect();
-  }
+function textOf(error: unknown): string {
+  return error instanceof Error && error.cause ? `${error}: ${textOf(error.cause)}` : `${error}`;
 }
 
 function failure(error: unknown): object {
-  if (error instanceof LockError) return { error: error.code };
-  const { message } = error as Error;
-  return message === "cancelled" ? { error: message } : { error: "other", text: message };
+  if (error === CANCELLED) return { error: "cancelled" };
+  return { error: error instanceof LockError ? error.code : "other", text: textOf(error) };
 }
 
-for await (const line of createInterface({ input: process.stdin })) {
-  const request = JSON.parse(line);
-  operations[request.op]!(request)
-    .catch(failure)
-    .then((answer) => console.log(JSON.stringify({ id: request.id, ...answer })));
+async function main(): Promise<void> {
+  for await (const line of createInterface({ input: process.stdin })) {
+    const request: Request | { op: "exit" } = JSON.parse(line);
+    if (request.op === "exit") {
+      await operations.close();
+      await operations.disconnect();
+      process.stdin.destroy();
+      return;
+    }
+    void operations[request.op](request)
+      .catch(failure)
+      .then((answer) => console.log(JSON.stringify({ id: request.id, ...answer })));
+  }
+  process.exit();
 }
-process.exit();
+
+await main();

@@ -1,3 +1,5 @@
-export type { IoRedis, NodeRedis } from "./connection.js";
-export { type AcquireOptions, acquire } from "./acquire.js";
-export { type Lock, LockError } from "./lock.js";
+export { acquire, close } from "./acquire.js";
+export type { Client, IoRedis, NodeRedis, NodeRedisPool, NodeRedisSentinel } from "./clients.js";
+export { LockError } from "./errors.js";
+export type { Lock } from "./lock.js";
+export type { AcquireOptions } from "./options.js";

@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 const ROOT = fileURLToPath(new URL("../../../../", import.meta.url));
 const MODULE = process.env.REDIS_LOCK_MODULE ?? `${ROOT}target/release/libredis_lock.so`;
 const SERVERS = process.env.REDIS_LOCK_SERVERS ?? `${ROOT}.servers`;
+const SERVER = process.env.REDIS_LOCK_SERVER ?? `${SERVERS}/default/server`;
 
 /** A Redis server with the module, on a free port. */
 export class Server {
@@ -22,7 +23,7 @@ export class Server {
     const folder = await mkdtemp(`${tmpdir()}/redis-lock-client-`);
     const own = ["--port", `${port}`, "--bind", "127.0.0.1", "--dir", folder, "--save", ""];
     const words = [...own, "--loadmodule", MODULE, ...settings];
-    const process = spawn(`${SERVERS}/redis-8.2.3/server`, words);
+    const process = spawn(SERVER, words);
     let log = "";
     await new Promise<void>((resolve, reject) => {
       process.once("exit", () => reject(new Error(`the server ended:\n${log}`)));

@@ -1,0 +1,38 @@
+import type { Command } from "../protocol.js";
+
+/** Names the server of a client that is no cluster. The nodes of a cluster are `host:port`. */
+export const PRIMARY = "";
+
+/** A connection of the package's own. It never reconnects, and keeps no process alive. */
+export interface Connection {
+  /** Resolves, with the cause, when the connection has failed. */
+  readonly broken: Promise<unknown>;
+  send(command: readonly [string, ...string[]]): Promise<unknown>;
+  subscribe(channel: string, listener: (message: string) => void): Promise<unknown>;
+  close(): void;
+}
+
+export interface ClientEvents {
+  /** The client has a new connection, maybe to another server or database. */
+  onReconnect(): void;
+  /** The client was closed. Not all clients tell. */
+  onEnd(): void;
+}
+
+/** The application's client, whichever library it is from. */
+export interface Adapter {
+  readonly keyPrefix: string;
+  /** When requests go over a connection of the package's own. */
+  readonly bypass: "never" | "after-failure" | "always";
+  isClosed(): boolean;
+  /** Why the client has no connection, if it is known to have none. */
+  outage(): unknown;
+  /** The server that the client takes for the primary of a key. */
+  serverOf(key: string): string;
+  /** The nodes of a cluster, or `PRIMARY`. */
+  servers(): string[];
+  /** Sends over the application's connection. */
+  send(command: Command): Promise<unknown>;
+  /** Connects with the client's settings. For `PRIMARY` that asks Sentinel or DNS again. */
+  open(server: string): Connection;
+}

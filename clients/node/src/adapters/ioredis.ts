@@ -1,0 +1,130 @@
+import type { Socket } from "node:net";
+import type { IoRedis } from "../clients.js";
+import { ATTEMPT_TIMEOUT, type Command, codeOf } from "../protocol.js";
+import { type Adapter, type ClientEvents, type Connection, PRIMARY } from "./adapter.js";
+import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
+
+/** What the real clients have beyond the public interface. */
+interface Internals extends IoRedis {
+  readonly options: IoRedis["options"] & Partial<Address> & { readonly natMap?: AddressMap };
+  readonly stream?: Socket;
+  readonly manuallyClosing?: boolean;
+  readonly condition?: { readonly select: number };
+  readonly prevCondition?: { readonly select: number };
+  readonly slots?: string[][];
+  nodes?(): Internals[];
+}
+
+const OWN_OPTIONS = {
+  disconnectTimeout: 0,
+  enableAutoPipelining: false,
+  enableOfflineQueue: true,
+  failoverDetector: false,
+  lazyConnect: false,
+  reconnectOnError: null,
+  retryStrategy: null,
+  // Leaves time to ask the next sentinel after a silent one.
+  sentinelCommandTimeout: ATTEMPT_TIMEOUT / 2,
+  sentinelRetryStrategy: null,
+};
+
+/** `Redis` and `Cluster` of ioredis and iovalkey. */
+export class IoRedisAdapter implements Adapter {
+  readonly bypass = "after-failure";
+  readonly #client: Internals;
+  #lastError: unknown;
+
+  constructor(client: Internals, events: ClientEvents) {
+    this.#client = client;
+    // A listener for "error" would silence the warning that ioredis prints when there is none.
+    client.on("close", () => {
+      this.#lastError = client.stream?.errored ?? this.#lastError;
+    });
+    client.on("node error", (error: unknown) => {
+      if (this.#lastError === undefined || Object(error).code) this.#lastError = error;
+    });
+    client.on("ready", () => {
+      this.#lastError = undefined;
+      events.onReconnect();
+    });
+    client.on("select", events.onReconnect);
+    client.on("end", events.onEnd);
+  }
+
+  get keyPrefix(): string {
+    return this.#client.options.keyPrefix ?? "";
+  }
+
+  isClosed(): boolean {
+    const { status, manuallyClosing = false } = this.#client;
+    // ioredis 5 never reaches "end" if it is closed between two attempts to connect.
+    const isStuck = status === "reconnecting" || status === "disconnecting";
+    return status === "end" || (manuallyClosing && isStuck);
+  }
+
+  outage(): unknown {
+    const { status, stream } = this.#client;
+    return status === "ready" ? undefined : (stream?.errored ?? this.#lastError);
+  }
+
+  serverOf(key: string): string {
+    return this.#client.slots?.[slotOf(key)]?.[0] ?? PRIMARY;
+  }
+
+  servers(): string[] {
+    return this.#client.nodes?.().map(nameOf) ?? [PRIMARY];
+  }
+
+  send(command: Command): Promise<unknown> {
+    const client = this.#client;
+    if (!client.isCluster) return client.call(...command);
+    // ioredis finds the keys of a command in a table, which has no commands of modules. So this
+    // stands in for the client while `call` makes the command, and says which key it has.
+    const maker = {
+      options: {},
+      sendCommand: (made: object) =>
+        client.sendCommand(Object.assign(made, { getKeys: () => [command[1]] })),
+    };
+    return client.call.call(maker, ...command);
+  }
+
+  open(server: string): Connection {
+    const client = this.#client;
+    const nodes = client.nodes?.();
+    if (!nodes) {
+      // The application may have called select() since it set the options.
+      const db = (client.prevCondition ?? client.condition)?.select;
+      return duplicate(client, db === undefined ? {} : { db });
+    }
+    const known = nodes.find((node) => server === PRIMARY || nameOf(node) === server);
+    if (known) return duplicate(known, {});
+    if (nodes[0]) return duplicate(nodes[0], addressOf(server, client.options.natMap));
+    throw this.#lastError ?? new Error("no node of the cluster is known");
+  }
+}
+
+function nameOf({ options }: Internals): string {
+  return `${options.host}:${options.port}`;
+}
+
+function duplicate(template: IoRedis, options: object): Connection {
+  const own: Omit<Internals, "duplicate"> = template.duplicate({ ...OWN_OPTIONS, ...options });
+  let cause: unknown;
+  own.on("connect", () => own.stream?.unref());
+  own.on("error", (error: unknown) => {
+    cause ??= error;
+    // After a failed SELECT, ioredis would go on in the wrong database.
+    own.disconnect();
+  });
+  // The commands themselves only say "Connection is closed."
+  const explain = (error: unknown) => Promise.reject(codeOf(error) ? error : (cause ?? error));
+  return {
+    broken: new Promise((resolve) => own.once("end", () => resolve(cause))),
+    send: (command) => own.call(...command).catch(explain),
+    subscribe(channel, listener) {
+      own.on("message", (_channel: string, message: string) => listener(message));
+      return own.subscribe(channel).catch(explain);
+    },
+    close: () => own.disconnect(),
+  };
+}

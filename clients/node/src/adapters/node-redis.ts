@@ -1,0 +1,208 @@
+import { errorMonitor } from "node:events";
+import { setImmediate } from "node:timers/promises";
+import type { NodeRedis } from "../clients.js";
+import { type Command, codeOf } from "../protocol.js";
+import { type Adapter, type ClientEvents, type Connection, PRIMARY } from "./adapter.js";
+import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
+
+// What the real clients have beyond the public interface.
+
+interface Single extends NodeRedis {
+  readonly isReady?: boolean;
+  readonly options?: { readonly socket?: object };
+  duplicate(options?: object): Single;
+  on(event: string | symbol, listener: (value: unknown) => void): unknown;
+  unref?(): void;
+}
+
+interface Pool extends Single {
+  readonly idleClients: number;
+  execute<T>(task: (client: Single) => T): Promise<T>;
+}
+
+interface Sentinel extends Single {
+  _execute<T>(isReadonly: boolean, task: (client: Single) => Promise<T>): Promise<T>;
+}
+
+interface ClusterNode {
+  readonly address: string;
+  readonly client?: Single;
+}
+
+interface Cluster extends Single {
+  readonly slots: { readonly master: ClusterNode }[];
+  readonly masters: ClusterNode[];
+  readonly _options?: { readonly nodeAddressMap?: AddressMap };
+}
+
+export function nodeRedisAdapter(client: object, events: ClientEvents): Adapter {
+  if ("slots" in client) return new ClusterAdapter(client as Cluster, events);
+  if ("getSentinelNode" in client) return new SentinelAdapter(client as object as Sentinel, events);
+  if ("execute" in client) return new PoolAdapter(client as Pool, events);
+  return new SingleAdapter(client as Single, events);
+}
+
+class SingleAdapter<C extends Single> implements Adapter {
+  // node-redis hides which database select() chose, so a duplicate could lock in another one.
+  readonly bypass: Adapter["bypass"] = "never";
+  #lastError: unknown;
+
+  constructor(
+    protected readonly client: C,
+    events: ClientEvents,
+  ) {
+    client.on(errorMonitor, (error) => {
+      this.#lastError = error;
+    });
+    client.on("ready", events.onReconnect);
+    client.on("end", events.onEnd);
+  }
+
+  get keyPrefix(): string {
+    return `${this.client._keyPrefix ?? ""}`;
+  }
+
+  isClosed(): boolean {
+    return !this.client.isOpen;
+  }
+
+  outage(): unknown {
+    return this.client.isReady === false ? this.#lastError : undefined;
+  }
+
+  serverOf(_key: string): string {
+    return PRIMARY;
+  }
+
+  servers(): string[] {
+    return [PRIMARY];
+  }
+
+  async send(command: Command): Promise<unknown> {
+    try {
+      return await this.client.sendCommand(command);
+    } catch (error) {
+      if (codeOf(error) !== "NOAUTH") throw error;
+      // The command followed a failed handshake, whose error the client is about to emit.
+      await setImmediate();
+      throw this.outage() ?? error;
+    }
+  }
+
+  open(_server: string): Connection {
+    return duplicate(Promise.resolve(this.client));
+  }
+}
+
+/** A pool lends a connection for each command, and fails its callers when it stays empty. */
+class PoolAdapter extends SingleAdapter<Pool> {
+  override readonly bypass = "always";
+  #member: Single | undefined;
+  #onError: ((error: unknown) => void) | undefined;
+  #lastError: unknown;
+
+  constructor(client: Pool, events: ClientEvents) {
+    super(client, events);
+    client.on(errorMonitor, (error) => {
+      this.#lastError = error;
+      this.#onError?.(error);
+    });
+  }
+
+  override open(): Connection {
+    return duplicate(this.#anyMember());
+  }
+
+  /** Only a member shows the settings of the pool. */
+  async #anyMember(): Promise<Single> {
+    this.#member ??= await new Promise<Single>((resolve, reject) => {
+      // A pool that cannot connect would add one more reconnecting member for each call.
+      if (this.#lastError && this.client.idleClients === 0) throw this.#lastError;
+      this.#onError = reject;
+      this.client.execute(resolve).catch(reject);
+    });
+    return this.#member;
+  }
+}
+
+/** This client subscribes to the sentinels, and follows the primary by itself. */
+class SentinelAdapter extends SingleAdapter<Sentinel> {
+  constructor(client: Sentinel, events: ClientEvents) {
+    super(client, events);
+    client.on("topology-change", (event) => {
+      if (Object(event).type === "MASTER_CHANGE") events.onReconnect();
+    });
+  }
+
+  override send(command: Command): Promise<unknown> {
+    return this.client.sendCommand(false, command);
+  }
+
+  override open(): Connection {
+    return duplicate(this.client._execute(false, async (primary) => primary));
+  }
+}
+
+class ClusterAdapter extends SingleAdapter<Cluster> {
+  override readonly bypass = "after-failure";
+
+  override serverOf(key: string): string {
+    return this.client.slots[slotOf(key)]?.master.address ?? PRIMARY;
+  }
+
+  override servers(): string[] {
+    return this.client.masters.map((node) => node.address);
+  }
+
+  override send(command: Command): Promise<unknown> {
+    return this.client.sendCommand(command[1], false, command);
+  }
+
+  override open(server: string): Connection {
+    const { masters, _options } = this.client;
+    const known = masters.find((node) => node.address === server)?.client;
+    if (known) return duplicate(Promise.resolve(known));
+    const other = masters.find((node) => node.client)?.client;
+    if (!other) throw new Error("no node of the cluster is connected");
+    return duplicate(Promise.resolve(other), addressOf(server, _options?.nodeAddressMap));
+  }
+}
+
+function duplicate(template: Promise<Single>, address?: Address): Connection {
+  let own: Single | undefined;
+  let isClosed = false;
+  let onBroken: (cause: unknown) => void = () => {};
+  const broken = new Promise((resolve) => {
+    onBroken = resolve;
+  });
+  const ready = template.then(async (client) => {
+    if (isClosed) throw new Error("the connection is closed");
+    const socket = { ...client.options?.socket, ...address, reconnectStrategy: false };
+    const created = client.duplicate({ socket, clientSideCache: undefined, pingInterval: 0 });
+    created.on("error", onBroken);
+    // node-redis 5 leaks a socket that is destroyed while it connects.
+    created.on("connect", () => {
+      own = created;
+      if (isClosed) queueMicrotask(close);
+    });
+    created.unref?.();
+    await created.connect();
+    own = created;
+    return created;
+  });
+  ready.catch(onBroken);
+
+  function close(): void {
+    isClosed = true;
+    if (!own?.isOpen) return;
+    // In node-redis 4 the method is called disconnect.
+    (own.destroy ?? Object(own).disconnect).call(own);
+  }
+
+  return {
+    broken,
+    send: async (command) => (await ready).sendCommand(command),
+    subscribe: async (channel, listener) => (await ready).subscribe(channel, listener),
+    close,
+  };
+}

@@ -1,0 +1,44 @@
+// The Redis clients that the package takes, by their shape: it imports none of them.
+// biome-ignore-all lint/suspicious/noExplicitAny: the signatures differ between versions
+
+interface Emitter {
+  on(event: string, listener: (...values: any[]) => void): unknown;
+  once(event: string, listener: () => void): unknown;
+}
+
+/** A client of ioredis or iovalkey: what `new Redis()` or `new Cluster()` returns. */
+export interface IoRedis extends Emitter {
+  readonly isCluster: boolean;
+  readonly options: { readonly keyPrefix?: string | undefined };
+  readonly status: string;
+  call(command: string, ...words: string[]): Promise<unknown>;
+  disconnect(): void;
+  duplicate(options?: any): Omit<IoRedis, "duplicate">;
+  sendCommand(command: any): unknown;
+  subscribe(channel: string): Promise<unknown>;
+}
+
+/** A client of node-redis: what `createClient`, `createCluster` or `createSentinel` returns. */
+export interface NodeRedis extends Emitter {
+  readonly isOpen: boolean;
+  readonly _keyPrefix?: string | Buffer | undefined;
+  connect(): Promise<unknown>;
+  destroy(): unknown;
+  duplicate(): Omit<NodeRedis, "duplicate">;
+  sendCommand(...words: any[]): Promise<unknown>;
+  subscribe(channel: string, listener: (message: string) => void): Promise<unknown>;
+}
+
+/** What `createClientPool` of node-redis returns. */
+export interface NodeRedisPool extends Emitter {
+  readonly isOpen: boolean;
+  execute(task: (client: any) => unknown): Promise<unknown>;
+  sendCommand(...args: any[]): Promise<unknown>;
+}
+
+/** What `createSentinel` of node-redis 5 returns, which has no `duplicate`. */
+export interface NodeRedisSentinel extends Omit<NodeRedis, "duplicate"> {
+  getSentinelNode(): unknown;
+}
+
+export type Client = IoRedis | NodeRedis | NodeRedisPool | NodeRedisSentinel;

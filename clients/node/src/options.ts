@@ -1,0 +1,64 @@
+import { inspect } from "node:util";
+import { defaultOwner, MAX_TIMER } from "./protocol.js";
+
+/** All times are in milliseconds. */
+export interface AcquireOptions {
+  /** The lease, renewed until the release. After a crash others wait this long. Default: 30,000. */
+  readonly ttl?: number;
+  /** How long to wait for the lock; 0 asks once. Default: `Infinity`. */
+  readonly wait?: number;
+  /** For how long the server keeps a place in the queue that nobody asks for. Default: 10,000. */
+  readonly keep?: number;
+  /** Who holds the lock. Give all locks of a task one owner to detect deadlocks. Default: random. */
+  readonly owner?: string;
+  /** Holds the lock together with other readers. Writers leave it out. */
+  readonly shared?: boolean;
+  /** How many can hold the lock at once, as with a semaphore. Use the same number everywhere. */
+  readonly limit?: number;
+  /** Cancels the wait. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface Settings {
+  readonly key: string;
+  readonly owner: string;
+  readonly ttl: number;
+  readonly wait: number;
+  readonly keep: number;
+  /** The options of LOCK.ACQUIRE that share the lock: none for an exclusive one. */
+  readonly mode: readonly string[];
+}
+
+/** Checks the arguments of `acquire`, and fills in the defaults. */
+export function settingsOf(key: string, options: AcquireOptions): Settings {
+  if (typeof key !== "string") throw new TypeError("key must be a string");
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError("options must be an object, such as { ttl: milliseconds }");
+  }
+  const { ttl = 30_000, wait = Infinity, keep = 10_000, owner = defaultOwner() } = options;
+  const { shared, limit, signal } = options;
+  if (typeof owner !== "string") throw new TypeError("owner must be a string");
+  if (signal && typeof signal.addEventListener !== "function") {
+    throw new TypeError("signal must be an AbortSignal");
+  }
+  checkMillis("ttl", ttl, 1);
+  checkMillis("keep", keep, 1);
+  if (wait !== Infinity) checkMillis("wait", wait, 0);
+  const mode = shared ? ["SHARED"] : [];
+  if (limit !== undefined) {
+    if (!/^[1-9]\d*$/.test(`${limit}`)) {
+      throw new RangeError(
+        `limit must be a whole number of holders above 0, not ${inspect(limit)}`,
+      );
+    }
+    mode.push("LIMIT", `${limit}`);
+  }
+  return { key, owner, ttl, wait, keep, mode };
+}
+
+function checkMillis(name: string, value: number, min: number): void {
+  if (!Number.isInteger(value) || value < min || value > MAX_TIMER) {
+    const range = `a whole number of milliseconds from ${min} to ${MAX_TIMER}`;
+    throw new RangeError(`${name} must be ${range}, not ${inspect(value)}`);
+  }
+}

@@ -1,0 +1,123 @@
+// Constants, commands and replies, as docs/clients.md specifies them. Times are in milliseconds.
+
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { inspect } from "node:util";
+import { LockError, messageOf } from "./errors.js";
+
+export const ATTEMPT_TIMEOUT = 2000;
+export const GRACE = 1000;
+export const CANCELLATION_GRACE = 250;
+export const MIN_BACKOFF = 50;
+export const MAX_BACKOFF = 1000;
+export const IN_FLIGHT = 256;
+export const LOOKUP_INTERVAL = 1000;
+export const SUBSCRIBER_IDLE = 10_000;
+export const REFUSED_SUBSCRIPTION = 30_000;
+/** The longest delay of a timer in Node.js. */
+export const MAX_TIMER = 2 ** 31 - 1;
+
+const DEMOTIONS = new Set(["CLUSTERDOWN", "MASTERDOWN", "NOREPLICAS", "READONLY"]);
+const TRANSIENT = new Set([...DEMOTIONS, "BUSY", "LOADING", "TRYAGAIN", "UNBLOCKED"]);
+
+export type Command = readonly [name: string, key: string, ...args: string[]];
+
+export const WITHDRAW = ["QUEUE", "0"];
+
+/** An owner's claim to a lock, and the commands about it. */
+export class Claim {
+  constructor(
+    /** With the client's prefix. */
+    readonly key: string,
+    readonly owner: string,
+    readonly ttl: number,
+  ) {}
+
+  acquire(id: string, options: readonly string[]): Command {
+    return ["LOCK.ACQUIRE", this.key, this.owner, `${this.ttl}`, "REQID", id, ...options];
+  }
+
+  renew(token: number): Command {
+    return ["LOCK.RENEW", this.key, this.owner, `${this.ttl}`, "TOKEN", `${token}`];
+  }
+
+  release(token: number): Command {
+    return ["LOCK.RELEASE", this.key, this.owner, "TOKEN", `${token}`];
+  }
+}
+
+/** The value or the final error of a request, and when that attempt was sent. */
+export interface Reply {
+  readonly sent: number;
+  readonly value?: unknown;
+  readonly error?: unknown;
+}
+
+export type AcquireReply =
+  | { readonly kind: "granted"; readonly token: number }
+  | { readonly kind: "queued" | "busy" | "ended" }
+  | { readonly kind: "failed"; readonly error: unknown };
+
+export function decodeAcquire({ value, error }: Reply): AcquireReply {
+  if (error) {
+    if (codeOf(error) === "QUIET") return { kind: "busy" };
+    if (codeOf(error) === "ENDED") return { kind: "ended" };
+    return { kind: "failed", error: explain(error) };
+  }
+  if (value === null) return { kind: "busy" };
+  const token = integerOf(value);
+  if (token === 0) return { kind: "queued" };
+  if (token !== undefined && token > 0) return { kind: "granted", token };
+  return {
+    kind: "failed",
+    error: new Error(`unexpected reply to LOCK.ACQUIRE: ${inspect(value)}`),
+  };
+}
+
+/** Whether the reply to a renewal or a release says that the lock was held. */
+export function confirms({ value }: Reply): boolean {
+  return integerOf(value) === 1;
+}
+
+/** Both libraries can be set to return integers as strings. */
+function integerOf(value: unknown): number | undefined {
+  const isInteger = typeof value !== "object" && /^-?\d+$/.test(String(value));
+  return isInteger ? Number(value) : undefined;
+}
+
+function explain(cause: unknown): unknown {
+  const message = messageOf(cause);
+  if (codeOf(cause) === "DEADLOCK") return new LockError("deadlock", message, { cause });
+  if (codeOf(cause) === "QUEUEFULL") return new LockError("queue-full", message, { cause });
+  if (!message.startsWith("ERR unknown command")) return cause;
+  return new Error(`the redis-lock module is not loaded: ${message}`, { cause });
+}
+
+/** The code of an error reply; undefined for an error of the client or the network. */
+export function codeOf(error: unknown): string | undefined {
+  return /^[A-Z]{2,}(?= )/.exec(messageOf(error))?.[0];
+}
+
+export function isTransient(error: unknown): boolean {
+  const code = codeOf(error);
+  return code === undefined || TRANSIENT.has(code);
+}
+
+/** Whether an error reply suggests that another server is the primary now. */
+export function isDemotion(error: unknown): boolean {
+  return DEMOTIONS.has(codeOf(error) ?? "");
+}
+
+/** The pause before a retry, after one or more failures in a row. */
+export function backoff(failures: number, longest = MAX_BACKOFF): number {
+  return Math.min(MIN_BACKOFF * 2 ** (failures - 1), longest) * (0.5 + Math.random() / 2);
+}
+
+export function randomId(): string {
+  return randomUUID().replaceAll("-", "");
+}
+
+/** Tells operators which process holds a lock. */
+export function defaultOwner(): string {
+  return `${hostname()}:${process.pid}:${randomId()}`;
+}

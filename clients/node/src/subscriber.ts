@@ -1,0 +1,118 @@
+import { type Adapter, type Connection, PRIMARY } from "./adapters/adapter.js";
+import { pickRandom } from "./adapters/cluster.js";
+import { messageOf, warn } from "./errors.js";
+import {
+  backoff,
+  codeOf,
+  isTransient,
+  MAX_BACKOFF,
+  REFUSED_SUBSCRIPTION,
+  randomId,
+  SUBSCRIBER_IDLE,
+} from "./protocol.js";
+import { attempt, timerAt } from "./waiting.js";
+
+/** How often a PING tests the subscription while somebody waits. */
+const PING_INTERVAL = 3000;
+
+/** Gets a notification, or nothing after a new subscription: notifications may have been lost. */
+type Listener = (message?: string) => void;
+
+/** One subscription, which hands each notification to the waiter that it names. */
+export class Subscriber {
+  readonly channel = `redis-lock:${randomId()}`;
+  readonly #listeners = new Map<string, Listener>();
+  #connection: Connection | undefined;
+  /** For the next attempt or, while there is a connection, for its pings. */
+  #timer: NodeJS.Timeout | undefined;
+  #subscribedAt: number | undefined;
+  #lastUsed = 0;
+  #retryAt = 0;
+  #failures = 0;
+  #hasWarned = false;
+
+  constructor(private readonly adapter: Adapter) {}
+
+  get isRunning(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  add(id: string, listener: Listener): void {
+    this.#listeners.set(id, listener);
+    if (!this.isRunning) this.#start();
+  }
+
+  remove(id: string): void {
+    if (this.#listeners.delete(id)) this.#lastUsed = performance.now();
+  }
+
+  /** Subscribes again, because the primary may have changed. */
+  move(): void {
+    if (this.#subscribedAt !== undefined) this.#fail(this.#connection, undefined);
+  }
+
+  stopIfIdle(): void {
+    const isIdle = performance.now() > this.#lastUsed + SUBSCRIBER_IDLE;
+    if (this.#listeners.size === 0 && isIdle) this.stop();
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+    this.#connection?.close();
+    this.#connection = undefined;
+    this.#timer = undefined;
+    this.#subscribedAt = undefined;
+  }
+
+  #start(): void {
+    this.#timer = timerAt(this.#retryAt, () => this.#subscribe()).unref();
+  }
+
+  async #subscribe(): Promise<void> {
+    if (this.#listeners.size === 0 || this.adapter.isClosed()) return this.stop();
+    let connection: Connection | undefined;
+    try {
+      // Notifications reach every node of a cluster.
+      connection = this.adapter.open(pickRandom(this.adapter.servers()) ?? PRIMARY);
+      this.#connection = connection;
+      await attempt(connection.subscribe(this.channel, (message) => this.#deliver(message)));
+      if (connection !== this.#connection) return;
+      this.#subscribedAt = performance.now();
+      this.#hasWarned = false;
+      this.#timer = setInterval(() => this.#ping(), PING_INTERVAL).unref();
+      for (const listener of this.#listeners.values()) listener();
+      this.#fail(connection, await connection.broken);
+    } catch (error) {
+      this.#fail(connection, error);
+    }
+  }
+
+  #deliver(message: string): void {
+    const [id = ""] = message.split(" ", 1);
+    this.#listeners.get(id)?.(message);
+  }
+
+  #ping(): void {
+    const connection = this.#connection;
+    if (!connection || this.#listeners.size === 0) return;
+    attempt(connection.send(["PING"])).catch((error) => {
+      // An error reply is a sign of life too.
+      if (codeOf(error) === undefined) this.#fail(connection, error);
+    });
+  }
+
+  #fail(connection: Connection | undefined, error: unknown): void {
+    if (connection !== this.#connection) return;
+    const now = performance.now();
+    if (this.#subscribedAt !== undefined) {
+      if (now > this.#subscribedAt + MAX_BACKOFF) this.#failures = 0;
+    } else if (!this.#hasWarned) {
+      this.#hasWarned = true;
+      warn(`cannot subscribe, falling back to polling: ${messageOf(error)}`);
+    }
+    this.#failures++;
+    this.#retryAt = now + (isTransient(error) ? backoff(this.#failures) : REFUSED_SUBSCRIPTION);
+    this.stop();
+    this.#start();
+  }
+}
