@@ -53,6 +53,9 @@ test-clients: servers ## Run the client packages and the examples against real s
 	python3 clients/conformance/run.py $(PACKAGES)
 	python3 tests/clients/run.py $(CLIENTS)
 
+# Maven's runs are too short to repay the optimising compiler.
+test-clients test-clients-long: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+
 .PHONY: test-clients-long
 test-clients-long: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-clients-long: servers ## Run every scenario on every version of the Redis clients, and 10,000 locks
