@@ -8,17 +8,20 @@ use std::thread;
 use std::time::Duration;
 
 use testkit::random::Random;
-use testkit::{Cluster, Reply, on_every_server, root, wait_at_most};
+use testkit::{Cluster, Reply, on_every_server, root, wait_at_most, wait_for};
 
 use super::router::Router;
 
 /// How many slots move. `redis-cli` takes the lowest of the source.
 const SLOTS: i64 = 32;
 
-/// How many locks there are in these slots. Each has two clients.
+/// How many hash tags there are in these slots. Each has two clients.
+const TAGS: usize = 4;
+
+/// How many locks a tag has. Some are always free, and so are created on the target of a move.
 const LOCKS: usize = 4;
 
-/// How many counters a lock guards: enough that clients meet a slot that has moved in part.
+/// How many counters a tag has: enough that clients meet a slot that has moved in part.
 const COUNTERS: usize = 300;
 
 /// The first value of each counter. One that is created again on the target lacks it.
@@ -32,62 +35,54 @@ struct Load {
     port: u16,
     is_over: AtomicBool,
     /// How many requests were answered `TRYAGAIN`.
-    retries: AtomicUsize,
+    refusals: AtomicUsize,
 }
 
 impl Load {
-    /// Sends a request as a cluster client does. `None` if it is still refused when the load ends.
+    /// Sends a request as a cluster client does. `None` if it is refused with `TRYAGAIN`.
     fn call(&self, router: &mut Router, request: &str) -> Option<Reply> {
-        while !self.is_over.load(Ordering::Relaxed) {
+        let reply = wait_for("the nodes to agree on a slot", || {
             let reply = router.call(self.port, request).expect("a reply");
-            match reply.error_code() {
-                None => return Some(reply),
-                Some("TRYAGAIN") => {
-                    self.retries.fetch_add(1, Ordering::Relaxed);
-                }
-                Some("ASK" | "MOVED" | "CLUSTERDOWN") => {}
-                Some(_) => panic!("{request}: {reply:?}"),
-            }
-            thread::park_timeout(Duration::from_millis(2));
+            (!matches!(reply.error_code(), Some("ASK" | "MOVED" | "CLUSTERDOWN"))).then_some(reply)
+        });
+        if reply.error_code() == Some("TRYAGAIN") {
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+            return None;
         }
-        None
+        assert_eq!(reply.error_code(), None, "{request}: {reply:?}");
+        Some(reply)
     }
 
     /// Increments a counter by a read and a write, so that a second holder would lose an update.
-    fn increment(
-        &self,
-        router: &mut Router,
-        tag: &str,
-        owner: usize,
-        counter: String,
-        written: &mut Vec<String>,
-    ) -> Option<()> {
-        let mut call = |request: String| self.call(router, &request);
-        if let Reply::Int(token) = call(format!("LOCK.ACQUIRE {tag} o{owner} 300000 BLOCK 100"))? {
-            let value = call(format!("LOCK.GUARD {tag} {token} INCRBY {counter} 0"))?.as_int();
-            assert!(value >= START, "{counter} is {value} under its guard");
-            call(format!(
-                "LOCK.GUARD {tag} {token} SET {counter} {}",
-                value + 1
-            ))?;
-            written.push(counter);
-            assert_eq!(call(format!("LOCK.RELEASE {tag} o{owner}"))?, 1);
-        }
-        Some(())
+    fn increment(&self, router: &mut Router, guard: &str, counter: &str) -> Option<Reply> {
+        let value = self
+            .call(router, &format!("{guard} INCRBY {counter} 0"))?
+            .as_int();
+        assert!(value >= START, "{counter} is {value} under its guard");
+        self.call(router, &format!("{guard} SET {counter} {}", value + 1))
     }
 
-    /// Runs one client, and returns the counter of each of its increments.
+    /// Runs one client, and returns the counter of each of its increments. After a refusal it goes
+    /// on to another counter, so it keeps acquiring locks while their slot moves.
     fn run(&self, tag: &str, owner: usize, mut random: Random) -> Vec<String> {
-        let (mut router, mut written) = (Router::default(), Vec::new());
-        loop {
-            let counter = format!("{tag}:{}", random.below(COUNTERS));
-            if self
-                .increment(&mut router, tag, owner, counter, &mut written)
-                .is_none()
-            {
-                return written;
+        let (router, mut written) = (&mut Router::default(), Vec::new());
+        while !self.is_over.load(Ordering::Relaxed) {
+            let number = random.below(COUNTERS);
+            let (lock, counter) = (
+                format!("{tag}:lock:{}", number % LOCKS),
+                format!("{tag}:{number}"),
+            );
+            let acquire = format!("LOCK.ACQUIRE {lock} o{owner} 300000 BLOCK 100");
+            if let Some(Reply::Int(token)) = self.call(router, &acquire) {
+                let guard = format!("LOCK.GUARD {lock} {token}");
+                if self.increment(router, &guard, &counter).is_some() {
+                    written.push(counter);
+                }
+                let released = self.call(router, &format!("LOCK.RELEASE {lock} o{owner}"));
+                assert_eq!(released, Some(Reply::Int(1)), "{lock}");
             }
         }
+        written
     }
 }
 
@@ -138,7 +133,7 @@ on_every_server! {
         let tags: Vec<String> = (0..u16::MAX)
             .map(|number| format!("{{bank{number}}}"))
             .filter(|tag| cluster.slot_of(tag).0 < SLOTS)
-            .take(LOCKS)
+            .take(TAGS)
             .collect();
         let mut expected: BTreeMap<String, i64> = tags
             .iter()
@@ -161,7 +156,7 @@ on_every_server! {
             }
         });
 
-        assert!(load.retries.load(Ordering::Relaxed) > 0, "no guard met a slot on its way");
+        assert!(load.refusals.load(Ordering::Relaxed) > 0, "no guard met a slot on its way");
         assert!(expected.values().any(|value| *value > START), "no guarded write");
         assert_eq!(source.dbsize(), 0);
         let values = target.raw().pipeline(expected.keys().map(|counter| format!("GET {counter}")));
