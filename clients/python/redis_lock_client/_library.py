@@ -26,6 +26,7 @@ class Library:
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")
+        self._cluster_error = getattr(self.errors, f"{name.title()}ClusterException")
 
         class ReplyTimeout(self.errors.TimeoutError, TimeoutError):  # type: ignore[name-defined,misc]
             """A timeout that is caught both as the library's and as Python's."""
@@ -50,7 +51,7 @@ class Library:
             return False
         classes = (errors.ConnectionError, errors.TimeoutError, errors.TryAgainError, OSError)
         return (
-            isinstance(error, (*classes, errors.ClusterError, errors.RedisClusterException))
+            isinstance(error, (*classes, errors.ClusterError, self._cluster_error))
             or self.is_demotion(error)
             or code_of(error) in ("BUSY", "UNBLOCKED", "CLUSTERDOWN", "TRYAGAIN")
         )

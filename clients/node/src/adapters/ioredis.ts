@@ -96,9 +96,11 @@ export class IoRedisAdapter implements Adapter {
       const db = (client.prevCondition ?? client.condition)?.select;
       return duplicate(client, db === undefined ? {} : { db });
     }
-    const known = nodes.find((node) => server === PRIMARY || nameOf(node) === server);
+    const known = nodes.find((node) => nameOf(node) === server);
     if (known) return duplicate(known, {});
-    if (nodes[0]) return duplicate(nodes[0], addressOf(server, client.options.natMap));
+    if (nodes[0] && server !== PRIMARY) {
+      return duplicate(nodes[0], addressOf(server, client.options.natMap));
+    }
     throw this.#lastError ?? new Error("no node of the cluster is known");
   }
 }
