@@ -50,7 +50,7 @@ impl<M> Setting<M> {
             }
             SettingValue::Text { read, field, .. } => *field(module) = read(value).ok()?,
             SettingValue::Switch(field) => {
-                *field(module) = matches!(value, "yes" | "no").then_some(value == "yes")?
+                *field(module) = matches!(value, "yes" | "no").then_some(value == "yes")?;
             }
         }
         Some(())

@@ -154,7 +154,7 @@ impl<T> Link<T> {
         };
         match &mut self.state {
             State::Open(open) if open.is_logged_in() && self.waiting.is_empty() => {
-                open.post(request)
+                open.post(request);
             }
             State::Closed { retry, reason } if *retry > request.due => {
                 let reason = reason.clone();

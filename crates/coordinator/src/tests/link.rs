@@ -416,7 +416,7 @@ fn what_is_watched_is_forgotten_before_it_is_closed() {
 /// A release without a token must not arrive after a later vote for the same owner.
 #[test]
 fn requests_keep_their_order_when_a_node_needs_the_aliases() {
-    let command = |text: &str| Cmd::new().arg(Vec::from_iter(text.split(' '))).clone();
+    let command = |text: &str| Cmd::new().arg(text.split(' ').collect::<Vec<_>>()).clone();
     let packed = |text: &str| String::from_utf8(command(text).get_packed_command()).expect("text");
     let send = |play: &mut Play, tag, text| {
         let request = Outbound {
