@@ -1,5 +1,6 @@
-// The domain is reserved, and stands in until the project has a public address.
 module redis-lock.invalid/redis-lock.git/clients/go
+
+// The domain above is reserved, and stands in until the project has a public address.
 
 // These are the oldest versions that work. Raising one raises it in every application.
 go 1.22
