@@ -75,7 +75,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let (sender, later) = unbounded_channel();
                 tasks.insert(number(&request, "id"), sender);
                 tokio::spawn(async move {
-                    answer(&request, perform(&application, &request, later).await)
+                    answer(&request, perform(&application, &request, later).await);
                 });
             }
         }

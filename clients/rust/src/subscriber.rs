@@ -1,13 +1,14 @@
 //! Hands the notifications of one channel to the acquisitions that they name.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::mem;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
 use futures_util::StreamExt;
 use redis::aio::{PubSub, PubSubSink};
-use redis::{RedisError, RedisResult, Value};
+use redis::{RedisError, RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -154,8 +155,7 @@ impl Subscriber {
     async fn subscribe(&self) -> RedisResult<PubSub> {
         let mut connection = self.transport.adapter.pubsub().await?;
         connection.subscribe(&self.channel).await?;
-        let mut state = locked(&self.state);
-        state.has_warned = false;
+        let state = locked(&self.state);
         // Earlier notifications may be lost.
         state
             .listeners
@@ -166,8 +166,19 @@ impl Subscriber {
 
     /// Returns when the connection is broken or silent.
     async fn receive(&self, connection: PubSub) {
-        let (sink, messages) = connection.split();
-        let mut messages = pin!(messages.take_until(silence(sink)));
+        let (mut sink, messages) = connection.split();
+        let checks = async {
+            if matches!(
+                within(ATTEMPT_TIMEOUT, self.was_refused(&mut sink)).await,
+                Ok(true)
+            ) {
+                self.warn("the server refused SUBSCRIBE");
+            } else {
+                locked(&self.state).has_warned = false;
+            }
+            silence(sink).await;
+        };
+        let mut messages = pin!(messages.take_until(checks));
         while let Some(message) = messages.next().await {
             let text = String::from_utf8_lossy(message.get_payload_bytes());
             let id = text.split(' ').next().unwrap_or_default();
@@ -177,12 +188,26 @@ impl Subscriber {
         }
     }
 
+    /// Early versions of redis-rs 1 drop an error reply to `SUBSCRIBE`. In RESP2, where `HELLO`
+    /// returns an array, only a connection without a subscription gets a plain `PONG`.
+    async fn was_refused(&self, sink: &mut PubSubSink) -> RedisResult<bool> {
+        Ok(matches!(sink.ping().await?, Value::SimpleString(_))
+            && matches!(
+                self.transport.adapter.send(&cmd("HELLO")).await?,
+                Value::Array(_)
+            ))
+    }
+
     fn fall_back(&self, error: &RedisError) {
         if !is_transient(error) {
             locked(&self.state).refused_until = Some(Instant::now() + REFUSED_SUBSCRIPTION);
         }
+        self.warn(error);
+    }
+
+    fn warn(&self, cause: impl Display) {
         if !mem::replace(&mut locked(&self.state).has_warned, true) {
-            log::warn!("cannot subscribe, falling back to polling: {error}");
+            log::warn!("cannot subscribe, falling back to polling: {cause}");
         }
     }
 }
