@@ -39,6 +39,11 @@ TOLERANCE_OF_OTHER_COMPILERS = 0.1
 # and it gives their answers to the clients that a module lets go on.
 COUNTED = ("readQueryFromClient", "moduleHandleBlockedClients")
 
+# jemalloc trims its cache at times that depend on the whole heap, and not on the command.
+ALLOCATOR = {"JE_MALLOC_CONF": f"tcache_gc_incr_bytes:{1 << 40}"}
+# On a loaded machine commands would enter the slow log, which costs instructions.
+NO_SLOW_LOG = ("--slowlog-log-slower-than", 10**9)
+
 # The cache that is simulated where what counts is how much of the memory is not in it: as large as one that
 # a processor has for itself. And how many clients there may be.
 CACHE_BYTES, CACHE_WAYS, CACHE_LINE = 2 << 20, 16, 64
@@ -186,7 +191,9 @@ def counted(modules, load, turns, options=(), settings=()):
     them, while the block runs. `options` are callgrind's, and `settings` the server's."""
     callgrind = ["valgrind", "--tool=callgrind", "--callgrind-out-file=counts", *options]
     callgrind += [f"--toggle-collect={function}" for function in COUNTED]
-    with temporary(SocketServer, *settings, flavour=flavour(), modules=modules, wrapper=callgrind) as server:
+    with temporary(
+        SocketServer, *NO_SLOW_LOG, *settings, flavour=flavour(), modules=modules, wrapper=callgrind, environment=ALLOCATOR
+    ) as server:
         load(server.socket, turns)
         server.shut_down(save=False)
         yield server.home / "counts"
