@@ -1,7 +1,7 @@
 """CPU time of a client process per held lock and per waiter, with 1,000 and with 10,000.
 
-A held lock is acquired, renewed three times and released. A waiter joins one of 100 queues, polls
-three times, is granted and releases. The processes are the conformance drivers, warmed up by one
+A held lock is acquired, kept for a `ttl` and released. A waiter joins one of 100 queues, waits
+for a `keep`, is granted and releases. The processes are the conformance drivers, warmed up by one
 round of the larger size, since compiling at run time would flatter that size.
 """
 

@@ -15,13 +15,15 @@ from testkit import TIMEOUT_S
 class Request(Future):
     """A request that was sent. Its result is the answer."""
 
+    timeout = TIMEOUT_S
+
     def __init__(self, driver, number):
         super().__init__()
         self._driver = driver
         self.id = number
 
     def answer(self):
-        return self.result(TIMEOUT_S)
+        return self.result(self.timeout)
 
     def field(self, name):
         answer = self.answer()
@@ -61,9 +63,12 @@ class Acquire(Request):
 
 
 class ManyLocks(Request):
+    # Thousands of round trips in a row, each of which waits for a core on a loaded machine.
+    timeout = 5 * TIMEOUT_S
+
     def release(self):
         """Releases all, and returns how many were held to the end."""
-        return self._driver.send("release_many", locks=self.id).field("held")
+        return self._driver.send("release_many", ManyLocks, locks=self.id).field("held")
 
 
 class Driver:
