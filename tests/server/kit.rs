@@ -29,7 +29,7 @@ fn panic_of<T>(body: impl FnOnce() -> T) -> String {
 }
 
 on_every_server! {
-    fn the_server_is_the_flavour_that_was_asked_for(flavour) needs(cross_slot) {
+    fn the_server_is_the_flavour_that_was_asked_for(flavour) {
         let server = bare(flavour);
         let info = server.info("server");
         let version = info.get("valkey_version").unwrap_or(&info["redis_version"]);
@@ -40,7 +40,7 @@ on_every_server! {
         assert_eq!(knows_no_touch, flavour.at_least_7_2());
     }
 
-    fn the_module_is_loaded_unless_told_otherwise(flavour) needs(cross_slot) {
+    fn the_module_is_loaded_unless_told_otherwise(flavour) {
         let is_loaded = |server: &Server| {
             let modules = server.call("MODULE LIST");
             let mut paths = modules.items().iter().map(|module| module.field("path").as_text());
@@ -70,7 +70,7 @@ on_every_server! {
         assert_eq!(format!("{:?}", raw.call("MGET sum none")), r#"["500500", $-1]"#);
     }
 
-    fn resp3_types_are_kept_apart(flavour) needs(cross_slot) {
+    fn resp3_types_are_kept_apart(flavour) {
         let server = bare(flavour);
         let mut raw = server.raw_resp3();
         raw.call("HSET h f v");
@@ -91,7 +91,7 @@ on_every_server! {
         assert_eq!(raw.read(), Reply::Push(subscribed));
     }
 
-    fn a_client_of_the_redis_crate_connects(flavour) needs(cross_slot, plaintext) {
+    fn a_client_of_the_redis_crate_connects(flavour) needs(plaintext) {
         let server = bare(flavour);
         let mut client = server.client();
         let () = client.set("k", 7).unwrap();
@@ -99,7 +99,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 1);
     }
 
-    fn blocked_clients_are_counted_and_their_replies_seen(flavour) needs(cross_slot) {
+    fn blocked_clients_are_counted_and_their_replies_seen(flavour) {
         let server = bare(flavour);
         assert_eq!(server.blocked_clients(), 0);
         let mut waiter = server.raw();
@@ -136,7 +136,7 @@ on_every_server! {
         assert_eq!(server.call("MGET own shared").to_words(), "400 400");
     }
 
-    fn a_condition_is_awaited(flavour) needs(cross_slot) {
+    fn a_condition_is_awaited(flavour) {
         let server = bare(flavour);
         server.call("SET k v PX 20");
         wait_until("the key to expire", || server.call("GET k").is_nil());
@@ -148,7 +148,7 @@ on_every_server! {
         assert_eq!(value, "5");
     }
 
-    fn command_counters_are_read(flavour) needs(cross_slot) {
+    fn command_counters_are_read(flavour) {
         let server = bare(flavour);
         assert_eq!(server.command_stats("set").calls, 0);
         let mut raw = server.raw();
@@ -161,7 +161,7 @@ on_every_server! {
         assert!(stats.usec > 0, "{stats:?}");
     }
 
-    fn a_restart_keeps_the_keys(flavour) needs(cross_slot) {
+    fn a_restart_keeps_the_keys(flavour) {
         let server = bare(flavour);
         let (port, dir) = (server.port(), server.dir().to_owned());
         server.call("SET k v");
@@ -173,7 +173,7 @@ on_every_server! {
         assert_eq!(server.log().matches("Ready to accept connections").count(), 2);
     }
 
-    fn a_killed_server_starts_again_with_what_it_had_saved(flavour) needs(cross_slot) {
+    fn a_killed_server_starts_again_with_what_it_had_saved(flavour) {
         let server = bare(flavour);
         server.call("SET saved v");
         assert_eq!(server.call("SAVE"), "OK");
@@ -197,19 +197,19 @@ on_every_server! {
         assert_eq!(server.call("SELECT 3").error_code(), Some("ERR"));
     }
 
-    fn a_server_may_be_told_to_end(flavour) needs(cross_slot) {
+    fn a_server_may_be_told_to_end(flavour) {
         let server = bare(flavour);
         server.raw().send("SHUTDOWN NOSAVE");
         assert!(server.wait_for_end().log().contains("User requested shutdown"));
     }
 
-    fn a_server_that_does_not_start_leaves_its_log(flavour) needs(cross_slot) {
+    fn a_server_that_does_not_start_leaves_its_log(flavour) {
         let wrong = Server::build(flavour).without_module().config("no-such-setting", "1");
         let log = wrong.start_refused();
         assert!(log.contains("no-such-setting"), "{log}");
     }
 
-    fn a_server_moves_on_from_a_port_that_is_taken(flavour) needs(cross_slot) {
+    fn a_server_moves_on_from_a_port_that_is_taken(flavour) {
         // Several free ones, because another process may take one meanwhile.
         let listen = |()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let mut listeners = Vec::from([(); 5].map(listen));
@@ -220,7 +220,7 @@ on_every_server! {
         assert!(ports[1..].contains(&server.port()));
     }
 
-    fn a_crash_fails_the_test_and_shows_the_log(flavour) needs(cross_slot) {
+    fn a_crash_fails_the_test_and_shows_the_log(flavour) {
         let server = bare(flavour);
         server.raw().send("DEBUG SEGFAULT");
         wait_until("the crash", || server.log().contains("crashed by signal"));

@@ -55,6 +55,8 @@ impl ServerBuilder {
             ("loglevel", "notice"),
             ("save", ""),
             ("appendonly", "no"),
+            // Testing its memory keeps a crashed server alive for seconds on a busy machine.
+            ("crash-memcheck-enabled", "no"),
             // A replica gets its first copy at once.
             ("repl-diskless-sync-delay", "0"),
         ];

@@ -759,7 +759,7 @@ on_every_server! {
     }
 
     /// What is watched needs a timer, and the server unloads no module that has one.
-    fn the_module_stays_while_something_is_watched(flavour) needs(cross_slot) {
+    fn the_module_stays_while_something_is_watched(flavour) {
         let server = Server::start(flavour);
         let path = testkit::module_path();
         for end in ["LOCK.RELEASE k o", "CLIENT KILL ID $id", "DEL k", "PING"] {

@@ -289,7 +289,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 4);
     }
 
-    fn what_changes_nothing_has_no_effects(flavour) needs(cross_slot) {
+    fn what_changes_nothing_has_no_effects(flavour) needs(databases) {
         let server = Server::build(flavour).aof().start();
         fill(&server);
         let mut witness = server.witness();
@@ -393,7 +393,7 @@ on_every_server! {
         assert_eq!(without_select(server.aof_commands()), writes);
     }
 
-    fn a_script_replicates_its_effects(flavour) needs(cross_slot) {
+    fn a_script_replicates_its_effects(flavour) {
         let server = Server::build(flavour).aof().start();
         let mut stream = server.replication_stream();
         let eval = |script: &str| server.call(("EVAL", script, 1, "k"));
@@ -439,7 +439,7 @@ on_every_server! {
 
     /// The watchdog ends with a connection, and would never end without one. So whoever cannot be
     /// watched is told, and is granted nothing.
-    fn a_script_cannot_be_watched(flavour) needs(cross_slot) {
+    fn a_script_cannot_be_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
         let mut witness = server.witness();
@@ -525,7 +525,7 @@ on_every_server! {
         assert_eq!(replica.dbsize(), 1);
     }
 
-    fn a_write_touches_a_watched_key_and_a_look_does_not(flavour) needs(cross_slot) {
+    fn a_write_touches_a_watched_key_and_a_look_does_not(flavour) needs(databases) {
         let server = Server::start(flavour);
         let mut watcher = server.raw();
         for command in [
@@ -563,7 +563,7 @@ on_every_server! {
         }
     }
 
-    fn a_client_that_caches_keys_is_told_of_writes(flavour) needs(cross_slot) {
+    fn a_client_that_caches_keys_is_told_of_writes(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw_resp3();
         assert_eq!(client.call("CLIENT TRACKING ON"), "OK");
@@ -591,17 +591,17 @@ on_every_server! {
     }
 
     /// From the RDB file of an orderly end.
-    fn a_snapshot_loads_without_the_module_and_with_it_again(flavour) needs(cross_slot) {
+    fn a_snapshot_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour), Server::shutdown);
     }
 
     /// From the append only file after a crash.
-    fn an_append_only_file_loads_without_the_module_and_with_it_again(flavour) needs(cross_slot) {
+    fn an_append_only_file_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour).aof(), Server::kill);
     }
 
     /// A full server grants no more, but those who hold locks can keep them and give them back.
-    fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(cross_slot) {
+    fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
         let mut witness = server.witness();

@@ -194,7 +194,7 @@ on_every_server! {
         assert!(replicated.len() > 30);
     }
 
-    fn an_expired_share_is_taken_out_before_anything_else_is_done(flavour) needs(cross_slot) {
+    fn an_expired_share_is_taken_out_before_anything_else_is_done(flavour) {
         let server = Server::start(flavour);
         let mut onlooker = Onlooker::of(&server);
         server.call("LOCK.ACQUIRE k a 100000 SHARED");
@@ -231,7 +231,7 @@ on_every_server! {
     }
 
     /// The key's TTL is that of the last share, so the server does away with it by itself.
-    fn a_key_whose_last_share_expired_is_deleted_by_the_server(flavour) needs(cross_slot) {
+    fn a_key_whose_last_share_expired_is_deleted_by_the_server(flavour) {
         let server = Server::start(flavour);
         server.call("DEBUG SET-ACTIVE-EXPIRE 0");
         let mut onlooker = Onlooker::of(&server);
@@ -317,7 +317,7 @@ on_every_server! {
         assert_eq!(replica.snapshot(), server.snapshot());
     }
 
-    fn a_write_to_a_share_touches_a_watched_key_and_a_look_does_not(flavour) needs(cross_slot) {
+    fn a_write_to_a_share_touches_a_watched_key_and_a_look_does_not(flavour) {
         let server = Server::start(flavour);
         let mut watcher = server.raw();
         for (command, is_write) in [
@@ -343,7 +343,7 @@ on_every_server! {
     }
 
     /// A server that never heard of locks loads them, and those who have them can still see it.
-    fn shares_load_without_the_module_and_with_it_again(flavour) needs(cross_slot) {
+    fn shares_load_without_the_module_and_with_it_again(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = server.call("LOCK.ACQUIRE k a 1000000 LIMIT 2 REQID r").as_int();
         share(&server, "b");
@@ -385,7 +385,7 @@ on_every_server! {
     }
 
     /// Those who have shares can keep them and give them back.
-    fn a_server_out_of_memory_grants_no_shares(flavour) needs(cross_slot) {
+    fn a_server_out_of_memory_grants_no_shares(flavour) {
         let server = Server::start(flavour);
         for owner in ["a", "b"] {
             share(&server, owner);
