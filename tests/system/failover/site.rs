@@ -32,7 +32,8 @@ impl<const REPLICAS: usize> Site<REPLICAS> {
             let address = &*address;
             let starting: [_; REPLICAS] = array::from_fn(|index| {
                 scope.spawn(move || {
-                    let priority = (index + 1).to_string();
+                    // Priority 0 rules the others out, also when the first is slow to reply.
+                    let priority = u8::from(index == 0).to_string();
                     let own = [("replicaof", address), ("replica-priority", &priority)];
                     Member::start(flavour, settings, &own)
                 })
