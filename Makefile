@@ -110,6 +110,7 @@ crossed: servers ## Cross every way to hold a lock with every change of topology
 test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
 test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey
 	scripts/test system -k failover::failures:: $(call on,redis-8.8 valkey-9.1) --threads 10
+	REDIS_LOCK_FAILOVERS=1 scripts/test system -k ^failover:: $(call on,redis-8.8) --mode io-threads --threads 2
 
 # REDIS_LOCK_FUZZ_SECONDS says for how long each target of fuzz/ runs. The other variables are those of
 # `make torture`; there is a line for each target and each server.
@@ -125,17 +126,18 @@ soak: servers ## Run ten million operations on each server and see that memory i
 	cargo build --release --locked
 	python3 benches/run.py soak --server all
 
-# What runs in each mode: all but faults and random commands, which set up their servers themselves.
-IN_MODES := server system -k '^(?!faults::|random_commands::)'
+# What runs in each mode. Faults, failovers and random commands set up their servers themselves.
+IN_MODES := server system -k '^(?!faults::|failover::|random_commands::)'
 
 test-replicas: servers ## Run the tests of one server with a replica beside each server
 	scripts/test docs top $(IN_MODES) $(call on,redis-8.8) --mode replicas
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.
+# With I/O threads, loading a module takes seconds on a busy machine, so few of those run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
 test-configurations: servers ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
-	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour
+	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2
 	scripts/test $(IN_MODES) $(call on,redis-7.0) --mode tls
 	scripts/test $(IN_MODES) $(call on,valkey-9.1) --mode cluster --threads 24
 
