@@ -9,7 +9,7 @@ use testkit::quorum_locking::{
     LONGEST, ask, held, take, token, wait_asking, wait_free, wait_held, wait_held_by_most,
 };
 use testkit::waiters::LONG;
-use testkit::{Flavour, Quorum, Raw, Reply, Server, on_every_server, wait_until};
+use testkit::{Quorum, Raw, Reply, Server, on_every_server, wait_until};
 
 /// Runs a command that grants or renews for [`LONG`], and checks the validity that `of` finds in
 /// its answer.
@@ -346,10 +346,19 @@ on_every_server! {
     }
 }
 
-#[test]
-fn nodes_can_be_servers_of_different_kinds() {
-    let all = Flavour::all();
-    let flavours = all.iter().copied().cycle().take(all.len().max(6));
-    let quorum = Quorum::start_all(flavours.map(|flavour| Server::build(flavour).aof()));
-    there_and_back(&quorum);
+/// A setting for one server, such as `activedefrag`, may keep another from starting.
+mod needs {
+    mod own_config {
+        use testkit::{Flavour, Quorum, Server};
+
+        use crate::quorum::locking::there_and_back;
+
+        #[test]
+        fn nodes_can_be_servers_of_different_kinds() {
+            let all = Flavour::all();
+            let flavours = all.iter().copied().cycle().take(all.len().max(6));
+            let quorum = Quorum::start_all(flavours.map(|flavour| Server::build(flavour).aof()));
+            there_and_back(&quorum);
+        }
+    }
 }
