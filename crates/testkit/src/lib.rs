@@ -31,6 +31,7 @@
     missing_docs,
     clippy::return_self_not_must_use,
     clippy::new_without_default,
+    clippy::len_without_is_empty,
     reason = "only tests use this crate"
 )]
 
