@@ -63,7 +63,7 @@ const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
     highest: u64,
-    /// Made with the first vote.
+    /// Made with the first token of a quorum.
     by_lock: Option<ByLock>,
 }
 
@@ -110,12 +110,7 @@ impl Fence {
     /// The token `proposed`, or one above all that this lock had here if that is higher: for a vote, where a
     /// coordinator proposes the token. `None` once they are used up.
     pub fn mint_from(&mut self, lock: Lock<'_>, proposed: Token, now: UnixMicros) -> Option<Token> {
-        let highest = self.highest;
-        let by_lock = self.by_lock.get_or_insert_with(|| ByLock {
-            floor: highest,
-            ..ByLock::default()
-        });
-        let above = by_lock.highest(lock).saturating_add(1);
+        let above = self.by_lock().highest(lock).saturating_add(1);
         let token = Token::new(proposed.0.max(above))?;
         self.voted(lock, token, now);
         Some(token)
@@ -124,7 +119,14 @@ impl Fence {
     /// Takes note that a lock has a token that a coordinator chose.
     pub fn voted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.observe(token, now);
-        self.granted(lock, token, now);
+        self.by_lock().note(lock, token, now);
+    }
+
+    fn by_lock(&mut self) -> &mut ByLock {
+        self.by_lock.get_or_insert_with(|| ByLock {
+            floor: self.highest,
+            ..ByLock::default()
+        })
     }
 
     /// Takes note that a lock was granted under a token, wherever that came from: later votes for the lock get a

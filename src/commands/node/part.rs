@@ -59,7 +59,8 @@ impl<'c, 'm> Part<'c, 'm> {
         let Locks { engine, node, .. } = &mut *self.module;
         observe(&mut engine.fence, &state, now);
         if let Some(token) = state.highest_token() {
-            engine.fence.granted(lock, token, now.wall);
+            // After a restart, the record is all that is left of a vote.
+            engine.fence.voted(lock, token, now.wall);
         }
         let found = Found {
             lock,

@@ -706,6 +706,15 @@ on_every_server! {
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
     }
 
+    fn tokens_rise_above_a_record_that_a_restarted_node_has_ended(flavour) {
+        let node = node(flavour);
+        let ahead = unix_micros() + 3_600_000_000;
+        assert_eq!(vote(&node, "o", LONG, ahead, 7, ""), ahead);
+        let node = node.kill().start();
+        assert_eq!(node.call("LOCK.NODE END k o"), "7");
+        assert_eq!(vote(&node, "x", 50_000, 5, 8, ""), ahead + 1);
+    }
+
     fn a_killed_node_with_a_safe_file_remembers_and_votes_at_once(flavour) {
         let node = node(flavour);
         let token = vote(&node, "o", LONG, proposal(), 7, "").as_int();
