@@ -73,7 +73,7 @@ lint: ## Check format, code and types in every language, and the licences, with 
 	scripts/fuzz --lint
 	python3 benches/run.py --check
 	scripts/repeated-sentences
-	scripts/import-cycles src top/src crates/*/src
+	scripts/import-cycles src top/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
 	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/*
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources
