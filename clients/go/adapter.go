@@ -30,11 +30,6 @@ type adapter interface {
 // newAdapter goes by methods, so that it also recognises a client that is embedded in a type of the application.
 func newAdapter(client redis.UniversalClient) adapter {
 	base := &clientAdapter{client: client}
-	switch client.(type) {
-	case *redis.Client, *redis.ClusterClient, *redis.Ring:
-	default:
-		base.changesKeys.Store(true) // The application's own type may override Do.
-	}
 	switch client := client.(type) {
 	case ringClient:
 		base.poolSize = client.Options().PoolSize
@@ -55,9 +50,16 @@ type clientAdapter struct {
 	client   redis.UniversalClient
 	poolSize int // Zero if unknown.
 
-	// A pipeline has other hooks than Do, and one context for all commands. If the application changes keys, for
-	// example by a tenant's prefix, a pipeline could lock another key. So Do has to show first that it does not.
-	isTested, changesKeys atomic.Bool
+	// A pipeline has other hooks than Do, and one context for all commands. A hook may change keys, for example by a
+	// tenant's prefix, so a pipeline could lock another key.
+	hasHooks atomic.Bool
+}
+
+// noteHooks looks at the client or one of its nodes. Hooks can be added at any time, and never removed.
+func (a *clientAdapter) noteHooks(client redis.UniversalClient) {
+	if !a.hasHooks.Load() && mayHaveHooks(client) {
+		a.hasHooks.Store(true)
+	}
 }
 
 func (a *clientAdapter) limits() (connections, batchSize int) {
@@ -66,13 +68,11 @@ func (a *clientAdapter) limits() (connections, batchSize int) {
 		poolSize = 10 * runtime.GOMAXPROCS(0) // The default of go-redis.
 	}
 	half := max(poolSize/2, 1)
-	if a.changesKeys.Load() {
+	a.noteHooks(a.client)
+	if a.hasHooks.Load() {
 		return min(half, maxInFlight), 1
 	}
 	connections = min(half, maxConnections)
-	if !a.isTested.Load() {
-		return connections, 1
-	}
 	return connections, maxInFlight / connections
 }
 
@@ -101,12 +101,6 @@ func (a *clientAdapter) execute(ctx context.Context, commands []command) []resul
 		return a.executePipeline(ctx, commands)
 	}
 	reply := a.client.Do(ctx, arguments(commands[0])...)
-	if sent := reply.Args(); len(sent) < 2 || sent[1] != commands[0].key() {
-		a.changesKeys.Store(true)
-	}
-	if !needsLookup(reply.Err()) {
-		a.isTested.Store(true)
-	}
 	return []result{{value: reply.Val(), err: reply.Err()}}
 }
 
@@ -162,9 +156,19 @@ type clusterAdapter struct {
 	hasSlots atomic.Bool // Until the client has loaded the slots, MasterForKey does I/O.
 }
 
+func (a *clusterAdapter) limits() (connections, batchSize int) {
+	knowsNodes := a.hasSlots.Load()
+	connections, batchSize = a.clientAdapter.limits()
+	if !knowsNodes {
+		batchSize = 1 // They may have hooks.
+	}
+	return connections, batchSize
+}
+
 func (a *clusterAdapter) serverOf(key string) string {
 	if a.hasSlots.Load() {
 		if primary, err := a.cluster.MasterForKey(endedContext, key); err == nil {
+			a.noteHooks(primary)
 			return primary.Options().Addr
 		}
 	}
@@ -173,9 +177,11 @@ func (a *clusterAdapter) serverOf(key string) string {
 
 func (a *clusterAdapter) execute(ctx context.Context, commands []command) []result {
 	if !a.hasSlots.Load() {
-		if _, err := a.cluster.MasterForKey(ctx, commands[0].key()); err != nil {
+		primary, err := a.cluster.MasterForKey(ctx, commands[0].key())
+		if err != nil {
 			return failures(len(commands), err)
 		}
+		a.noteHooks(primary)
 		a.hasSlots.Store(true)
 	}
 	return a.clientAdapter.execute(ctx, commands)

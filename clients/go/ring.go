@@ -45,6 +45,18 @@ func newRingAdapter(base *clientAdapter, ring ringClient) *ringAdapter {
 	return a
 }
 
+func (a *ringAdapter) limits() (connections, batchSize int) {
+	shards := a.publishers()
+	for _, shard := range shards {
+		a.noteHooks(shard)
+	}
+	connections, batchSize = a.clientAdapter.limits()
+	if len(shards) == 0 {
+		batchSize = 1 // Those to come may have hooks.
+	}
+	return connections, batchSize
+}
+
 func (a *ringAdapter) serverOf(key string) string {
 	if a.hash == nil {
 		return ""
