@@ -66,7 +66,7 @@ class Acquisition:
             return
         expires = time.monotonic() + self._settings.keep_ms / 1000 + self._claim.ttl
         command = self._command(WITHDRAW)
-        await self.link.transport.send_as_caller(
+        await self.link.transport.send_surely(
             Request(self._claim, command, Priority.RELEASE, expires, self._on_withdrawal)
         )
         # The program may end at once, and the background with it.
@@ -139,10 +139,9 @@ class Acquisition:
         self._check_open()
         request = Request(self._claim, command, priority, until, lambda _: self._event.set())
         self._request = request
-        await self.link.transport.send_as_caller(request)
+        await self.link.transport.send_as_caller(request, until, self._pause)
         while not request.has_reply and (left := until - time.monotonic()) > 0:
-            await self._event.wait(left)
-            self._check_open()
+            await self._pause(left)
         self._end_request()
         if request.has_reply:
             self._cause = None
@@ -161,8 +160,11 @@ class Acquisition:
     async def _wait_for_notification(self, next_poll: float) -> None:
         until = min(next_poll, self._deadline)
         while not self._is_notified and (left := until - time.monotonic()) > 0:
-            await self._event.wait(left)
-            self._check_open()
+            await self._pause(left)
+
+    async def _pause(self, seconds: float) -> None:
+        await self._event.wait(seconds)
+        self._check_open()
 
     def _check_open(self) -> None:
         if self._is_closed:

@@ -1,10 +1,11 @@
 """Sends through the application's client, where that may change which key a command reaches.
 
-A subclass can add a key prefix, and a client with a single connection can have selected another
-database. A connection of the package's own would lock the wrong key.
+A subclass or a patch can add a key prefix, and a client with a single connection can have selected
+another database. A connection of the package's own would lock the wrong key.
 """
 
 from collections.abc import Sequence
+from types import FunctionType
 from typing import Any
 
 from ._library import Library
@@ -13,11 +14,32 @@ from ._request import Request
 from ._runtime import Runtime
 
 
+def _is_replaced(library: Library, kind: type, name: str) -> bool:
+    for base in kind.__mro__:
+        if (method := vars(base).get(name)) is not None:
+            # A wrapper can copy a function's name and module, but not both its type and globals.
+            module = method.__globals__.get("__name__", "") if type(method) is FunctionType else ""
+            return bool(module.partition(".")[0] != library.name)
+    return False
+
+
+def may_change_keys(library: Library, client: Any) -> bool:
+    """Whether commands pass through code that the package's own connections would skip."""
+    methods = [(client.__class__, "execute_command"), (client.__class__, "_execute_command")]
+    if pool := getattr(client, "connection_pool", None):
+        methods.append((pool.__class__, "get_connection"))
+        if isinstance(pool.connection_class, type):
+            methods.append((pool.connection_class, "send_command"))
+    return "execute_command" in client.__dict__ or any(
+        _is_replaced(library, kind, name) for kind, name in methods
+    )
+
+
 def must_borrow(library: Library, client: Any) -> bool:
-    definer = next(base for base in client.__class__.__mro__ if "execute_command" in vars(base))
+    pool: Any = getattr(client, "connection_pool", None)
     return (
-        definer not in (library.client, library.cluster)
-        or "execute_command" in client.__dict__
+        may_change_keys(library, client)
+        or (isinstance(pool, library.blocking_pool) and pool.max_connections == 1)
         or getattr(client, "single_connection_client", False)
         or getattr(client, "connection", None) is not None
     )
@@ -31,6 +53,11 @@ class BorrowedConnection:
         pool = getattr(client, "connection_pool", None)
         # How many connections the package may take.
         self.share: int = min(pool.max_connections // 2, CONNECTIONS) if pool else CONNECTIONS
+
+    @property
+    def needs_callers_thread(self) -> bool:
+        """A prefix may come from a thread-local, which cannot be copied to another thread."""
+        return not self._runtime.is_async and may_change_keys(self._library, self._client)
 
     async def send(self, batch: Sequence[Request]) -> list[Any]:
         replies = []

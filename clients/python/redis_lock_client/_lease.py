@@ -97,7 +97,7 @@ class Lease:
         command = claim.release(self.token)
         request = Request(claim, command, Priority.RELEASE, expires, lambda _: replied.set())
         try:
-            await self.link.transport.send_as_caller(request)
+            await self.link.transport.send_as_caller(request, wait_until, replied.wait)
             if (left := wait_until - time.monotonic()) > 0:
                 await replied.wait(left)
         except GeneratorExit:

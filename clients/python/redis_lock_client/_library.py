@@ -23,6 +23,7 @@ class Library:
         self.client = getattr(module, name.title())
         self.cluster = getattr(module, f"{name.title()}Cluster")
         self.pool = module.ConnectionPool
+        self.blocking_pool = module.BlockingConnectionPool
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")

@@ -1,7 +1,7 @@
 """Gets each request to the primary that has its key: routing, retries and lookups."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from ._lane import Lane, Outcomes
 from ._protocol import CONNECTIONS, LOOKUP_INTERVAL, backoff
@@ -40,7 +40,41 @@ class Transport:
                 self._unrouted.append(request)
             self.request_lookup()
 
-    async def send_as_caller(self, request: Request) -> None:
+    async def send_as_caller(
+        self, request: Request, until: float, pause: Callable[[float], Awaitable[None]]
+    ) -> None:
+        """Sends a request whose reply the caller relies on.
+
+        If the key may depend on the thread, all attempts are made here, and none after `until`
+        but the first. A retry in the background could be granted another key.
+        """
+        borrowed = self._topology.borrowed
+        if not borrowed or not borrowed.needs_callers_thread:
+            await self.send_surely(request)
+            return
+        self._on_use()
+        while not request.sent or time.monotonic() < until:
+            request.sent = time.monotonic()
+            try:
+                [reply] = await borrowed.send([request])
+            except BaseException as error:
+                if not isinstance(error, Exception) or not self._library.is_transient(error):
+                    if request.priority is Priority.RELEASE:
+                        # A signal must not leave the lock held. Nobody reads this copy's reply.
+                        self.send(request)
+                    raise
+                reply = error
+            if not isinstance(reply, Exception) or not self._library.is_transient(reply):
+                request.finish(reply)
+                return
+            self._note_failure(request, reply)
+            if address := self._topology.address_of(request.claim.key):
+                self._topology.suspect(address, reply)
+            self.request_lookup()
+            seconds = backoff(request.failures, request.max_backoff)
+            await pause(min(seconds, until - time.monotonic()))
+
+    async def send_surely(self, request: Request) -> None:
         """Like `send`, but also works where no thread can start, as in an `atexit` handler."""
         self.send(request)
         if self._runtime.is_starved():
@@ -101,9 +135,7 @@ class Transport:
         retries = []
         for request, error in failures:
             if request.priority is Priority.RENEWAL or self._library.is_transient(error):
-                request.failures += 1
-                if request.cause is None or not self._library.is_timeout(error):
-                    request.cause = error
+                self._note_failure(request, error)
                 retries.append(request)
             else:
                 request.finish(error)
@@ -114,6 +146,11 @@ class Transport:
                 min(request.max_backoff for request in retries),
             )
             self._runtime.call_later(pause, lambda: self._send_again(retries))
+
+    def _note_failure(self, request: Request, error: Exception) -> None:
+        request.failures += 1
+        if request.cause is None or not self._library.is_timeout(error):
+            request.cause = error
 
     def _send_again(self, requests: list[Request]) -> None:
         now = time.monotonic()
