@@ -22,6 +22,8 @@ final class Acquisition {
      */
     final CompletableFuture<Void> settled = new CompletableFuture<>();
 
+    final Caller caller;
+
     private final Transport transport;
     private final Subscriber subscriber;
     private final Key key;
@@ -52,6 +54,7 @@ final class Acquisition {
         this.key = key;
         this.owner = owner;
         this.options = options;
+        caller = transport.newCaller();
         deadline = System.nanoTime() + Math.max(0, Math.min(wait, Protocol.FOREVER));
         joinsQueue = subscriber.isActive();
     }
@@ -77,8 +80,11 @@ final class Acquisition {
      * done.
      */
     boolean awaitSettled() {
-        Scheduler.await(
-                settled, Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE));
+        long timeout = Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE);
+        CompletableFuture<Void> over = Scheduler.within(settled, timeout);
+        caller.serve(over);
+        caller.leave();
+        over.join();
         return settled.isDone();
     }
 
@@ -97,7 +103,7 @@ final class Acquisition {
             subscriber.listen(id, () -> notification.complete(null));
             request = request.queueing(options.keep(), subscriber.channel);
         }
-        Attempt attempt = transport.send(request);
+        Attempt attempt = transport.send(request, caller);
         then(
                 attempt.reply,
                 (reply, failure) -> {
@@ -162,7 +168,7 @@ final class Acquisition {
         }
         // Little of the lease is left. Restart it only once, since a slow link makes every reply
         // this late.
-        Attempt renewal = transport.send(Request.renew(grant));
+        Attempt renewal = transport.send(Request.renew(grant), caller);
         then(
                 renewal.reply,
                 (reply, failure) -> {
@@ -231,6 +237,7 @@ final class Acquisition {
     private CompletableFuture<Long> cleanUp(Request request) {
         return transport.retry(
                 request,
+                caller,
                 System.nanoTime() + Protocol.nanos(options.keep()) + Protocol.nanos(options.ttl()));
     }
 

@@ -46,6 +46,11 @@ interface Adapter {
         return new Key(name, name.getBytes(StandardCharsets.UTF_8));
     }
 
+    /** Returns whether the key that a request reaches may depend on the thread that sends it. */
+    default boolean needsCallersThread() {
+        return false;
+    }
+
     Server route(Key key);
 
     /**

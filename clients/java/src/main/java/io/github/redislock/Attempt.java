@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.TimeoutException;
 
 /** One sending of a request. */
 final class Attempt {
@@ -44,6 +45,13 @@ final class Attempt {
             state = State.DROPPED;
         }
         return state == State.DROPPED;
+    }
+
+    void startTimeout() {
+        Scheduler.unlessDone(
+                outcome,
+                Protocol.ATTEMPT_TIMEOUT,
+                () -> fail(new TimeoutException("the request timed out")));
     }
 
     synchronized long sentAt() {

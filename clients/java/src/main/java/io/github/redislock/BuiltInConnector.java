@@ -33,7 +33,8 @@ abstract class BuiltInConnector implements RedisConnector {
                                 command,
                                 transport.adapter.encode(key),
                                 owner,
-                                List.of(arguments)));
+                                List.of(arguments)),
+                        Caller.NONE);
         transport.keepConnectedUntil(attempt.reply);
         return attempt.reply;
     }

@@ -4,14 +4,19 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Adapts a connector that the application has written. Its methods may block, so they run on other
- * threads.
+ * Adapts a connector that the application has written. It may block, and may take a key prefix or a
+ * server from a thread-local.
  */
 final class CustomAdapter implements Adapter, Adapter.Server {
     private final RedisConnector connector;
 
     CustomAdapter(RedisConnector connector) {
         this.connector = connector;
+    }
+
+    @Override
+    public boolean needsCallersThread() {
+        return true;
     }
 
     @Override

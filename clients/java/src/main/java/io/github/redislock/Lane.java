@@ -6,7 +6,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.TimeoutException;
 
 /**
  * The renewals, or the other requests, for one server: a queue in front of a bounded number of
@@ -90,10 +89,7 @@ final class Lane {
 
     private void send(List<Attempt> batch) {
         for (Attempt attempt : batch) {
-            Scheduler.unlessDone(
-                    attempt.outcome,
-                    Protocol.ATTEMPT_TIMEOUT,
-                    () -> attempt.fail(new TimeoutException("the request timed out")));
+            attempt.startTimeout();
             attempt.outcome.whenComplete((reply, failure) -> makeRoom());
         }
         try {

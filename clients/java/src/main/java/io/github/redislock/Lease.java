@@ -54,13 +54,13 @@ final class Lease {
     }
 
     /** Releases the lock, and tells by the end of the lease whether it was held until then. */
-    CompletableFuture<Boolean> release() {
+    CompletableFuture<Boolean> release(Caller caller) {
         isHeld();
         isReleasing = true;
         // An expired lease is released too, since the server may have run a renewal whose reply was
         // lost.
         transport
-                .retry(Request.release(grant), grant.end())
+                .retry(Request.release(grant), caller, grant.end())
                 .whenComplete(
                         (reply, failure) -> {
                             if (Protocol.wasHeld(reply)) {
@@ -94,7 +94,7 @@ final class Lease {
             expiryCause = "its holder ended without releasing it";
             return;
         }
-        Attempt attempt = transport.send(Request.renew(grant));
+        Attempt attempt = transport.send(Request.renew(grant), Caller.NONE);
         renewal = attempt;
         attempt.reply.whenComplete(
                 (reply, failure) -> {

@@ -8,7 +8,8 @@ public interface RedisConnector extends AutoCloseable {
     /**
      * Sends a command about a lock, by the client's own routing and with its key prefix.
      *
-     * <p>This is called on threads of the package, and may block for as long as the client waits for an answer.
+     * <p>This may block for as long as the client waits for an answer. It is called on the thread that locks or
+     * unlocks, except for renewals and for cleaning up after that call has returned.
      *
      * @return the integer that the server answers, or null for nil
      */

@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
@@ -95,8 +96,12 @@ public final class RedisLock implements Lock {
             return;
         }
         forget(hold);
+        Caller caller = locks.transport.newCaller();
+        CompletableFuture<Boolean> wasHeld = hold.lease().release(caller);
+        caller.serve(wasHeld);
+        caller.leave();
         try {
-            if (!hold.lease().release().join()) {
+            if (!wasHeld.join()) {
                 thread().changeOwner();
                 throw new LockException.Lost(key);
             }
@@ -184,6 +189,7 @@ public final class RedisLock implements Lock {
         }
         Acquisition acquisition = start(wait);
         try {
+            acquisition.caller.serveInterruptibly(acquisition.result);
             acquisition.result.get();
         } catch (ExecutionException failed) {
             // Reported by finish().
@@ -227,6 +233,7 @@ public final class RedisLock implements Lock {
 
     /** Waits for the result, and binds a grant to this thread. */
     private boolean finish(Acquisition acquisition) {
+        acquisition.caller.serve(acquisition.result);
         Optional<Grant> grant;
         try {
             grant = acquisition.result.join();

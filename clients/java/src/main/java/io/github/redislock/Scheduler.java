@@ -57,10 +57,15 @@ final class Scheduler {
     /** Blocks until the future is done or some nanoseconds are over. An interrupt stays pending. */
     static void await(CompletableFuture<?> future, long timeout) {
         if (!future.isDone()) {
-            CompletableFuture<Void> over = future.handle((value, failure) -> null);
-            unlessDone(over, timeout, () -> over.complete(null));
-            over.join();
+            within(future, timeout).join();
         }
+    }
+
+    /** Completes when the future is done or some nanoseconds are over. */
+    static CompletableFuture<Void> within(CompletableFuture<?> future, long timeout) {
+        CompletableFuture<Void> over = future.handle((value, failure) -> null);
+        unlessDone(over, timeout, () -> over.complete(null));
+        return over;
     }
 
     static boolean isPast(long time) {

@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -28,8 +29,12 @@ final class Transport {
         lookup = new PrimaryLookup(adapter, this::startTicking);
     }
 
+    Caller newCaller() {
+        return new Caller(adapter.needsCallersThread());
+    }
+
     /** Sends a request once. */
-    Attempt send(Request request) {
+    Attempt send(Request request, Caller caller) {
         Attempt attempt = new Attempt(request);
         attempt.outcome.whenComplete(
                 (reply, failure) -> {
@@ -46,7 +51,7 @@ final class Transport {
         if (adapter.isReconnecting()) {
             lookup.request();
         }
-        enqueue(attempt);
+        caller.submit(() -> sendHere(attempt), () -> enqueue(attempt));
         return attempt;
     }
 
@@ -54,10 +59,10 @@ final class Transport {
      * Sends a request, and again after transient failures until a time by {@link
      * System#nanoTime()}.
      */
-    CompletableFuture<Long> retry(Request request, long end) {
+    CompletableFuture<Long> retry(Request request, Caller caller, long end) {
         CompletableFuture<Long> result = new CompletableFuture<>();
         keepConnectedUntil(result);
-        retry(request, end, 0, result);
+        retry(request, caller, end, 0, result);
         return result;
     }
 
@@ -92,8 +97,9 @@ final class Transport {
         return users == 0 ? disconnect() : CompletableFuture.completedFuture(null);
     }
 
-    private void retry(Request request, long end, int retries, CompletableFuture<Long> result) {
-        send(request)
+    private void retry(
+            Request request, Caller caller, long end, int retries, CompletableFuture<Long> result) {
+        send(request, caller)
                 .reply
                 .whenComplete(
                         (reply, failure) -> {
@@ -102,11 +108,24 @@ final class Transport {
                             } else if (isTransient(failure) && !Scheduler.isPast(end)) {
                                 Scheduler.after(
                                         Protocol.backoff(retries),
-                                        () -> retry(request, end, retries + 1, result));
+                                        () -> retry(request, caller, end, retries + 1, result));
                             } else {
                                 result.completeExceptionally(failure);
                             }
                         });
+    }
+
+    /** Blocks for as long as the adapter does. */
+    private void sendHere(Attempt attempt) {
+        if (attempt.reply.isDone() || !attempt.markSent()) {
+            return;
+        }
+        try {
+            adapter.route(attempt.request.key()).send(List.of(attempt));
+            attempt.startTimeout();
+        } catch (Throwable failure) {
+            attempt.fail(failure);
+        }
     }
 
     private void enqueue(Attempt attempt) {

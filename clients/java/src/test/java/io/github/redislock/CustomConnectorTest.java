@@ -1,5 +1,7 @@
 package io.github.redislock;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -23,6 +25,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
 
@@ -33,14 +36,25 @@ class CustomConnectorTest {
 
     CustomConnectorTest() throws Exception {}
 
-    /** Blocks until the reply is there, as the interface allows. */
-    private record Wrapper(RedisConnector inner, UnaryOperator<Long> filter)
-            implements RedisConnector {
+    private interface Sender {
+        CompletableFuture<Long> send(String command, String key, String owner, Object[] arguments);
+    }
+
+    private record Wrapper(RedisConnector inner, Sender sender) implements RedisConnector {
+        /** Blocks until the reply is there, as the interface allows. */
+        Wrapper(RedisConnector inner, UnaryOperator<Long> filter) {
+            this(
+                    inner,
+                    (command, key, owner, arguments) -> {
+                        Long reply = inner.send(command, key, owner, arguments).join();
+                        return CompletableFuture.completedFuture(filter.apply(reply));
+                    });
+        }
+
         @Override
         public CompletableFuture<Long> send(
                 String command, String key, String owner, Object... arguments) {
-            return CompletableFuture.completedFuture(
-                    filter.apply(inner.send(command, key, owner, arguments).join()));
+            return sender.send(command, key, owner, arguments);
         }
 
         @Override
@@ -75,11 +89,57 @@ class CustomConnectorTest {
     }
 
     @Test
-    void aConnectorThatHangsDoesNotHoldTheCaller() {
+    void aConnectorSeesTheCallersThreadLocalThroughWaitingAndRetries() throws Exception {
+        ThreadLocal<String> tenant = new ThreadLocal<>();
+        tenant.set("shop:");
+        RedisConnector inner = new JedisConnector(server.control);
+        AtomicInteger calls = new AtomicInteger();
+        Sender flaky =
+                (command, key, owner, arguments) ->
+                        calls.incrementAndGet() % 2 == 1
+                                ? CompletableFuture.failedFuture(new TimeoutException())
+                                : inner.send(command, tenant.get() + key, owner, arguments);
+        try (RedisLocks locks = new RedisLocks(new Wrapper(inner, flaky))) {
+            RedisLock lock = locks.get("k");
+            server.call("LOCK.ACQUIRE shop:k other 600000");
+            assertFalse(lock.tryLock(2, TimeUnit.SECONDS));
+            server.call("LOCK.RENEW shop:k other 500");
+            lock.lock();
+            assertTrue(server.control.pttl("shop:k") > 500);
+            lock.unlock();
+            assertEquals(0, server.control.dbSize());
+        }
+    }
+
+    @Test
+    void anInterruptedCallerGivesUpWhatItsConnectorGot() throws Exception {
+        RedisConnector inner = new JedisConnector(server.control);
+        Thread caller = Thread.currentThread();
+        AtomicInteger calls = new AtomicInteger();
+        Sender interrupting =
+                (command, key, owner, arguments) -> {
+                    Long reply = inner.send(command, key, owner, arguments).join();
+                    if (calls.incrementAndGet() > 1) {
+                        return CompletableFuture.completedFuture(reply);
+                    }
+                    caller.interrupt();
+                    return new CompletableFuture<>();
+                };
+        try (RedisLocks locks = new RedisLocks(new Wrapper(inner, interrupting))) {
+            RedisLock lock = locks.get("k", LockOptions.DEFAULT.withTtl(Duration.ofHours(1)));
+            assertThrows(InterruptedException.class, lock::lockInterruptibly);
+            ServerProcess.waitUntil("it is released", () -> !server.control.exists("k"));
+        }
+    }
+
+    @Test
+    void aReplyThatNeverComesDoesNotHoldTheCaller() {
         CompletableFuture<Long> end = new CompletableFuture<>();
         try (RedisLocks locks =
                 new RedisLocks(
-                        new Wrapper(new JedisConnector(server.control), reply -> end.join()))) {
+                        new Wrapper(
+                                new JedisConnector(server.control),
+                                (command, key, owner, arguments) -> end))) {
             assertInstanceOf(
                     TimeoutException.class,
                     assertThrows(LockException.class, locks.get("k")::tryLock).getCause());
