@@ -7,7 +7,7 @@ mod slot;
 mod writes;
 
 pub(crate) use key::{Holders, holders, is_own_lock};
-pub(crate) use slot::check_served;
+pub(crate) use slot::{absent_neighbour, check_served};
 pub(crate) use writes::is_out_of_memory;
 
 use arguments::Printable;

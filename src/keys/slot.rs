@@ -8,8 +8,19 @@ use module_api::{Context, Value, call};
 /// How many slots a cluster has.
 const SLOTS: u16 = 1 << 14;
 
-/// The slot of a key: that of the text in its first pair of braces, if there is any in them.
+/// The slot of a key.
 pub(super) fn slot_of(key: &[u8]) -> u16 {
+    State::<XMODEM>::calculate(hashed_part(key)) % SLOTS
+}
+
+/// The name of a key in the same slot that is not in use. `None` if the key's name cannot be a hash tag.
+pub(crate) fn absent_neighbour(key: &[u8]) -> Option<Vec<u8>> {
+    let name = [b"{", hashed_part(key), b"}\0redis-lock:absent"].concat();
+    (slot_of(&name) == slot_of(key)).then_some(name)
+}
+
+/// The text in a key's first pair of braces if there is any, and otherwise the whole key.
+fn hashed_part(key: &[u8]) -> &[u8] {
     let tag = key
         .iter()
         .position(|byte| *byte == b'{')
@@ -20,7 +31,7 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
                 .filter(|tag| tag.len() < rest.len())
         })
         .filter(|tag| !tag.is_empty());
-    State::<XMODEM>::calculate(tag.unwrap_or(key)) % SLOTS
+    tag.unwrap_or(key)
 }
 
 /// Checks that this node of a cluster can serve all keys of a command. The server checks only the first.
