@@ -44,6 +44,10 @@ export function settingsOf(key: string, options: AcquireOptions): Settings {
   checkMillis("ttl", ttl, 1);
   checkMillis("keep", keep, 1);
   if (wait !== Infinity) checkMillis("wait", wait, 0);
+  // "false" from an environment variable is truthy, and would let several holders in.
+  if (shared && typeof shared === "string") {
+    throw new TypeError(`shared must be true or false, not ${inspect(shared)}`);
+  }
   const mode = shared ? ["SHARED"] : [];
   if (limit !== undefined) {
     if (!/^[1-9]\d*$/.test(`${limit}`)) {

@@ -13,7 +13,14 @@ from ._library import Client, library_of
 from ._link import Link, link_of
 from ._protocol import MIN_BACKOFF
 from ._runtime import Runtime
-from ._settings import Settings, check_limit, check_milliseconds, check_name, check_wait
+from ._settings import (
+    Settings,
+    check_limit,
+    check_milliseconds,
+    check_name,
+    check_shared,
+    check_wait,
+)
 from ._waiters import waiters_of
 
 
@@ -41,7 +48,7 @@ class BaseLock:
             ttl_ms=check_milliseconds("ttl", ttl),
             keep_ms=check_milliseconds("keep", keep),
             wait=check_wait(wait),
-            shared=bool(shared),
+            shared=check_shared(shared),
             limit=check_limit(limit),
         )
         # Each changes by single operations only: a mutex could be inherited locked in a fork.

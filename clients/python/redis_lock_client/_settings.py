@@ -48,6 +48,13 @@ def check_wait(value: object) -> float:
     return seconds
 
 
+def check_shared(value: object) -> bool:
+    # "false" from an environment variable is true, and would let several holders in.
+    if value and isinstance(value, (str, bytes)):
+        raise TypeError(f"shared must be True or False, not {value!r}")
+    return bool(value)
+
+
 def check_limit(value: object) -> int | None:
     if value is None:
         return None

@@ -42,6 +42,7 @@ def test_times_can_be_timedeltas(server, client):
         ("wait", math.nan, "seconds"),
         ("wait", timedelta(seconds=-1), "seconds"),
         ("limit", 1.5, "holder"),
+        ("shared", "false", "True or False"),
         ("limit", 0, "holder"),
         ("owner", ["me"], "str"),
         ("key", None, "str"),

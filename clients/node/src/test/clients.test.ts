@@ -53,6 +53,11 @@ test("pipelines and transactions are refused", async () => {
   }
 });
 
+test("a text is refused for shared", async () => {
+  const shared = "false" as unknown as boolean;
+  await assert.rejects(acquire(operator, "k", { shared }), /^TypeError: shared /);
+});
+
 test("only an integer is a token", async (t) => {
   for (const reply of ["QUEUED", true, [1], -1, 1.5, undefined]) {
     const client = Object.assign(ioredis(t), { call: async () => reply });
