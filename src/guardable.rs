@@ -34,7 +34,8 @@ impl Guardable {
         // No name has this byte, but the server takes a name to pieces by it: a key of millions of them,
         // which is no subcommand, would keep it busy for seconds.
         let is_divided = |name: &[u8]| name.contains(&b'|');
-        if is_divided(name) {
+        // The server compares names only up to a NUL, so it finds `SET` for "set\0" whenever their hashes collide.
+        if is_divided(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
         let subcommand = args.next().map(Arg::bytes);
