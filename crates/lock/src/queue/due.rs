@@ -49,6 +49,7 @@ impl<C: Client> WaitTable<C> {
             return;
         };
         queue.deadline = deadline;
+        queue.is_taken_away = false;
         let Some(deadline) = deadline else {
             return;
         };
@@ -91,6 +92,7 @@ impl<C: Client> WaitTable<C> {
     /// lease has expired in between.
     pub fn mark(&mut self, name: LockName, is_taken_away: bool) {
         if let Some(queue) = self.queue_mut(&name) {
+            queue.is_taken_away = is_taken_away;
             queue.deadline = (!is_taken_away).then_some(Deadline(0));
             self.look_again(name);
         }

@@ -64,6 +64,8 @@ struct Progress {
 #[derive(Debug, Default)]
 struct Queue {
     holder: Holder,
+    /// Whether the key may have been deleted since `holder` was noted.
+    is_taken_away: bool,
     /// All of them, in order of arrival.
     tickets: BTreeSet<Ticket>,
     /// Those of them that want other locks too.
@@ -267,9 +269,8 @@ impl<C: Client> WaitTable<C> {
     /// Who held a lock when it was last looked at, if somebody waits for it and that lease runs on.
     pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&Holder> {
         let queue = self.queue(name.as_lock())?;
-        // A release, and any change by others, resets the deadline until the key is read again.
-        let runs_on = queue.deadline.is_some_and(|end| !end.has_expired(now));
-        (runs_on && self.sweep.is_none()).then_some(&queue.holder)
+        let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
+        (!is_over && !queue.is_taken_away && self.sweep.is_none()).then_some(&queue.holder)
     }
 
     /// Who holds the locks that somebody waits for.

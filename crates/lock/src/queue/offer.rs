@@ -94,7 +94,7 @@ impl<C: Client> WaitTable<C> {
             }
             if !after_expiry {
                 // It was released before its deadline.
-                self.note_deadline(name, None);
+                self.note_state(name, state);
             }
             return Ok(if self.heads_all(ticket) {
                 Offer::Several(ticket)
