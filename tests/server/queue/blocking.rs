@@ -316,7 +316,8 @@ on_every_server! {
     fn a_lease_that_was_shortened_by_hand_expires_like_any_other(flavour) {
         let server = Server::start(flavour);
         let (mut client, mut events) = (server.raw(), server.events());
-        for expiry in [&["PEXPIRE k 1"][..], &["PEXPIRE k 1", "DEBUG SLEEP 0.01"]] {
+        // Redis 7.0 reads its clock twice in PEXPIRE, and makes it a DEL if the time has passed in between.
+        for expiry in [&["PEXPIRE k 200"][..], &["PEXPIRE k 200", "DEBUG SLEEP 0.21"]] {
             server.call("LOCK.ACQUIRE k a 600000");
             let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
             // With the second command, the server is told late.
