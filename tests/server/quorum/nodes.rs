@@ -533,7 +533,7 @@ on_every_server! {
             (4, vec!["SELECT 3", "SET k v", "DEL k", "FLUSHDB"]),
         ] {
             assert!(vote(&node, "o", LONG, 5, attempt, "").as_int() > 0);
-            assert_eq!(node.call("PEXPIRE k 1"), 1);
+            assert_eq!(node.call("PEXPIRE k 100"), 1);
             wait_until("the lease to end", || node.call("EXISTS k") == 0);
             node.raw().pipeline(&commands);
             assert!(vote(&node, "p", LONG, 5, 10 + attempt, "").is_nil(), "{commands:?}");
