@@ -8,8 +8,10 @@ import {
   type Command,
   confirms,
   decodeAcquire,
+  decodeNotification,
   GRACE,
   isTransient,
+  MIN_BACKOFF,
   type Reply,
   randomId,
   WITHDRAW,
@@ -28,7 +30,7 @@ export class Acquisition {
   readonly #wasClientOpen: boolean;
   #id = randomId();
   #request: Request | undefined;
-  #wake: (() => void) | undefined;
+  #wake: ((message?: string) => void) | undefined;
   #cancellation: { readonly reason: unknown } | undefined;
   #withdrawal: Promise<void> | undefined;
   #cause: unknown;
@@ -87,13 +89,14 @@ export class Acquisition {
     const { subscriber } = this.link;
     const { keep } = this.settings;
     let joinsQueue = subscriber.isRunning;
+    const firstSent = performance.now();
     while (performance.now() < this.#deadline) {
       this.#throwIfCancelled();
       // Set up first: a notification can overtake the reply.
-      const notified = new Promise<void>((resolve) => {
+      const notified = new Promise<string | undefined>((resolve) => {
         this.#wake = resolve;
       });
-      if (joinsQueue) subscriber.add(this.#id, () => this.#wake?.());
+      if (joinsQueue) subscriber.add(this.#id, (message) => this.#wake?.(message));
       const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
       const reply = await this.#send(this.#command(this.#id, options), "acquire", this.#deadline);
       if (!reply) continue;
@@ -101,10 +104,32 @@ export class Acquisition {
       if (result.kind === "failed") throw result.error;
       if (result.kind === "granted") return this.#accept(result.token, reply.sent);
       if (result.kind === "ended") return undefined;
-      if (joinsQueue) await before(Math.min(reply.sent + keep / 3, this.#deadline), notified);
+      if (joinsQueue) {
+        const until = Math.min(reply.sent + this.#pollInterval(), this.#deadline);
+        const message = await before(until, notified);
+        const lease = message && this.#announcedLease(message, firstSent);
+        if (lease) return lease;
+      }
       joinsQueue = true;
     }
     return this.#lastRequest();
+  }
+
+  #pollInterval(): number {
+    const { keep, ttl } = this.settings;
+    if (!this.link.subscriber.isRefused) return keep / 3;
+    return Math.max(Math.min(keep, ttl) / 3, MIN_BACKOFF);
+  }
+
+  /** The grant in a notification, if enough of it is left to claim it. */
+  #announcedLease(message: string, firstSent: number): Lease | undefined {
+    const { keep, ttl } = this.settings;
+    const grant = decodeNotification(message, firstSent);
+    if (!grant) return undefined;
+    const now = performance.now();
+    const left = Math.min(grant.keptUntil - now, ttl);
+    if (left < Math.min(ttl, keep) / 2) return undefined;
+    return new Lease(this.link, this.#claim, grant.token, now + left, false);
   }
 
   async #lastRequest(): Promise<Lease> {

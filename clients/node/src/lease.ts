@@ -1,6 +1,6 @@
 import { LockError, messageOf, warn } from "./errors.js";
 import type { Link } from "./link.js";
-import { type Claim, confirms, MAX_BACKOFF, MIN_BACKOFF } from "./protocol.js";
+import { CLAIM_DELAY, type Claim, confirms, MAX_BACKOFF, MIN_BACKOFF } from "./protocol.js";
 import { Request } from "./transport.js";
 import { before } from "./waiting.js";
 
@@ -19,6 +19,7 @@ export class Lease {
     private readonly claim: Claim,
     readonly token: number,
     private end: number,
+    private isClaimed = true,
   ) {}
 
   get isLost(): boolean {
@@ -33,6 +34,11 @@ export class Lease {
 
   /** Renews the lease until it is released or lost. */
   keepAlive(): void {
+    if (!this.isClaimed) {
+      const now = performance.now();
+      this.#wakeAt(now + Math.min(CLAIM_DELAY, (this.end - now) / 3));
+      return;
+    }
     const { ttl } = this.claim;
     // Rounding down lets the leases of about the same age share a pipeline.
     const step = ttl / 30;
@@ -75,6 +81,7 @@ export class Lease {
     this.#renewal = undefined;
     if (confirms(reply)) {
       this.end = reply.sent + claim.ttl;
+      this.isClaimed = true;
       this.keepAlive();
     } else {
       this.#lose("the server no longer has it");

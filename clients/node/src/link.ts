@@ -76,7 +76,8 @@ export class Link {
       this.#router.closeIdle(0);
     } else {
       this.subscriber.stopIfIdle();
-      this.#router.closeIdle();
+      // The server takes a closed connection for the death of the waiters that last used it.
+      if (this.#waiters.size === 0) this.#router.closeIdle();
     }
     if (this.#waiters.size > 0 || this.subscriber.isRunning || this.#router.hasConnections) return;
     clearInterval(this.#sweeper);
@@ -106,7 +107,7 @@ function adapterOf(client: Client, events: ClientEvents): Adapter {
 
 // Shared by the ESM and the CommonJS build, so that `close` of one reaches the waiters of the other.
 // The number has to change with the interface of `Link`.
-const LINKS = Symbol.for("redis-lock-client.links.1");
+const LINKS = Symbol.for("redis-lock-client.links.2");
 const shared = globalThis as { [LINKS]?: WeakMap<object, Link> };
 shared[LINKS] ??= new WeakMap();
 const links = shared[LINKS];

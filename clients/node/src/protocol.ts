@@ -14,6 +14,9 @@ export const IN_FLIGHT = 256;
 export const LOOKUP_INTERVAL = 1000;
 export const SUBSCRIBER_IDLE = 10_000;
 export const REFUSED_SUBSCRIPTION = 30_000;
+export const CLAIM_DELAY = 100;
+/** Ends the name of a channel whose notifications may carry the grant. */
+export const GRANT_SUFFIX = "+grant";
 /** The longest delay of a timer in Node.js. */
 export const MAX_TIMER = 2 ** 31 - 1;
 
@@ -72,6 +75,20 @@ export function decodeAcquire({ value, error }: Reply): AcquireReply {
     kind: "failed",
     error: new Error(`unexpected reply to LOCK.ACQUIRE: ${inspect(value)}`),
   };
+}
+
+/**
+ * The token of an announced grant, and until when the server certainly keeps it.
+ * The span counts from the start of the place, which is no older than the id's first request.
+ */
+export function decodeNotification(
+  message: string,
+  firstSent: number,
+): { token: number; keptUntil: number } | undefined {
+  const match = /^[^ ]+ (\d+) (\d{1,19})(?: |$)/.exec(message);
+  const token = Number(match?.[1]);
+  if (!match || !Number.isSafeInteger(token) || token === 0) return undefined;
+  return { token, keptUntil: firstSent + 0.99 * Number(match[2]) - 3 };
 }
 
 /** Whether the reply to a renewal or a release says that the lock was held. */

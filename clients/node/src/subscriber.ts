@@ -4,6 +4,7 @@ import { messageOf, warn } from "./errors.js";
 import {
   backoff,
   codeOf,
+  GRANT_SUFFIX,
   isTransient,
   MAX_BACKOFF,
   REFUSED_SUBSCRIPTION,
@@ -15,12 +16,14 @@ import { attempt, timerAt } from "./waiting.js";
 /** How often a PING tests the subscription while somebody waits. */
 const PING_INTERVAL = 3000;
 
-/** Gets a notification, or nothing after a new subscription: notifications may have been lost. */
+/** Gets a notification, or nothing if notifications may have been lost or the channel has changed. */
 type Listener = (message?: string) => void;
 
 /** One subscription, which hands each notification to the waiter that it names. */
 export class Subscriber {
-  readonly channel = `redis-lock:${randomId()}`;
+  /** Whether the last attempt to subscribe failed, so that waiters have to poll. */
+  isRefused = false;
+  readonly #name = `redis-lock:${randomId()}`;
   readonly #listeners = new Map<string, Listener>();
   #connection: Connection | undefined;
   /** For the next attempt or, while there is a connection, for its pings. */
@@ -29,9 +32,13 @@ export class Subscriber {
   #lastUsed = 0;
   #retryAt = 0;
   #failures = 0;
-  #hasWarned = false;
 
   constructor(private readonly adapter: Adapter) {}
+
+  /** For NOTIFY. With the suffix, the server takes a waiter that does not react for dead. */
+  get channel(): string {
+    return this.isRefused ? this.#name : this.#name + GRANT_SUFFIX;
+  }
 
   get isRunning(): boolean {
     return this.#timer !== undefined;
@@ -75,10 +82,11 @@ export class Subscriber {
       // Notifications reach every node of a cluster.
       connection = this.adapter.open(pickRandom(this.adapter.servers()) ?? PRIMARY);
       this.#connection = connection;
-      await attempt(connection.subscribe(this.channel, (message) => this.#deliver(message)));
+      const channel = this.#name + GRANT_SUFFIX;
+      await attempt(connection.subscribe(channel, (message) => this.#deliver(message)));
       if (connection !== this.#connection) return;
       this.#subscribedAt = performance.now();
-      this.#hasWarned = false;
+      this.isRefused = false;
       this.#timer = setInterval(() => this.#ping(), PING_INTERVAL).unref();
       for (const listener of this.#listeners.values()) listener();
       this.#fail(connection, await connection.broken);
@@ -106,8 +114,9 @@ export class Subscriber {
     const now = performance.now();
     if (this.#subscribedAt !== undefined) {
       if (now > this.#subscribedAt + MAX_BACKOFF) this.#failures = 0;
-    } else if (!this.#hasWarned) {
-      this.#hasWarned = true;
+    } else if (!this.isRefused) {
+      this.isRefused = true;
+      for (const listener of this.#listeners.values()) listener();
       warn(`cannot subscribe, falling back to polling: ${messageOf(error)}`);
     }
     this.#failures++;

@@ -9,12 +9,14 @@ from ._link import Link
 from ._protocol import (
     CANCELLATION_GRACE,
     GRACE,
+    MIN_BACKOFF,
     WITHDRAW,
     Claim,
     Command,
     Granted,
     NotGranted,
     decode_acquire,
+    decode_notification,
     random_id,
 )
 from ._request import Priority, Request
@@ -39,6 +41,7 @@ class Acquisition:
         self._cause: Exception | None = None
         self._was_sent = False
         self._is_notified = False
+        self._message: bytes | None = None
         self._is_closed = False
 
     async def run(self) -> Lease:
@@ -78,6 +81,7 @@ class Acquisition:
         """Returns None if the id is used up, by a grant that ended before it could be used."""
         subscriber, keep_ms = self.link.subscriber, self._settings.keep_ms
         joins_queue = subscriber.is_running
+        first_sent = time.monotonic()
         while time.monotonic() < self._deadline:
             options: Command = ()
             if joins_queue:
@@ -93,9 +97,31 @@ class Acquisition:
                 case NotGranted.ENDED:
                     return None
                 case _ if joins_queue:
-                    await self._wait_for_notification(request.sent + keep_ms / 3000)
+                    await self._wait_for_notification(request.sent + self._poll_interval())
+                    if lease := self._announced_lease(first_sent):
+                        return lease
             joins_queue = True
         return await self._last_request()
+
+    def _poll_interval(self) -> float:
+        keep = self._settings.keep_ms / 1000
+        if self.link.subscriber.is_refused:
+            return max(min(keep, self._claim.ttl) / 3, MIN_BACKOFF)
+        return keep / 3
+
+    def _announced_lease(self, first_sent: float) -> Lease | None:
+        """The grant in the last notification, if enough of it is left to claim it."""
+        message, claim = self._message, self._claim
+        if not message or not message.startswith(self._id.encode()):
+            return None
+        if not (grant := decode_notification(message, first_sent)):
+            return None
+        token, kept_until = grant
+        now = time.monotonic()
+        left = min(kept_until - now, claim.ttl)
+        if left < min(claim.ttl, self._settings.keep_ms / 1000) / 2:
+            return None
+        return Lease(self.link, claim, token, now + left, is_claimed=False)
 
     async def _last_request(self) -> Lease:
         priority = Priority.RELEASE if self._was_sent else Priority.ACQUIRE
@@ -175,7 +201,8 @@ class Acquisition:
             return self._cause.with_traceback(None)
         return self.link.library.timeout(f"timeout acquiring {self._settings.key!r}: {reason}")
 
-    def _on_notification(self, _message: bytes | None) -> None:
+    def _on_notification(self, message: bytes | None) -> None:
+        self._message = message
         self._is_notified = True
         self._event.set()
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from ._errors import logger
 from ._link import Link
-from ._protocol import CANCELLATION_GRACE, MAX_BACKOFF, MIN_BACKOFF, Claim
+from ._protocol import CANCELLATION_GRACE, CLAIM_DELAY, MAX_BACKOFF, MIN_BACKOFF, Claim
 from ._request import Priority, Request
 
 
@@ -18,13 +18,16 @@ class State(enum.Enum):
 
 
 class Lease:
-    def __init__(self, link: Link, claim: Claim, token: int, end: float) -> None:
+    def __init__(
+        self, link: Link, claim: Claim, token: int, end: float, is_claimed: bool = True
+    ) -> None:
         self.link = link
         self.token = token
         # Called in the background, and must not block.
         self.on_loss: Callable[[], None] | None = None
         self._claim = claim
         self._end = end
+        self._is_claimed = is_claimed
         self._state = State.HELD
         self._due = 0.0
         # Whether the server has said that it no longer has the lock.
@@ -40,6 +43,10 @@ class Lease:
 
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
+        if not self._is_claimed:
+            now = time.monotonic()
+            self._wake_at(now + min(CLAIM_DELAY, (self._end - now) / 3))
+            return
         ttl = self._claim.ttl
         # Rounding down lets the leases of about the same age share a pipeline.
         step = ttl / 30
@@ -134,6 +141,7 @@ class Lease:
             self._renewal = None
             if renewal.reply == 1:
                 self._end = renewal.sent + self._claim.ttl
+                self._is_claimed = True
                 self.keep_alive()
                 return
             self._is_gone = True

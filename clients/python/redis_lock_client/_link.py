@@ -39,6 +39,11 @@ class Link:
         """Whether this process is a forked child, which must not touch its parent's link."""
         return self._pid != os.getpid()
 
+    async def close_idle(self, seconds: float = 0.0) -> None:
+        # The server takes a closed connection for the death of the waiters that last used it.
+        if not self.subscriber.has_waiters:
+            await self.transport.close_idle(seconds)
+
     def _plan_sweep(self) -> None:
         if not self._is_sweep_planned:
             self._is_sweep_planned = True
@@ -46,7 +51,7 @@ class Link:
 
     async def _sweep(self) -> None:
         self._is_sweep_planned = False
-        await self.transport.close_idle(CONNECTION_IDLE)
+        await self.close_idle(CONNECTION_IDLE)
         if self.transport.has_connections:
             self._plan_sweep()
 

@@ -3,6 +3,7 @@
 import enum
 import os
 import random
+import re
 import secrets
 import socket
 from contextvars import Context, copy_context
@@ -20,6 +21,10 @@ CONNECTIONS = 4
 LOOKUP_INTERVAL = 1.0
 SUBSCRIBER_IDLE = 10.0
 REFUSED_SUBSCRIPTION = 30.0
+CLAIM_DELAY = 0.1
+
+# Ends the name of a channel whose notifications may carry the grant.
+GRANT_SUFFIX = "+grant"
 
 Command = tuple[bytes | str | int, ...]
 
@@ -74,6 +79,20 @@ class NotGranted(enum.Enum):
     QUEUED = enum.auto()
     BUSY = enum.auto()
     ENDED = enum.auto()
+
+
+_ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
+
+
+def decode_notification(message: bytes, first_sent: float) -> tuple[int, float] | None:
+    """The token of an announced grant, and until when the server certainly keeps it.
+
+    The span counts from the start of the place, which is no older than the id's first request.
+    """
+    match = _ANNOUNCEMENT.match(message)
+    if not match or not (token := int(match[1])):
+        return None
+    return token, first_sent + (0.99 * int(match[2]) - 3) / 1000
 
 
 def code_of(error: Exception) -> str:

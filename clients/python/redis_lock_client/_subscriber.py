@@ -7,6 +7,7 @@ from ._connection import Connection
 from ._errors import logger
 from ._protocol import (
     ATTEMPT_TIMEOUT,
+    GRANT_SUFFIX,
     MAX_BACKOFF,
     REFUSED_SUBSCRIPTION,
     SUBSCRIBER_IDLE,
@@ -22,14 +23,16 @@ TICK = 0.25
 # How long a subscription may be silent before a PING tests it.
 PING_INTERVAL = 3.0
 
-# Gets a notification, or None after a new subscription: notifications may have been lost.
+# Gets a notification, or None if notifications may have been lost or the channel has changed.
 Listener = Callable[[bytes | None], None]
 
 
 class Subscriber:
     def __init__(self, runtime: Runtime, topology: Topology, transport: Transport) -> None:
-        self.channel = f"redis-lock:{random_id()}"
         self.is_running = False
+        # Whether the last attempt to subscribe failed, so that waiters have to poll.
+        self.is_refused = False
+        self._name = f"redis-lock:{random_id()}"
         self._runtime = runtime
         self._topology = topology
         self._transport = transport
@@ -37,7 +40,15 @@ class Subscriber:
         self._linger_until = 0.0
         self._retry_at = 0.0
         self._failures = 0
-        self._has_warned = False
+
+    @property
+    def channel(self) -> str:
+        """For NOTIFY. With the suffix, the server takes a waiter that does not react for dead."""
+        return self._name if self.is_refused else self._name + GRANT_SUFFIX
+
+    @property
+    def has_waiters(self) -> bool:
+        return bool(self._listeners)
 
     def add(self, request_id: str, listener: Listener) -> None:
         with self._runtime.mutex:
@@ -86,19 +97,23 @@ class Subscriber:
         connection, is_subscribed = None, False
         try:
             connection = await self._topology.connect(address)
-            await connection.call("SUBSCRIBE", self.channel)
-            is_subscribed, self._has_warned = True, False
-            for listener in self._listeners.copy().values():
-                listener(None)
+            await connection.call("SUBSCRIBE", self._name + GRANT_SUFFIX)
+            is_subscribed, self.is_refused = True, False
+            self._wake_all()
             await self._listen(connection, epoch)
         except Exception as error:
-            if not is_subscribed and not self._has_warned:
-                self._has_warned = True
+            if not is_subscribed and not self.is_refused:
+                self.is_refused = True
+                self._wake_all()
                 logger.warning("cannot subscribe, falling back to polling: %r", error)
             self._back_off(error)
         finally:
             if connection:
                 await connection.close()
+
+    def _wake_all(self) -> None:
+        for listener in self._listeners.copy().values():
+            listener(None)
 
     def _back_off(self, error: Exception) -> None:
         if not self._topology.library.is_transient(error):

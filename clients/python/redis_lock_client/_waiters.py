@@ -34,7 +34,7 @@ class Waiters:
             while not acquisition.is_settled and time.monotonic() < deadline:
                 await link.runtime.sleep(POLL_INTERVAL)
         await link.subscriber.stop_if_unused(deadline)
-        await link.transport.close_idle()
+        await link.close_idle()
 
 
 _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary()
