@@ -3,6 +3,7 @@ package io.github.redislock;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
 
 /**
@@ -32,7 +33,13 @@ final class Acquisition {
     private final long deadline;
 
     private String id = Protocol.randomId();
+    private long firstSent = System.nanoTime();
+
+    /** Replaced together with the id, so that a late notification cannot reach the next one. */
+    private AtomicReference<Announcement> announced = new AtomicReference<>();
+
     private boolean joinsQueue;
+    private boolean hasSentLast;
 
     /** Whether the server may have a place or a grant for the id. */
     private boolean needsWithdrawal;
@@ -93,15 +100,22 @@ final class Acquisition {
             withdraw();
             return;
         }
+        // Listen first: the notification may overtake the reply.
+        notification = new CompletableFuture<>();
+        Optional<Grant> grant = takeAnnouncedGrant();
+        if (grant.isPresent()) {
+            subscriber.granted(id);
+            deliver(grant.get());
+            return;
+        }
         boolean isLast = Scheduler.isPast(deadline);
         Request request = Request.acquire(key, owner, options, id);
         if (isLast) {
+            hasSentLast = true;
             request = request.last();
         } else if (joinsQueue) {
-            // Listen first: the notification may overtake the reply.
-            notification = new CompletableFuture<>();
-            subscriber.listen(id, () -> notification.complete(null));
-            request = request.queueing(options.keep(), subscriber.channel);
+            listen();
+            request = request.queueing(options.keep(), subscriber.channelToNotify());
         }
         Attempt attempt = transport.send(request, caller);
         then(
@@ -114,6 +128,23 @@ final class Acquisition {
                         onReply(Protocol.decode(reply, failure), attempt.sentAt(), isLast);
                     }
                 });
+    }
+
+    private void listen() {
+        AtomicReference<Announcement> ofThisId = announced;
+        subscriber.listen(
+                id,
+                message -> {
+                    Announcement.parse(message).ifPresent(ofThisId::set);
+                    notification.complete(null);
+                });
+    }
+
+    private Optional<Grant> takeAnnouncedGrant() {
+        Announcement announcement = announced.getAndSet(null);
+        return announcement == null || hasSentLast
+                ? Optional.empty()
+                : announcement.toGrant(firstSent, key, owner, options);
     }
 
     private void onReply(Protocol.Reply reply, long sent, boolean isLast) {
@@ -144,7 +175,16 @@ final class Acquisition {
         needsWithdrawal = true;
         retries = 0;
         subscriber.startWaiting(id);
-        pause(notification, Math.min(Protocol.nanos(options.keep()) / 3, timeLeft()));
+        pause(notification, Math.min(pollInterval(), timeLeft()));
+    }
+
+    private long pollInterval() {
+        long keep = Protocol.nanos(options.keep());
+        if (!subscriber.isRefused()) {
+            return keep / 3;
+        }
+        // Nothing announces the grant, and the server may keep it for no longer than a lease.
+        return Math.max(Math.min(keep, Protocol.nanos(options.ttl())) / 3, Protocol.FIRST_BACKOFF);
     }
 
     private void onFailure(Throwable failure) {
@@ -206,6 +246,8 @@ final class Acquisition {
     private void startOver() {
         subscriber.forget(id);
         id = Protocol.randomId();
+        firstSent = System.nanoTime();
+        announced = new AtomicReference<>();
         needsWithdrawal = false;
         ask();
     }
@@ -242,8 +284,7 @@ final class Acquisition {
     }
 
     private Grant grant(Protocol.Granted granted, long sent) {
-        return new Grant(
-                key, owner, granted.token(), options.ttl(), sent + Protocol.nanos(options.ttl()));
+        return Grant.since(sent, key, owner, granted.token(), options.ttl());
     }
 
     private void fail(Throwable failure) {

@@ -51,6 +51,14 @@ interface Adapter {
         return false;
     }
 
+    /**
+     * Returns whether waiters may opt in to the grant in the notification. The server then takes a
+     * closed connection for a dead waiter, so requests must use connections that stay open.
+     */
+    default boolean takesAnnouncedGrants() {
+        return true;
+    }
+
     Server route(Key key);
 
     /**

@@ -20,6 +20,11 @@ final class CustomAdapter implements Adapter, Adapter.Server {
     }
 
     @Override
+    public boolean takesAnnouncedGrants() {
+        return false;
+    }
+
+    @Override
     public Server route(Key key) {
         return this;
     }

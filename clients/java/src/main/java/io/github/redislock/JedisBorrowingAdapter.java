@@ -18,6 +18,11 @@ record JedisBorrowingAdapter(UnifiedJedis jedis, JedisCommands commands)
     }
 
     @Override
+    public boolean takesAnnouncedGrants() {
+        return false;
+    }
+
+    @Override
     public Server route(Key key) {
         return this;
     }

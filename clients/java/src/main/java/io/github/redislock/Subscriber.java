@@ -6,6 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 
 /**
  * Keeps one subscription up while anybody waits, and hands each notification to the request that it
@@ -18,10 +19,10 @@ final class Subscriber {
     /** Bounds the threads that hang in connecting to a silent server. */
     private static final int MAX_CALLS = 12;
 
-    final String channel = "redis-lock:" + Protocol.randomId();
-
+    private final String plainChannel = "redis-lock:" + Protocol.randomId();
+    private final String channel;
     private final Transport transport;
-    private final Map<String, Runnable> listeners = new ConcurrentHashMap<>();
+    private final Map<String, Consumer<String>> listeners = new ConcurrentHashMap<>();
     private final Set<String> waiters = ConcurrentHashMap.newKeySet();
     private final Semaphore calls = new Semaphore(MAX_CALLS);
 
@@ -31,12 +32,23 @@ final class Subscriber {
     private long notBefore = System.nanoTime();
     private int retries;
     private int recoveries;
-    private boolean hasWarned;
+    private volatile boolean isRefused;
     private boolean isTicking;
     private volatile boolean isClosed;
 
     Subscriber(Transport transport) {
         this.transport = transport;
+        channel = transport.adapter.takesAnnouncedGrants() ? plainChannel + "+grant" : plainChannel;
+    }
+
+    /** Returns whether the last attempt to subscribe failed, so that waiters have to poll. */
+    boolean isRefused() {
+        return isRefused;
+    }
+
+    /** A waiter that polls must not opt in: it would not hear that the server has cut its place. */
+    String channelToNotify() {
+        return isRefused ? plainChannel : channel;
     }
 
     boolean isClosed() {
@@ -48,11 +60,11 @@ final class Subscriber {
     }
 
     /**
-     * Runs the task, which must not block, when a notification names the id or notifications may
-     * have been lost.
+     * Passes the listener, which must not block, each notification that names the id, and an empty
+     * one when notifications may have been lost.
      */
-    void listen(String id, Runnable wakeUp) {
-        listeners.put(id, wakeUp);
+    void listen(String id, Consumer<String> listener) {
+        listeners.put(id, listener);
     }
 
     /** Notes that the request has a place in a queue, and so needs the subscription. */
@@ -118,7 +130,7 @@ final class Subscriber {
 
     private void onSubscribed() {
         synchronized (this) {
-            hasWarned = false;
+            isRefused = false;
         }
         lastMessage = System.nanoTime();
         wakeAll();
@@ -126,9 +138,9 @@ final class Subscriber {
 
     private void onMessage(String message) {
         lastMessage = System.nanoTime();
-        Runnable listener = listeners.get(message.split(" ", 2)[0]);
+        Consumer<String> listener = listeners.get(message.split(" ", 2)[0]);
         if (listener != null) {
-            listener.run();
+            listener.accept(message);
         }
     }
 
@@ -138,8 +150,9 @@ final class Subscriber {
             return;
         }
         current = null;
-        if (!subscription.isConfirmed() && !hasWarned) {
-            hasWarned = true;
+        if (!subscription.isConfirmed() && !isRefused) {
+            isRefused = true;
+            Scheduler.after(0, this::wakeAll);
             Callbacks.run(() -> Log.polling(failure));
         }
         // A connection that is cut right after each confirmation keeps backing off.
@@ -197,6 +210,6 @@ final class Subscriber {
     }
 
     private void wakeAll() {
-        listeners.values().forEach(Runnable::run);
+        listeners.values().forEach(listener -> listener.accept(""));
     }
 }

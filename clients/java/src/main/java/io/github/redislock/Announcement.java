@@ -1,0 +1,49 @@
+package io.github.redislock;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * A notification that carries the grant.
+ *
+ * @param span for how many nanoseconds after the start of the place the server keeps the grant
+ * @param received when the notification arrived
+ */
+record Announcement(long token, long span, long received) {
+    private static final Pattern FORMAT = Pattern.compile("[^ ]+ (\\d{1,18}) (\\d{1,18})(?: |\\z)");
+    private static final long ROUNDING = TimeUnit.MILLISECONDS.toNanos(3);
+    private static final long CLAIM_DELAY = TimeUnit.MILLISECONDS.toNanos(100);
+
+    /** Returns nothing for a notification that only means "ask again". */
+    static Optional<Announcement> parse(String message) {
+        Matcher words = FORMAT.matcher(message);
+        if (!words.lookingAt()) {
+            return Optional.empty();
+        }
+        long token = Long.parseLong(words.group(1));
+        long span = Protocol.nanos(Duration.ofMillis(Long.parseLong(words.group(2))));
+        return token == 0
+                ? Optional.empty()
+                : Optional.of(new Announcement(token, span, System.nanoTime()));
+    }
+
+    /**
+     * Returns the grant, unless too little of it is left to claim it safely.
+     *
+     * @param firstSent when the id was first sent. No place is older, whereas counting from a later
+     *     request would revive an expired grant whose notification is late
+     */
+    Optional<Grant> toGrant(long firstSent, Key key, String owner, LockOptions options) {
+        long now = System.nanoTime();
+        long ttl = Protocol.nanos(options.ttl());
+        long left = Math.min(firstSent - now + span / 100 * 99 - ROUNDING, received - now + ttl);
+        if (left < Math.min(ttl, Protocol.nanos(options.keep())) / 2) {
+            return Optional.empty();
+        }
+        long claimTime = now + Math.min(CLAIM_DELAY, left / 3);
+        return Optional.of(new Grant(key, owner, token, options.ttl(), now + left, claimTime));
+    }
+}
