@@ -3,6 +3,8 @@
 import contextlib
 import itertools
 import json
+import os
+import signal
 import subprocess
 import threading
 import time
@@ -56,6 +58,18 @@ class Acquire(Request):
 
     def held(self, block=0):
         return self._driver.send("held", lock=self.id, block=block).field("held")
+
+    def extend(self, ttl):
+        return self._driver.send("extend", lock=self.id, ttl=ttl)
+
+    def export(self):
+        return self._driver.send("export", lock=self.id)
+
+    def reenter(self):
+        return self._driver.send("reenter", Acquire, lock=self.id)
+
+    def guard(self, command, keys, *args):
+        return self._driver.send("guard", lock=self.id, command=command, keys=keys, args=args)
 
     def lost(self):
         """A request that is answered when the work under this lock is told of its loss."""
@@ -119,8 +133,17 @@ class Driver:
         defaults = {"client": self._client, "host": "127.0.0.1", "prefix": "", "pool": None}
         return self.send("connect", **defaults | server.address() | options)
 
-    def acquire(self, key, ttl=30_000, wait=None, keep=None, **sharing):
-        return self.send("acquire", Acquire, key=key, ttl=ttl, wait=wait, keep=keep, **sharing)
+    def acquire(self, key, ttl=30_000, wait=None, keep=None, **options):
+        return self.send("acquire", Acquire, key=key, ttl=ttl, wait=wait, keep=keep, **options)
+
+    def try_acquire(self, key, wait=0, **options):
+        return self.acquire(key, wait=wait, **options, **{"try": True})
+
+    def resume(self, handle):
+        return self.send("resume", Acquire, handle=handle)
+
+    def run(self, key, ttl=30_000, wait=None, work=0, fail=False):
+        return self.send("run", key=key, ttl=ttl, wait=wait, work=work, fail=fail)
 
     def hold_many(self, prefix, count, ttl):
         return self.send("hold_many", ManyLocks, prefix=prefix, count=count, ttl=ttl).ok()
@@ -131,6 +154,14 @@ class Driver:
     def cpu_seconds(self):
         # What clock_getcpuclockid(3) returns on Linux. Python has no binding for it.
         return time.clock_gettime(~self.process.pid << 3 | 2)
+
+    def freeze(self):
+        """Returns when all threads have stopped."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED)
+
+    def thaw(self):
+        self.process.send_signal(signal.SIGCONT)
 
     def kill(self):
         self.process.kill()

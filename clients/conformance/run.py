@@ -97,8 +97,23 @@ def is_selected(scenario, target, options):
     return scenario.reach >= (Reach.PACKAGES if is_first else Reach.CLIENTS)
 
 
-def run_scenario(scenario, target):
-    with Trial(target) as trial:
+def select_runs(targets, options):
+    """Returns each scenario with the targets that take part in it."""
+    firsts = {}
+    for target in targets:
+        firsts.setdefault(target.version.package, target)
+    runs = []
+    for scenario in SCENARIOS:
+        selected = [target for target in targets if is_selected(scenario, target, options)]
+        if not scenario.together:
+            runs += [(scenario, [target]) for target in selected]
+        elif selected:
+            runs.append((scenario, list(firsts.values())))
+    return runs
+
+
+def run_scenario(scenario, targets):
+    with Trial(targets) as trial:
         try:
             scenario.run(trial)
         except Exception as error:
@@ -108,14 +123,16 @@ def run_scenario(scenario, target):
 
 def run_scenarios(report, runs, jobs):
     def submit(pool, load):
-        for scenario, target in runs:
+        for scenario, targets in runs:
             if scenario.load is load:
-                name = f"{target}  {scenario.name}"
-                pool.submit(report.check, name, run_scenario, scenario, target)
+                name = f"{' '.join(map(str, targets))}  {scenario.name}"
+                pool.submit(report.check, name, run_scenario, scenario, targets)
 
     with ThreadPoolExecutor(jobs) as light, ThreadPoolExecutor(max(1, jobs // 5)) as heavy:
         submit(light, Load.LIGHT)
         submit(heavy, Load.HEAVY)
+    with ThreadPoolExecutor(max(1, jobs // 3)) as few:
+        submit(few, Load.URGENT)
     with ThreadPoolExecutor(1) as alone:
         submit(alone, Load.FULL)
 
@@ -136,7 +153,7 @@ def main():
     options = parse_options()
     targets = select_targets(options)
     versions = list(dict.fromkeys(target.version for target in targets))
-    runs = [(s, target) for s in SCENARIOS for target in targets if is_selected(s, target, options)]
+    runs = select_runs(targets, options)
     for word in options.only or []:
         if not any(word in scenario.name for scenario, _ in runs):
             sys.exit(f"no scenario of these clients has {word!r} in its name")

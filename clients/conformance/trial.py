@@ -16,11 +16,12 @@ STARTING = threading.Semaphore(len(os.sched_getaffinity(0)))
 
 
 class Trial(contextlib.ExitStack):
-    """One scenario with one target."""
+    """One scenario with one target, or with one of each package."""
 
-    def __init__(self, target):
+    def __init__(self, targets):
         super().__init__()
-        self.target = target
+        self.target = targets[0]
+        self.targets = targets
         self._numbers = itertools.count()
         self._home = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="conformance-")))
         self._log = self.enter_context((self._home / "drivers.log").open("a"))
@@ -38,14 +39,14 @@ class Trial(contextlib.ExitStack):
         self.callback(proxy.stop)
         return proxy
 
-    def unconnected_driver(self):
-        driver = Driver(self.target, self._log)
+    def unconnected_driver(self, target=None):
+        driver = Driver(target or self.target, self._log)
         self.callback(driver.kill)
         return driver
 
-    def driver(self, server, **options):
+    def driver(self, server, target=None, **options):
         with STARTING:
-            driver = self.unconnected_driver()
+            driver = self.unconnected_driver(target)
             driver.connect(server, **options).ok()
         return driver
 

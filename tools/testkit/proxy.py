@@ -2,6 +2,7 @@
 
 import contextlib
 import queue
+import re
 import socket
 import threading
 import time
@@ -9,9 +10,33 @@ from collections.abc import Callable
 from typing import Any
 
 from .server import Server
+from .waits import TIMEOUT_S
 
 # Data and when it is due. Empty data stands for the end of the stream.
 Chunks = queue.SimpleQueue[tuple[bytes, float]]
+
+
+class Stall:
+    """Holds back the first data that matches, and what follows it in that direction."""
+
+    def __init__(self, pattern: bytes) -> None:
+        self._pattern = re.compile(pattern, re.IGNORECASE)
+        self._once = threading.Lock()
+        self._begun = threading.Event()
+        self._ended = threading.Event()
+
+    def wait(self) -> None:
+        """Waits until data is being held back."""
+        if not self._begun.wait(TIMEOUT_S):
+            raise TimeoutError(f"no data matched {self._pattern.pattern!r}")
+
+    def end(self) -> None:
+        self._ended.set()
+
+    def apply(self, data: bytes) -> None:
+        if self._pattern.search(data) and self._once.acquire(blocking=False):
+            self._begun.set()
+            self._ended.wait()
 
 
 class Proxy:
@@ -24,6 +49,7 @@ class Proxy:
         self._flowing.set()
         self._sockets: set[socket.socket] = set()
         self._recording: bytearray | None = None
+        self._stalls: list[Stall] = []
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
         self.port: int = self._listener.getsockname()[1]
         self._acceptor = spawn(self._accept)
@@ -37,6 +63,11 @@ class Proxy:
 
     def thaw(self) -> None:
         self._flowing.set()
+
+    def stall(self, pattern: bytes) -> Stall:
+        """Holds back one request or reply, while other connections go on."""
+        self._stalls.append(Stall(pattern))
+        return self._stalls[-1]
 
     def record(self) -> bytearray:
         """Returns a buffer that gets all data from now on as it is read, in both directions."""
@@ -54,6 +85,8 @@ class Proxy:
         self._acceptor.join()
         self.cut()
         self.thaw()
+        for stall in self._stalls:
+            stall.end()
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
@@ -92,6 +125,8 @@ class Proxy:
                 self._flowing.wait()
                 if not data:
                     break
+                for stall in self._stalls:
+                    stall.apply(data)
                 target.sendall(data)
         shut_down(target)
 

@@ -1,16 +1,9 @@
 """Rule 4: an error carries its real cause."""
 
-import re
-
 from testkit import TlsServer
 
 from .registry import Reach, scenario
-from .steps import GRACE_S, warm_driver, within
-
-
-def assert_cause(request, pattern):
-    assert request.error() == "other", request.answer()
-    assert re.search(pattern, request.field("text"), re.IGNORECASE), request.answer()
+from .steps import GRACE_S, assert_cause, warm_driver, within
 
 
 def first_failure(trial, server, wait_ms, **options):

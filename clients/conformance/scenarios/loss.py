@@ -1,7 +1,6 @@
 """Rule 2: a loss reaches the work, and only the work."""
 
 import re
-import signal
 import time
 from concurrent.futures import wait
 
@@ -62,11 +61,11 @@ def lost_stays_lost_after_a_pause_of_the_process(trial):
     driver = trial.driver(server)
     lock = hold(driver, "k", ttl=3000)
     told = lock.lost()
-    driver.process.send_signal(signal.SIGSTOP)
+    driver.freeze()
     owner = server.lock("k")["owners"][0].decode()
     assert server.call("LOCK.RENEW", "k", owner, FOR_EVER_MS) == 1
     time.sleep(3.1)
-    driver.process.send_signal(signal.SIGCONT)
+    driver.thaw()
     assert not lock.held()
     assert told.field("lost")
     assert not lock.held(block=300)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 class Load(enum.Enum):
     LIGHT = "mostly waits"
     HEAVY = "keeps a core busy for seconds, so few run at once"
+    URGENT = "needs the driver to react within a second, so it runs after the crowd"
     FULL = "runs alone, and only on the newest versions"
 
 
@@ -31,6 +32,8 @@ class Scenario:
     unless: str | None = None
     reach: Reach = Reach.CLIENTS
     load: Load = Load.LIGHT
+    # Runs once, with drivers of all selected packages.
+    together: bool = False
 
     @property
     def name(self):

@@ -1,6 +1,7 @@
 """Constants and steps that scenarios share."""
 
 import re
+import time
 from concurrent.futures import as_completed, wait
 
 from testkit import TIMEOUT_S, wait_until
@@ -15,6 +16,9 @@ SUBSCRIBER_IDLE_S = 10
 
 # What a loaded machine may add to a time limit.
 SLACK_S = 2
+
+# The server rounds, and reads another clock than the runner.
+CLOCK_ERROR_MS = 50
 
 # Twice what the largest pool has by default, that of redis-py.
 CROWD = 200
@@ -72,6 +76,19 @@ def queue_up(server, driver, key, count, prefix="", **options):
     return requests
 
 
+def subscribed_driver(trial, server, link=None):
+    """A driver whose subscription is confirmed and stays. The server needs ANY_KEEP."""
+    driver = trial.driver(link or server)
+    occupy(server, "parked")
+    first, _ = queue_up(server, driver, "parked", 2, ttl=FOR_EVER_MS, keep=FOR_EVER_MS)
+    wait_until("the package subscribes", lambda: subscribers(server))
+    vacate(server, "parked")
+    first.token()
+    # An extension replaces the claim, so no request for this lock follows.
+    first.extend(FOR_EVER_MS).ok()
+    return driver
+
+
 def pass_on(requests):
     """Releases each lock as soon as it is granted."""
     releases = []
@@ -97,6 +114,26 @@ def within(seconds, request):
     """Fails unless the request is answered within a time limit that the rules promise."""
     assert wait([request], seconds + SLACK_S).done, f"no answer within {seconds} + {SLACK_S} s"
     return request
+
+
+def assert_cause(request, pattern):
+    assert request.error() == "other", request.answer()
+    assert re.search(pattern, request.field("text"), re.IGNORECASE), request.answer()
+
+
+def owner_of(server, key):
+    return server.lock(key)["owners"][0].decode()
+
+
+def sleep_until(moment):
+    time.sleep(max(0, moment - time.monotonic()))
+
+
+def assert_lasts(server, key, since, ms):
+    """Fails if the server frees the lock sooner than `ms` after a moment."""
+    left = server.lock(key)["ttl"]
+    passed = (time.monotonic() - since) * 1000
+    assert passed + left >= ms - CLOCK_ERROR_MS, f"{left} ms are left after {passed:.0f} of {ms}"
 
 
 def calls(server, command):

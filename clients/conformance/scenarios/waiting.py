@@ -4,7 +4,7 @@ import socket
 
 from testkit import Cluster, wait_until
 
-from .registry import Reach, scenario
+from .registry import Load, Reach, scenario
 from .steps import (
     ANY_KEEP,
     CROWD,
@@ -21,13 +21,13 @@ from .steps import (
 )
 
 
-@scenario()
+@scenario(load=Load.URGENT)
 def two_commands_when_nobody_waits(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
     server.call("CONFIG", "RESETSTAT")
-    for _ in range(20):
-        assert hold(driver, "k").release()
+    for options in ({}, {"renew": False}, {"handle": True}, {"reentrant": True}, {"try": True}) * 4:
+        assert hold(driver, "k", wait=LONG_MS, **options).release()
     seen = {
         name.removeprefix("cmdstat_").lower(): fields.split(",")[0]
         for name, fields in server.info("commandstats").items()
@@ -98,8 +98,9 @@ def queue_is_full(trial):
     assert driver.acquire("k").error() == "queue-full"
 
 
-@scenario()
+@scenario(load=Load.FULL, reach=Reach.NONE)
 def all_connections_killed(trial):
+    """The whole crowd has one second to ask again, for which it needs the machine."""
     server = trial.server()
     driver = trial.driver(server)
     lock = hold(driver, "k")

@@ -1,0 +1,71 @@
+"""Guarded writes."""
+
+from testkit import Cluster
+
+from .registry import Reach, scenario
+from .steps import ATTEMPT_TIMEOUT_S, assert_cause, calls, hold, warm_driver, within
+
+
+def prefix_of(trial):
+    return "shop:" if "prefix" in trial.target.traits else ""
+
+
+@scenario()
+def write_runs_only_under_the_lock(trial):
+    server = trial.server()
+    prefix = prefix_of(trial)
+    lock = hold(trial.driver(server, prefix=prefix), "k")
+    told = lock.lost()
+    assert lock.guard("INCRBY", ["n"], "5").field("reply") == 5
+    assert lock.guard("COPY", ["n", "copy"]).field("reply") == 1
+    assert_cause(lock.guard("LPUSH", ["n"], "x"), "WRONGTYPE|wrong kind")
+    assert "not loaded" not in lock.guard("NOSUCH", ["n"]).field("text")
+    assert lock.held()
+    server.call("DEL", prefix + "k")
+    assert lock.guard("INCR", ["n"]).error() == "lost"
+    assert not lock.held()
+    assert within(0, told).field("lost")
+    sent = calls(server, "LOCK.GUARD")
+    assert lock.guard("INCR", ["n"]).error() == "lost"
+    assert calls(server, "LOCK.GUARD") == sent
+    assert server.call("MGET", prefix + "n", prefix + "copy") == [b"5", b"5"]
+
+
+@scenario(needs="cluster")
+def write_follows_its_slot(trial):
+    cluster = trial.start(Cluster)
+    prefix = prefix_of(trial)
+    driver = trial.driver(cluster, prefix=prefix)
+    for key in ("{a}", "{b}", "{c}"):
+        lock = hold(driver, key)
+        assert lock.guard("INCR", [f"{key}n"]).field("reply") == 1
+        assert driver.send("inspect", key=key).field("locked")
+    cluster.move(key)
+    assert lock.guard("INCR", [f"{key}n"]).field("reply") == 2
+    assert cluster.owner_of(key).call("GET", f"{prefix}{key}n") == b"2"
+    assert_cause(lock.guard("INCR", ["{a}n"]), "slot")
+    assert lock.release()
+
+
+def loses_the_reply(trial, fault):
+    server = trial.server()
+    proxy = trial.proxy(server)
+    lock = hold(warm_driver(trial, proxy), "k")
+    stall = proxy.stall(b":4711\r\n")
+    write = lock.guard("INCRBY", ["n"], "4711")
+    stall.wait()
+    fault(proxy)
+    assert within(ATTEMPT_TIMEOUT_S, write).error() == "other", write.answer()
+    stall.end()
+    assert lock.release()
+    assert server.call("GET", "n") == b"4711", "the write was sent again"
+
+
+@scenario(unless="resends")
+def write_is_not_repeated_after_a_cut(trial):
+    loses_the_reply(trial, lambda proxy: proxy.cut())
+
+
+@scenario(reach=Reach.PACKAGES)
+def write_is_not_repeated_after_a_timeout(trial):
+    loses_the_reply(trial, lambda _proxy: None)

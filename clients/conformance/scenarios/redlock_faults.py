@@ -1,0 +1,208 @@
+"""Coordinators and nodes that fail, and replies that are late or lost."""
+
+import itertools
+import statistics
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+
+from quorum import Quorum, blocked
+from testkit import wait_until
+
+from .registry import Load, Reach, scenario
+from .steps import (
+    FOR_EVER_MS,
+    GRACE_S,
+    assert_cause,
+    hold,
+    pass_on,
+    sleep_until,
+    warm_driver,
+    within,
+)
+
+GRANT = rb"^\*2\r\n:\d{16}\r\n:"
+
+CLIENTS_PER_PACKAGE = 20
+TTL_S = 4
+
+
+def moves_on(trial, fault):
+    quorum = Quorum(trial)
+    driver = warm_driver(trial, quorum)
+    lock = hold(driver, "k", ttl=9000)
+    requests = [driver.acquire("k") for _ in range(3)]
+    assert driver.acquire("k", wait=300).error() == "busy"
+    fault(quorum.first)
+    node = quorum.nodes[0]
+    end = node.call("PEXPIRETIME", "k")
+    wait_until("the lease changes", lambda: node.call("PEXPIRETIME", "k") != end)
+    wait_until("the head waits at the next coordinator", lambda: blocked(quorum.second))
+    assert lock.release()
+    pass_on(requests)
+
+
+@scenario(reach=Reach.NONE)
+def dead_coordinator(trial):
+    moves_on(trial, lambda coordinator: coordinator.crash())
+
+
+@scenario()
+def silent_coordinator(trial):
+    moves_on(trial, lambda coordinator: coordinator.freeze())
+
+
+@scenario(reach=Reach.PACKAGES)
+def coordinator_without_nodes(trial):
+    quorum = Quorum(trial)
+    links = [trial.proxy(node) for node in quorum.nodes]
+    addresses = ",".join(f"127.0.0.1:{link.port}" for link in links)
+    quorum.first.call("CONFIG", "SET", "quorum.nodes", addresses)
+    driver = warm_driver(trial, quorum)
+    quorum.occupy("k")
+    request = driver.acquire("k")
+    assert driver.acquire("k", wait=300).error() == "busy"
+    for link in links:
+        link.stop()
+    quorum.vacate("k")
+    pass_on([request])
+    for node in quorum.nodes[:2]:
+        node.crash()
+    assert_cause(within(1 + GRACE_S, driver.acquire("k", wait=1000)), "NOQUORUM|nodes agreed")
+
+
+def behind_a_proxy(trial):
+    quorum = Quorum(trial)
+    proxy = trial.proxy(quorum.first)
+    # Whichever coordinator the package has moved to, its replies pass here.
+    quorum.entries = [proxy, proxy]
+    return quorum, proxy, warm_driver(trial, quorum)
+
+
+def stalled_grant(quorum, proxy, driver, ttl):
+    """Returns an acquire that waited and was granted, and the stall of that reply."""
+    quorum.occupy("k")
+    sent = proxy.record()
+    request = driver.acquire("k", ttl=ttl)
+    wait_until("it waits", lambda: b"BLOCK" in sent)
+    stall = proxy.stall(GRANT)
+    quorum.vacate("k")
+    stall.wait()
+    return request, stall
+
+
+@scenario()
+def lost_reply_leaves_no_lock(trial):
+    """The request could not succeed if the lock of its first attempt were left."""
+    quorum, proxy, driver = behind_a_proxy(trial)
+    stall = proxy.stall(GRANT)
+    request = driver.acquire("k", ttl=FOR_EVER_MS)
+    stall.wait()
+    proxy.cut()
+    pass_on([request])
+
+    request, _ = stalled_grant(quorum, proxy, driver, FOR_EVER_MS)
+    proxy.cut()
+    pass_on([request])
+
+    request, _ = stalled_grant(quorum, proxy, driver, FOR_EVER_MS)
+    request.withdraw()
+    if "token" in request.answer():
+        assert request.release()
+    quorum.wait_until_empty()
+
+
+@scenario(reach=Reach.PACKAGES)
+def only_the_blocked_connection_is_silent(trial):
+    request, _ = stalled_grant(*behind_a_proxy(trial), FOR_EVER_MS)
+    pass_on([request])
+
+
+@scenario(reach=Reach.PACKAGES)
+def reply_arrives_after_its_validity(trial):
+    quorum, proxy, driver = behind_a_proxy(trial)
+    request, stall = stalled_grant(quorum, proxy, driver, 3000)
+    driver.freeze()
+    quorum.occupy("k")
+    stall.end()
+    driver.thaw()
+    assert not wait([request], 1).done, f"while the runner holds the lock: {request.answer()}"
+    quorum.vacate("k")
+    request.token()
+
+
+class Counter:
+    """Clients read and write a number under the lock, so that an overlap loses an increment."""
+
+    def __init__(self):
+        self.value = 0
+        self.tokens = []
+        self.times = []
+        self.clients = []
+        self.stopped = threading.Event()
+
+    def increment(self, driver, client):
+        while not self.stopped.is_set():
+            lock = hold(driver, "counter", ttl=TTL_S * 1000)
+            value = self.value
+            self.tokens.append(lock.token())
+            self.times.append(time.monotonic())
+            self.clients.append(client)
+            time.sleep(0.002)
+            self.value = value + 1
+            lock.release()
+
+    def wait_for_a_turn_of_each(self, workers):
+        start = len(self.clients)
+
+        def all_had_one():
+            for ended in wait(workers, 0).done:
+                ended.result()
+            return len(set(self.clients[start:])) == len(workers)
+
+        wait_until("every client has had the lock", all_had_one)
+
+
+def hold_on(quorum, nodes, driver, key):
+    """Takes a lock that exactly these nodes have."""
+    for node in set(quorum.nodes) - set(nodes):
+        node.call("SET", key, "taken")
+    lock = hold(driver, key, ttl=TTL_S * 1000)
+    wait_until("they have it", lambda: all(n.lock(key)["token"] == lock.token() for n in nodes))
+    return lock
+
+
+@scenario(together=True, load=Load.FULL)
+def two_of_five_nodes_and_the_coordinator_are_killed(trial):
+    # Entered first, so that a failure ends the drivers before it waits for their clients.
+    pool = trial.enter_context(ThreadPoolExecutor(CLIENTS_PER_PACKAGE * len(trial.targets)))
+    quorum = Quorum(trial, nodes=5, settings=())
+    drivers = [warm_driver(trial, quorum, target=target) for target in trial.targets]
+    kept = [hold_on(quorum, quorum.nodes, d, f"kept{n}") for n, d in enumerate(drivers)]
+    doomed = [hold_on(quorum, quorum.nodes[:3], d, f"doomed{n}") for n, d in enumerate(drivers)]
+    notices = [lock.lost() for lock in doomed]
+    counter = Counter()
+    clients = enumerate(drivers * CLIENTS_PER_PACKAGE)
+    workers = [pool.submit(counter.increment, driver, number) for number, driver in clients]
+    counter.wait_for_a_turn_of_each(workers)
+
+    for server in (quorum.first, *quorum.nodes[:2]):
+        server.crash()
+    killed = time.monotonic()
+    counter.wait_for_a_turn_of_each(workers)
+    counter.stopped.set()
+    for worker in workers:
+        worker.result()
+    sleep_until(killed + TTL_S)
+    assert not any(lock.held() for lock in doomed)
+    assert all(within(0, notice).field("lost") for notice in notices)
+    assert all(lock.release() for lock in kept), "a lock on a live majority was lost"
+
+    assert counter.value == len(counter.tokens), "two clients were inside"
+    assert all(earlier < later for earlier, later in itertools.pairwise(counter.tokens))
+    gaps = [later - earlier for earlier, later in itertools.pairwise(counter.times)]
+    assert max(gaps) <= TTL_S + 2, f"no grant for {max(gaps):.1f} s"
+    print(
+        f"       {len(workers)} clients, {counter.value} grants; between two: "
+        f"median {statistics.median(gaps) * 1000:.0f} ms, longest {max(gaps) * 1000:.0f} ms"
+    )
