@@ -173,7 +173,7 @@ impl Server {
     }
 
     /// Whether it is a cluster by itself.
-    pub(super) fn is_whole_cluster(&self) -> bool {
+    pub fn is_whole_cluster(&self) -> bool {
         self.home.role == Role::Cluster
     }
 
