@@ -61,15 +61,18 @@ fn integer(bytes: &[u8]) -> Option<i64> {
     if bytes != b"0" && !matches!(digits.first(), Some(b'1'..=b'9')) {
         return None;
     }
-    // The lowest number has no positive counterpart, so the sum is kept negative.
-    let negated = digits.iter().try_fold(0_i64, |sum, byte| {
-        let digit = byte.checked_sub(b'0').filter(|digit| *digit <= 9)?;
-        sum.checked_mul(10)?.checked_sub(digit.into())
+    // Nineteen digits cannot overflow 64 bits, which saves two checks for each digit of a token.
+    if digits.len() > 19 {
+        return None;
+    }
+    let magnitude = digits.iter().try_fold(0_u64, |sum, byte| {
+        byte.is_ascii_digit()
+            .then(|| sum * 10 + u64::from(byte - b'0'))
     })?;
     if digits.len() < bytes.len() {
-        Some(negated)
+        0_i64.checked_sub_unsigned(magnitude)
     } else {
-        negated.checked_neg()
+        magnitude.try_into().ok()
     }
 }
 
@@ -179,6 +182,17 @@ pub enum Word {
 }
 
 impl Word {
+    fn is(self, arg: &[u8]) -> bool {
+        // All words are capital letters, and a small letter differs from its capital in this bit alone.
+        const CASE_BIT: u8 = 0x20;
+        let text = self.text().as_bytes();
+        arg.len() == text.len()
+            && arg
+                .iter()
+                .zip(text)
+                .all(|(byte, letter)| byte & !CASE_BIT == *letter)
+    }
+
     fn text(self) -> &'static str {
         match self {
             Self::Block => "BLOCK",
@@ -220,7 +234,7 @@ impl<'a> Options<'a> {
             let arg: &[u8] = arg.into();
             let word = allowed
                 .iter()
-                .find(|word| arg.eq_ignore_ascii_case(word.text().as_bytes()))
+                .find(|word| word.is(arg))
                 .ok_or_else(|| Error::UnknownOption(Printable::new(arg)))?;
             let mut value = || {
                 args.next()
@@ -392,6 +406,8 @@ mod tests {
             "1e3",
             "0x1",
             "9223372036854775808",
+            "-9223372036854775809",
+            "18446744073709551617",
             "\u{661}",
         ] {
             assert_eq!(integer(bad.as_bytes()), None, "{bad}");
