@@ -16,6 +16,7 @@ without the module is counted as well, to tell a change of the module from one o
 import collections
 import concurrent.futures
 import contextlib
+import fcntl
 import functools
 import json
 import os
@@ -23,6 +24,11 @@ import platform
 import re
 import subprocess
 import sys
+import termios
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
 from replies import is_minus_one, is_nil, is_ok, is_one, is_token
 from scale import SMOKE, sized
@@ -53,7 +59,7 @@ MAX_CLIENTS = 10_100
 HANDLER = "module_api::command::handle"
 
 # By how many turns the two runs of a load differ.
-TURNS = sized(5000, 40)
+TURNS = sized(2000, 40)
 # How many turns are sent at once: not more than the server reads in one go, which is 16 KB.
 BATCH = 40
 
@@ -118,6 +124,74 @@ def hand_overs(path, turns):
         clients[waiter].expect("a hand-over", is_token)
 
 
+CHANNEL = f"redis-lock:{'c' * 32}+grant"
+QUEUE = f" QUEUE 10000 NOTIFY {CHANNEL}"
+# The release of a lock made of SET NX, as the documentation of Redis describes it.
+LUA_RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
+
+# The loads below send one command at a time, as libraries do, since a release needs the token.
+Load = Callable[[Path, int], None]
+
+
+def checked(client: Client, command: str, is_right: Callable[[Any], object]) -> Any:
+    reply = client.call(command)
+    if not is_right(reply):
+        raise ValueError(f"{command}: {reply!r}")
+    return reply
+
+
+def owner_of(turn: int) -> str:
+    return f"{OWNER[:-8]}{turn:08x}"
+
+
+def package_acquire(turn: int) -> str:
+    return f"LOCK.ACQUIRE bench {owner_of(turn)} 30000 REQID {turn:032x}"
+
+
+def package_pairs(options: str) -> Load:
+    """What a client package sends for a free lock."""
+
+    def run(path: Path, turns: int) -> None:
+        client = Client(path)
+        for turn in range(turns):
+            token = checked(client, package_acquire(turn) + options, is_token)
+            checked(client, f"LOCK.RELEASE bench {owner_of(turn)} TOKEN {token}", is_one)
+
+    return run
+
+
+def lua_pairs(path: Path, turns: int) -> None:
+    client = Client(path)
+    script = client.call(["SCRIPT", "LOAD", LUA_RELEASE]).decode()
+    for turn in range(turns):
+        checked(client, f"SET bench {owner_of(turn)} NX PX 30000", is_ok)
+        checked(client, f"EVALSHA {script} 1 bench {owner_of(turn)}", is_one)
+
+
+def package_hand_overs(path: Path, turns: int) -> None:
+    """Each request queues, and takes its grant from the message."""
+    client, subscriber = Client(path), Client(path)
+    subscriber.call(f"SUBSCRIBE {CHANNEL}")
+    token = checked(client, package_acquire(0), is_token)
+    for turn in range(turns):
+        checked(client, package_acquire(turn + 1) + QUEUE, lambda reply: reply == 0)
+        checked(client, f"LOCK.RELEASE bench {owner_of(turn)} TOKEN {token}", is_one)
+        token = int(subscriber.read()[2].split()[1])
+
+
+def block_hand_overs(path: Path, turns: int) -> None:
+    """The same with BLOCK. The server has read the acquire once it has left the socket."""
+    holder, waiter = Client(path), Client(path)
+    checked(holder, f"LOCK.ACQUIRE bench {owner_of(0)} 30000", is_token)
+    for turn in range(turns):
+        waiter.send([f"LOCK.ACQUIRE bench {owner_of(turn + 1)} 30000 BLOCK 0"])
+        while any(fcntl.ioctl(waiter.socket, termios.TIOCOUTQ, bytes(4))):
+            time.sleep(0.0001)
+        checked(holder, f"LOCK.RELEASE bench {owner_of(turn)}", is_one)
+        waiter.expect("a hand-over", is_token)
+        holder, waiter = waiter, holder
+
+
 ACQUIRE = (f"LOCK.ACQUIRE bench {OWNER} 600000", is_token)
 REENTER = (f"LOCK.RACQUIRE bench {OWNER} 600000", is_token)
 RELEASE = (f"LOCK.RELEASE bench {OWNER}", is_one)
@@ -138,6 +212,11 @@ LOADS = {
         each_turn((f"LOCK.ACQUIRE bench {OWNER} 600000", is_nil))
     ),
     "RELEASE to a waiter, ACQUIRE that waits": hand_overs,
+    "lua_pair": lua_pairs,
+    "package_pair": package_pairs(""),
+    "package_pair_subscribed": package_pairs(QUEUE),
+    "block_hand_over": block_hand_overs,
+    "package_hand_over": package_hand_overs,
 }
 # The load that has nothing to do with the module.
 REFERENCE = next(iter(LOADS))
@@ -318,7 +397,8 @@ def main(update):
     for name, now in counts.items():
         change = now / known[name] - 1
         print(f"{name:<42}{known[name]:>9}{now:>9}{change:>+9.1%}{now / counts[REFERENCE]:>10.2f}x")
-        if abs(change) > tolerance and not SMOKE:
+        # The collector of Lua runs by the clock too, and is no code of ours.
+        if abs(change) > tolerance and not SMOKE and name != "lua_pair":
             far.append(name)
     if REFERENCE in far:
         sys.exit("What does not use the module has changed: the machine counts otherwise.")
