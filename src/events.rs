@@ -20,17 +20,22 @@ pub(crate) struct Listening {
     clients: Subscription,
     /// Each key that goes away or is written over. The server tells of it only from 7.2 on.
     changes: Subscription,
+    /// Each turn of the event loop.
+    sleeps: Subscription,
     /// Whether the module hears of locks by the events of keys that the server has for modules alone.
     pub(crate) has_event_db_bug: bool,
 }
 
 /// What the module has a use for.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Needs {
     /// It matters if somebody else changes the key of a lock.
     pub(crate) changes: bool,
-    /// Holds are watched for connections.
+    /// Holds or places depend on connections.
     pub(crate) clients: bool,
+    /// Messages wait for the append-only file.
+    pub(crate) sleeps: bool,
     /// Locks can be evicted.
     pub(crate) evictions: bool,
 }
@@ -41,6 +46,7 @@ impl Default for Listening {
             locks: Subscription::new(&LOCKS),
             clients: Subscription::new(&[Topic::Clients]),
             changes: Subscription::new(&[Topic::Keys]),
+            sleeps: Subscription::new(&[Topic::EventLoop]),
             has_event_db_bug: false,
         }
     }
@@ -134,12 +140,13 @@ impl Listening {
     }
 
     /// All that the module does not always listen to, and whether there is a use for it.
-    fn all(&mut self, needs: Needs) -> [(&mut Subscription, bool); 3] {
+    fn all(&mut self, needs: Needs) -> [(&mut Subscription, bool); 4] {
         let needs_changes = needs.evictions || needs.changes && self.has_event_db_bug;
         [
             (&mut self.locks, needs.changes),
             (&mut self.clients, needs.clients),
             (&mut self.changes, needs_changes),
+            (&mut self.sleeps, needs.sleeps),
         ]
     }
 }

@@ -57,6 +57,7 @@ impl Module for Locks {
         let calls = self.node.next_due().map(SteadyMillis::as_micros);
         let marker = self.marker_due().map(SteadyMillis::as_micros);
         let wakeup = self.engine.next_wakeup().and_at(calls).and_at(marker);
+        let wakeup = wakeup.and_at(self.engine.announcements.next_due());
         Wakeup {
             at_once: wakeup.at_once || self.has_idle_subscriptions || self.node.has_calls(),
             wall: wakeup.expiry.map(|at| at.0),
@@ -99,9 +100,16 @@ impl Module for Locks {
             Event::BecamePrimary => self.begin_quiet(ctx, 0),
             Event::ClientGone(id) => {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
+                let orphans = &mut self.engine.waits.orphans;
+                orphans.connection_closed(ClientId(id), steady_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
-            Event::BeforeSleep | Event::ModuleLoaded => return false,
+            // The server writes the append-only file before it sleeps, and runs timers afterwards.
+            Event::BeforeSleep => {
+                self.engine.announcements.mark_stored();
+                return false;
+            }
+            Event::ModuleLoaded => return false,
             Event::SettingsChanged => {
                 self.settings_changed(ctx);
                 self.write_markers(ctx);
@@ -159,6 +167,10 @@ impl Locks {
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
         // A write during a pause would break the promise that the server is giving to its replicas. Leases run on.
         let mut keys = if ctx.is_paused() {
+            self.engine
+                .waits
+                .orphans
+                .writes_paused(now.steady.as_millis());
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)
@@ -193,6 +205,12 @@ impl Locks {
     /// until then.
     fn on_cron(&mut self, ctx: Context<'_>) {
         let now = clocks();
+        if ctx.is_paused() {
+            self.engine
+                .waits
+                .orphans
+                .writes_paused(now.steady.as_millis());
+        }
         self.engine.give_back(now);
         self.node.give_back(now, SLICE);
         self.deprecated.warn_of_missing_coordinator(ctx);
@@ -277,7 +295,8 @@ impl Locks {
     fn needs(&self) -> Needs {
         Needs {
             changes: self.minds_keys(),
-            clients: !self.engine.watches.is_empty(),
+            clients: !self.engine.watches.is_empty() || self.engine.waits.orphans.are_possible(),
+            sleeps: !self.engine.announcements.is_empty(),
             evictions: self.eviction.is_possible(),
         }
     }

@@ -34,6 +34,10 @@ impl Caller for Asker<'_> {
         self.ctx.with_user(look)
     }
 
+    fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool {
+        self.ctx.may_publish(user, channel)
+    }
+
     fn may_block(&self) -> bool {
         self.ctx.may_block()
     }

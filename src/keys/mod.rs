@@ -242,8 +242,12 @@ impl Keyspace for Keys<'_> {
         self.ctx.log(&line);
     }
 
-    fn publish(&mut self, channel: &[u8], request: RequestId<'_>) {
-        self.ctx.publish_later(channel, request.bytes());
+    fn has_append_only_file(&self) -> bool {
+        self.ctx.has_aof()
+    }
+
+    fn publish(&mut self, channel: &[u8], message: &[u8]) {
+        self.ctx.publish_later(channel, message);
     }
 
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool {

@@ -94,8 +94,11 @@ pub trait Keyspace {
     /// Tells those who listen what happened to a lock.
     fn notify(&mut self, lock: Lock<'_>, event: LockEvent);
 
-    /// Publishes the id of a request whose client should ask again: it was granted, or its place is gone.
-    fn publish(&mut self, channel: &[u8], request: RequestId<'_>);
+    /// Publishes the id of a request whose client should ask again, or [its grant](crate::announcements).
+    fn publish(&mut self, channel: &[u8], message: &[u8]);
+
+    /// Whether replies wait until what was written is in a file.
+    fn has_append_only_file(&self) -> bool;
 
     /// Whether the server accepts writes for a lock now.
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool;

@@ -7,6 +7,7 @@
     reason = "a field whose name and type say it all needs no comment"
 )]
 
+pub mod announcements;
 mod deadlock;
 pub mod delivery;
 pub mod engine;

@@ -38,6 +38,7 @@ pub struct Memory {
     pub published: Vec<(Vec<u8>, Vec<u8>)>,
     pub disconnected: Vec<ClientId>,
     pub refuses_writes: bool,
+    pub has_append_only_file: bool,
     /// Whether no user has a right to any lock.
     pub permits_nobody: bool,
     /// The highest token that each lock was granted under. It outlives the lock.
@@ -199,8 +200,12 @@ impl Keyspace for Memory {
         self.events.push(event);
     }
 
-    fn publish(&mut self, channel: &[u8], request: RequestId<'_>) {
-        let message = (channel.to_vec(), request.bytes().to_vec());
+    fn has_append_only_file(&self) -> bool {
+        self.has_append_only_file
+    }
+
+    fn publish(&mut self, channel: &[u8], message: &[u8]) {
+        let message = (channel.to_vec(), message.to_vec());
         self.published.push(message);
     }
 

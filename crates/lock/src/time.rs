@@ -26,7 +26,7 @@ impl UnixMicros {
 
 /// A moment on the monotonic clock, in milliseconds since an arbitrary start. Waits are measured by
 /// it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SteadyMillis(pub u64);
 
 impl SteadyMillis {

@@ -2,7 +2,8 @@
 //!
 //! Such a grant has a provisional lease: what is left of the place's keep time, capped by the longest ttl. The first
 //! claim replaces it by the ttl of the request. That may shorten it, which is safe only while no client was told of
-//! the lease. So a renewal, a re-entry or a release removes the entry.
+//! the lease. So a renewal, a re-entry or a release removes the entry. An [announced](crate::announcements) lease is
+//! capped by the ttl of its request, and never shortened.
 //!
 //! A capped lease can expire before a polling client asks again. Its place then keeps its [`Rank`] here, outside of
 //! the queue, until the keep time ends.
@@ -31,6 +32,7 @@ pub(crate) struct PlaceId(u64);
 /// One unclaimed grant.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Provisional {
+    /// `None` if it was announced.
     pub(crate) lease: Option<Deadline>,
     /// When the keep time ends.
     pub(crate) until: SteadyMillis,
@@ -90,7 +92,7 @@ impl Unclaimed {
         now: SteadyMillis,
     ) -> bool {
         self.remove(token)
-            .is_some_and(|grant| now < grant.until && grant.lease == lease)
+            .is_some_and(|grant| now < grant.until && lease.is_some() && grant.lease == lease)
     }
 
     /// Returns the rank that a place kept, once.

@@ -69,19 +69,17 @@ impl Context<'_> {
         })
     }
 
-    /// Whether the user whose command this is may publish to a channel.
-    pub fn may_publish(self, channel: &[u8]) -> bool {
+    /// Whether an ACL user may publish to a channel.
+    pub fn may_publish(self, user: &[u8], channel: &[u8]) -> bool {
         let flags = raw::REDISMODULE_CMD_CHANNEL_PUBLISH;
         let channel = OwnedStr::new(channel);
-        self.with_user(|user| {
-            // SAFETY: as above.
-            with_acl_user(user, |user| unsafe {
-                api!(RedisModule_ACLCheckChannelPermissions(
-                    user,
-                    channel.as_str().as_raw(),
-                    flags.cast_signed()
-                ))
-            })
+        // SAFETY: as above.
+        with_acl_user(user, |user| unsafe {
+            api!(RedisModule_ACLCheckChannelPermissions(
+                user,
+                channel.as_str().as_raw(),
+                flags.cast_signed()
+            ))
         })
     }
 }

@@ -103,6 +103,11 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_CLUSTER)
     }
 
+    /// Whether the server writes an append-only file.
+    pub fn has_aof(self) -> bool {
+        self.has_flag(raw::REDISMODULE_CTX_FLAGS_AOF)
+    }
+
     /// Whether the server may evict keys to free memory.
     pub fn may_evict(self) -> bool {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_EVICT)

@@ -4,6 +4,7 @@ mod blocking;
 mod claims;
 mod deadlock;
 mod disconnects;
+mod grant_messages;
 mod kept_places;
 mod shared;
 mod wakeups;

@@ -27,6 +27,9 @@ impl<C: Client> Engine<C> {
         if request.watch {
             self.check_watches(asked.ttl, &[lock], caller)?;
         }
+        if !self.waits.orphans.is_empty() && matches!(request.wait, Wait::Keep { .. }) {
+            self.adopt(lock, &asked, caller);
+        }
         self.catch_up(keys, lock, now);
         if let Some(id) = asked.request {
             match self.replays.acquire(lock, owner, id) {

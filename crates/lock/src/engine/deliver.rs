@@ -1,12 +1,13 @@
 //! Telling waiters of their grant or refusal, and what happens to a grant that reaches nobody.
 
 use super::Engine;
+use crate::announcements;
 use crate::delivery::{Answer, Claim, Grant, Undelivered};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::name::Lock;
-use crate::queue::{Client, Granted, Patience, Waiter};
+use crate::queue::{Client, Granted, Passed, Patience, Waiter};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::replays::{Did, Subject};
@@ -17,20 +18,19 @@ use crate::watchdog::Watch;
 use std::rc::Rc;
 
 /// A kept place that was granted its lock without its client being told.
-pub(super) struct GrantedPlace<'a> {
-    pub(super) lock: Lock<'a>,
-    pub(super) owner: Owner<'a>,
-    pub(super) request: RequestId<'a>,
-    pub(super) rank: Rank,
+struct GrantedPlace<'a> {
+    lock: Lock<'a>,
+    owner: Owner<'a>,
+    request: RequestId<'a>,
+    rank: Rank,
     /// What is left of its keep time.
-    pub(super) keep_ms: u64,
+    keep_ms: u64,
 }
 
 impl<C: Client> Engine<C> {
-    /// Tells a waiter of its hold, which is written already. `claim` is called if a client waits for the reply.
+    /// Records a hold that is written already. If a client waits for the reply, it gets it and `claim` is called.
     pub(super) fn deliver(
         &mut self,
-        keys: &mut impl Keyspace,
         granted: Granted<C>,
         token: Token,
         claim: impl FnOnce() -> Claim,
@@ -56,7 +56,6 @@ impl<C: Client> Engine<C> {
                     .watch(lock.clone(), waiter.client_id, watch, steady);
             }
         }
-        notify(keys, &waiter);
         let place = match &waiter.patience {
             Patience::Blocked(..) => None,
             Patience::Kept(kept) => Some((kept.keep_ms, granted.rank)),
@@ -74,15 +73,52 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Remembers that the lease of a grant is [provisional](crate::unclaimed).
-    pub(super) fn await_claim(
+    /// Publishes the grant of a kept place, unless its client is waiting for a reply.
+    pub(super) fn tell_place(
+        &mut self,
+        keys: &mut impl Keyspace,
+        granted: &Granted<C>,
+        passed: &Passed,
+        token: Token,
+        now: Now,
+    ) {
+        let (waiter, steady) = (&granted.waiter, now.steady.as_millis());
+        let (Some(kept), Some(id)) = (waiter.patience.unattended(), &waiter.request) else {
+            return;
+        };
+        let place = GrantedPlace {
+            lock: passed.name.as_lock(),
+            owner: waiter.owner.as_owner(),
+            request: id.as_request(),
+            rank: granted.rank,
+            keep_ms: kept.until.0.saturating_sub(steady.0),
+        };
+        let ttl = waiter.granted(steady, self.max_ttl).ttl;
+        if let Some(channel) = waiter.announces_on() {
+            let span_ms = steady.0.saturating_sub(waiter.since.0) + ttl.millis();
+            let message = announcements::message(place.request, token, span_ms);
+            self.announcements.send(keys, channel, message, now.steady);
+            self.await_claim(&place, token, ttl, None, steady);
+        } else {
+            notify(keys, waiter);
+            self.await_claim(&place, token, ttl, passed.write.deadline(), steady);
+        }
+    }
+
+    /// Remembers an [unclaimed](crate::unclaimed) grant that lasts for `ttl`. Only a `lease` that is given here can be
+    /// shortened by the claim.
+    fn await_claim(
         &mut self,
         place: &GrantedPlace<'_>,
         token: Token,
+        ttl: Ttl,
         lease: Option<Deadline>,
         now: SteadyMillis,
     ) {
-        let is_capped = !self.max_ttl.allows(Ttl::clamped(place.keep_ms));
+        let is_capped = ttl.millis() < place.keep_ms;
+        if lease.is_none() && !is_capped {
+            return;
+        }
         let id = || {
             self.unclaimed
                 .place_id(place.lock, place.owner, place.request)
@@ -132,7 +168,13 @@ impl<C: Client> Engine<C> {
                         rank,
                         keep_ms,
                     };
-                    self.await_claim(&place, hold.token, Some(deadline), now.steady.as_millis());
+                    self.await_claim(
+                        &place,
+                        hold.token,
+                        keep,
+                        Some(deadline),
+                        now.steady.as_millis(),
+                    );
                 }
             } else if let Released::Ended(token, remainder) = release(&state, owner, token) {
                 self.end_hold(keys, lock, owner, token, remainder, now);
@@ -157,6 +199,6 @@ pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
     if let Some(kept) = waiter.patience.unattended()
         && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)
     {
-        keys.publish(channel, id.as_request());
+        keys.publish(channel, id.as_request().bytes());
     }
 }

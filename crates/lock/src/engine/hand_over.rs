@@ -1,7 +1,7 @@
 //! Passing locks on to those who wait.
 
 use super::Engine;
-use super::deliver::{GrantedPlace, refuse};
+use super::deliver::{notify, refuse};
 use crate::delivery::Claim;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::{Lock, LockName};
@@ -103,6 +103,9 @@ impl<C: Client> Engine<C> {
                 self.stats.timeouts += 1;
                 self.waits.take_head(name);
                 continue;
+            }
+            if self.waits.is_orphan(head) {
+                return false;
             }
             let Err(refusal) = self.check_waiter(keys, name.as_lock(), head) else {
                 return true;
@@ -243,18 +246,12 @@ impl<C: Client> Engine<C> {
             }
         }
         // With further requests of the owner it is a re-entry or a copy, whose lease no claim may shorten.
-        if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks)
-            && let Some(kept) = only.waiter.patience.unattended()
-            && let Some(id) = &only.waiter.request
-        {
-            let place = GrantedPlace {
-                lock: passed.name.as_lock(),
-                owner: only.waiter.owner.as_owner(),
-                request: id.as_request(),
-                rank: only.rank,
-                keep_ms: kept.until.0.saturating_sub(steady.0),
-            };
-            self.await_claim(&place, token, passed.write.deadline(), steady);
+        if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks) {
+            self.tell_place(keys, only, passed, token, now);
+        } else {
+            for granted in &hand_over.granted {
+                notify(keys, &granted.waiter);
+            }
         }
         let mut claims: SmallVec<[Claim; 1]> = SmallVec::new();
         for granted in hand_over.granted {
@@ -265,7 +262,7 @@ impl<C: Client> Engine<C> {
                 }
                 claims.get(hold).cloned().unwrap_or_default()
             };
-            self.deliver(keys, granted, token, claim, steady);
+            self.deliver(granted, token, claim, steady);
         }
     }
 

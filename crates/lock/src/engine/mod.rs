@@ -10,6 +10,7 @@
 mod acquire;
 mod deliver;
 mod hand_over;
+mod orphans;
 mod reentry;
 mod release;
 mod renew;
@@ -20,6 +21,7 @@ mod watching;
 
 pub use requests::{Caller, Lease, Outcome, Request, Timeout, Wait};
 
+use crate::announcements::Announcements;
 use crate::delivery::{InFlight, Undelivered};
 use crate::fence::{Fence, Token};
 use crate::keyspace::Keyspace;
@@ -57,6 +59,7 @@ pub struct Engine<C: Client> {
     pub stats: Stats,
     users: Users,
     pub replays: Replays,
+    pub announcements: Announcements,
     unclaimed: Unclaimed,
     in_flight: InFlight,
     undelivered: Vec<Undelivered>,
@@ -78,6 +81,7 @@ impl<C: Client> Default for Engine<C> {
             stats: Stats::default(),
             users: Users::default(),
             replays: Replays::default(),
+            announcements: Announcements::default(),
             unclaimed: Unclaimed::default(),
             in_flight: InFlight::default(),
             undelivered: Vec::new(),

@@ -139,6 +139,6 @@ impl<C: Client> Engine<C> {
             locks: Locks::from_iter([name.clone()]),
             hold: 0,
         };
-        self.deliver(keys, granted, token, || claim, steady);
+        self.deliver(granted, token, || claim, steady);
     }
 }

@@ -19,6 +19,9 @@ pub trait Caller {
     /// Runs `look` with the name of its ACL user.
     fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R;
 
+    /// Whether that user may publish to a channel.
+    fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool;
+
     /// Whether it can be blocked: not in a transaction or a script.
     fn may_block(&self) -> bool;
 

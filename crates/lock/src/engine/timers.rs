@@ -21,6 +21,7 @@ impl<C: Client> Engine<C> {
         Wakeup {
             at_once: waits.at_once
                 || may_resume
+                || self.announcements.has_stored()
                 || self.watches.has_gone()
                 || !self.undelivered.is_empty()
                 || !self.retired.is_empty(),
@@ -74,7 +75,9 @@ impl<C: Client> Engine<C> {
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
             self.end_quiet();
         }
+        self.announcements.send_stored(keys, SLICE, now.steady);
         self.drop_retired(keys);
+        self.check_orphans(keys, now);
         let accepts_writes = self.offer_due(keys, now);
         self.renew_watched(keys, now);
         accepts_writes

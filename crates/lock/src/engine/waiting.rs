@@ -16,6 +16,7 @@ use crate::replays::{Did, Subject};
 use crate::rules::{Acquire, LockState, Mode};
 use crate::time::{Now, SteadyMillis};
 use crate::unclaimed::{Rank, Unclaimed};
+use crate::users::User;
 use std::rc::Rc;
 use std::{iter, mem};
 
@@ -115,7 +116,7 @@ impl<C: Client> Engine<C> {
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
-        let Some((patience, outcome)) = self.patience(request, steady, caller) else {
+        let Some((patience, outcome)) = self.patience(request, &user, steady, caller) else {
             return Ok(Outcome::Waits);
         };
         let ticket = self.waits.join(
@@ -130,6 +131,7 @@ impl<C: Client> Engine<C> {
                 client_id,
                 user,
                 since: arrival.rank.map_or(steady, |rank| rank.since),
+                has_missed_grant: arrival.rank.is_some(),
                 patience,
             },
             arrival.rank,
@@ -179,6 +181,7 @@ impl<C: Client> Engine<C> {
     fn patience(
         &self,
         request: &Request<'_>,
+        user: &User,
         now: SteadyMillis,
         caller: &impl Caller<Client = C>,
     ) -> Option<(Patience<C>, Outcome)> {
@@ -204,7 +207,10 @@ impl<C: Client> Engine<C> {
                 let kept = Kept {
                     keep_ms,
                     until: SteadyMillis(now.0.saturating_add(keep_ms)),
-                    channel: channel.map(Rc::from),
+                    // Messages can get lost, so no client depends on them: one that may not have them polls.
+                    channel: channel
+                        .filter(|channel| caller.may_publish(user.name(), channel))
+                        .map(Rc::from),
                     poll,
                 };
                 (Patience::Kept(kept), outcome)
@@ -225,7 +231,8 @@ impl<C: Client> Engine<C> {
         now: SteadyMillis,
         caller: &impl Caller<Client = C>,
     ) -> Outcome {
-        let Some((patience, outcome)) = self.patience(request, now, caller) else {
+        let user = caller.with_user(|name| self.users.named(name));
+        let Some((patience, outcome)) = self.patience(request, &user, now, caller) else {
             return Outcome::Waits;
         };
         let ttl = request.asked.ttl;

@@ -215,6 +215,10 @@ impl Caller for Asker<'_> {
         look(b"default")
     }
 
+    fn may_publish(&self, _user: &[u8], _channel: &[u8]) -> bool {
+        true
+    }
+
     fn may_block(&self) -> bool {
         true
     }

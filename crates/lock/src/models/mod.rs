@@ -10,4 +10,6 @@
 )]
 
 pub mod engine;
+#[cfg(test)]
+mod messages;
 pub mod rules;

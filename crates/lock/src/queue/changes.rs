@@ -43,7 +43,7 @@ impl<C: Client> WaitTable<C> {
         if matches!(waiter.patience, Patience::Kept(_)) {
             *self.kept_by.entry(waiter.client_id).or_default() += 1;
         }
-        self.begin_patience(&waiter.patience, ticket);
+        self.begin_patience(&waiter, ticket);
         let entry = Entry {
             waiter,
             locks,
@@ -112,19 +112,27 @@ impl<C: Client> WaitTable<C> {
         client_id: ClientId,
         patience: Patience<C>,
     ) -> Option<C> {
-        let before = self.waiters.get(&ticket)?.waiter.client_id;
-        if before != client_id {
-            self.forget_keeper(before);
-            *self.kept_by.entry(client_id).or_default() += 1;
-        }
+        self.move_to(ticket, client_id);
         self.change_patience(ticket, |waiter| {
             waiter.ttl = ttl;
-            waiter.client_id = client_id;
             match mem::replace(&mut waiter.patience, patience) {
                 Patience::Kept(kept) => kept.poll.map(|(client, _)| client),
                 Patience::Blocked(client, _) => Some(client),
             }
         })
+    }
+
+    /// Makes a kept place that of the connection which asks for it now.
+    pub(crate) fn move_to(&mut self, ticket: Ticket, client_id: ClientId) {
+        let before = self.waiter(ticket).map(|waiter| waiter.client_id);
+        if let Some(before) = before.filter(|before| *before != client_id) {
+            self.forget_keeper(before);
+            *self.kept_by.entry(client_id).or_default() += 1;
+            self.change_patience(ticket, |waiter| {
+                waiter.client_id = client_id;
+                Some(())
+            });
+        }
     }
 
     /// Changes how a waiter waits.
@@ -134,14 +142,18 @@ impl<C: Client> WaitTable<C> {
         change: impl FnOnce(&mut Waiter<C>) -> Option<R>,
     ) -> Option<R> {
         let mut entry = self.waiters.remove(&ticket)?;
-        self.end_patience(&entry.waiter.patience, ticket);
+        self.end_patience(&entry.waiter, ticket);
         let result = change(&mut entry.waiter);
-        self.begin_patience(&entry.waiter.patience, ticket);
+        self.begin_patience(&entry.waiter, ticket);
         self.waiters.insert(ticket, entry);
         result
     }
 
-    fn begin_patience(&mut self, patience: &Patience<C>, ticket: Ticket) {
+    fn begin_patience(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
+        let patience = &waiter.patience;
+        if patience.grant_channel().is_some() {
+            self.orphans.places.insert((waiter.client_id, ticket));
+        }
         if let Some(until) = patience.ends() {
             self.timeouts.insert((until, ticket));
         }
@@ -150,7 +162,11 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    fn end_patience(&mut self, patience: &Patience<C>, ticket: Ticket) {
+    fn end_patience(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
+        let patience = &waiter.patience;
+        if patience.grant_channel().is_some() {
+            self.orphans.places.remove(&(waiter.client_id, ticket));
+        }
         if let Some(until) = patience.ends() {
             self.timeouts.remove(&(until, ticket));
         }
@@ -232,7 +248,7 @@ impl<C: Client> WaitTable<C> {
         if matches!(entry.waiter.patience, Patience::Kept(_)) {
             self.forget_keeper(entry.waiter.client_id);
         }
-        self.end_patience(&entry.waiter.patience, ticket);
+        self.end_patience(&entry.waiter, ticket);
         Some(*entry)
     }
 

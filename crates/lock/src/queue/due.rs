@@ -148,6 +148,7 @@ impl<C: Client> WaitTable<C> {
             expiry: self.rechecks.first().map(|(deadline, _)| deadline.end()),
             steady: self.timeouts.first().map(|(until, _)| until.as_micros()),
         }
+        .and_at(self.orphans.next_due().map(SteadyMillis::as_micros))
     }
 
     /// Removes one waiter whose time is over at `now`. If only the question of a kept place has

@@ -21,10 +21,13 @@
 mod changes;
 mod due;
 mod offer;
+mod orphans;
 mod waiter;
 
 pub use due::TimedOut;
 pub use offer::{Granted, HandOver, Offer, Passed};
+pub(crate) use orphans::OrphanStep;
+pub use orphans::Orphans;
 pub use waiter::{Client, Kept, Limits, Patience, Ticket, Waiter};
 
 use crate::holders::{Holder, Holders};
@@ -125,6 +128,7 @@ pub struct WaitTable<C: Client> {
     blocked: BTreeMap<C::Handle, Ticket>,
     /// How many kept places each connection has asked for.
     kept_by: BTreeMap<ClientId, usize>,
+    pub orphans: Orphans,
     /// Queues with at least two requests, by the binary logarithm of their length.
     long: BTreeMap<u32, BTreeSet<LockName>>,
     /// When each lock is checked.
@@ -151,6 +155,7 @@ impl<C: Client> Default for WaitTable<C> {
             holders: Holders::default(),
             blocked: BTreeMap::new(),
             kept_by: BTreeMap::default(),
+            orphans: Orphans::default(),
             long: BTreeMap::new(),
             rechecks: BTreeSet::new(),
             timeouts: BTreeSet::new(),
@@ -287,6 +292,11 @@ impl<C: Client> WaitTable<C> {
     pub fn is_abandoned(&self, ticket: Ticket, now: SteadyMillis) -> bool {
         self.waiter(ticket)
             .is_some_and(|waiter| waiter.patience.is_abandoned(now))
+    }
+
+    /// Whether a kept place has [lost its connection](Orphans), and has not asked again yet.
+    pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
+        self.orphans.is_closed(waiter.client_id) && waiter.patience.grant_channel().is_some()
     }
 
     /// The request of this owner with this id that waits for a lock.

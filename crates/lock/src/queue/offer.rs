@@ -283,6 +283,7 @@ impl<C: Client> WaitTable<C> {
             && self.holders.is_empty()
             && self.blocked.is_empty()
             && self.kept_by.is_empty()
+            && !self.orphans.are_possible()
             && self.long.is_empty()
             && self.rechecks.is_empty()
             && self.timeouts.is_empty()

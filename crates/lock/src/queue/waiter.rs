@@ -1,5 +1,6 @@
 //! A request that waits: for what, for how long, and how its client is told.
 
+use crate::announcements::CHANNEL_SUFFIX;
 use crate::delivery::Answer;
 use crate::lease::Ttl;
 use crate::quiet::MaxTtl;
@@ -88,6 +89,16 @@ impl<C> Patience<C> {
         }
     }
 
+    /// The channel of a kept place whose client [listens for grants](crate::announcements).
+    pub(crate) fn grant_channel(&self) -> Option<&Rc<[u8]>> {
+        let Self::Kept(kept) = self else {
+            return None;
+        };
+        kept.channel
+            .as_ref()
+            .filter(|name| name.ends_with(CHANNEL_SUFFIX))
+    }
+
     /// The client that is to be answered when the wait is over.
     pub(crate) fn into_client(self) -> Option<C> {
         match self {
@@ -122,6 +133,8 @@ pub struct Waiter<C> {
     pub user: Rc<User>,
     /// When it began to wait.
     pub since: SteadyMillis,
+    /// Whether an earlier grant expired before its client asked for it.
+    pub has_missed_grant: bool,
     pub patience: Patience<C>,
 }
 
@@ -131,11 +144,20 @@ impl<C> Waiter<C> {
         self.asked().asker()
     }
 
+    /// Where its grant is announced. A client that has missed one may get no messages, and needs the time to poll.
+    pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
+        let is_listening = self.patience.unattended().is_some() && !self.has_missed_grant;
+        self.patience.grant_channel().filter(|_| is_listening)
+    }
+
     /// What it is granted. A kept place whose client is not waiting for a reply gets a
     /// [provisional lease](crate::unclaimed).
     pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.patience.unattended().map_or(self.ttl, |kept| {
-            max_ttl.clamp(Ttl::clamped(kept.until.0.saturating_sub(now.0)))
+            let left = kept.until.0.saturating_sub(now.0);
+            // With the message its client is a holder, and a holder that dies costs others its ttl at most.
+            let most = self.announces_on().map_or(left, |_| self.ttl.millis());
+            max_ttl.clamp(Ttl::clamped(left.min(most)))
         });
         Acquire {
             ttl,

@@ -78,7 +78,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Waits for the lock by retries, `BLOCK`, `QUEUE` or both. `None` at the end of the run.
+    /// Waits for the lock by retries, `BLOCK`, `QUEUE` or both, perhaps with messages. `None` at the end of the run.
     fn acquire(&mut self, id: u32) -> Option<Held> {
         let queues = self.lane.style != Style::Several && self.random.chance(50);
         let mut acquire = Acquire {
@@ -87,6 +87,9 @@ impl<'a> Client<'a> {
             keep: queues.then_some(KEEP),
             ..Acquire::default()
         };
+        if queues && self.random.chance(60) {
+            acquire.inbox = self.requests.subscribe();
+        }
         loop {
             let sent = self.stage.clock.now();
             if let Some(token) = self.requests.acquire(&mut acquire) {
@@ -104,6 +107,16 @@ impl<'a> Client<'a> {
             }
             if !self.pause() {
                 return None;
+            }
+            if let Some((token, deadline)) = self.requests.take_message(&mut acquire) {
+                let sent = acquire.pending_since.unwrap_or(sent);
+                return Some(Held {
+                    token,
+                    count: 1,
+                    sent,
+                    deadline,
+                    watched: None,
+                });
             }
             if queues && acquire.block.is_none() {
                 // The lock may have been granted, and not claimed yet.

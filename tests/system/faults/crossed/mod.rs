@@ -11,6 +11,7 @@
 
 mod client;
 mod cluster;
+mod inbox;
 mod lanes;
 mod replicated;
 mod requests;
@@ -51,6 +52,9 @@ fn cross<L: Layout>(mut layout: L, mut random: Random) {
     });
     requests::read_counters(stage);
     stage.assert_no_violations();
+    let by_message = stage.state().grants_by_message;
+    stage.log(format!("{by_message} grants came by message"));
+    assert!(by_message > 0);
 }
 
 /// A generator for another thread.

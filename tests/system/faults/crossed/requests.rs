@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use testkit::{Raw, Reply};
 
+use super::inbox::Inbox;
 use super::lanes::{Lane, MAX_TTL, Style, TTL, Upkeep, counter_name, lock_name};
 use super::router::{Router, try_call};
 use super::stage::{Stage, eventually};
@@ -28,6 +29,7 @@ pub(super) struct Acquire {
     pub(super) id: u32,
     pub(super) block: Option<u64>,
     pub(super) keep: Option<u64>,
+    pub(super) inbox: Option<Inbox>,
     /// When the first copy was sent that may have been granted without the client's knowledge.
     pub(super) pending_since: Option<u64>,
     /// The servers that got a copy since then.
@@ -114,6 +116,34 @@ impl<'a> Requests<'a> {
         None
     }
 
+    pub(super) fn subscribe(&self) -> Option<Inbox> {
+        let port = self.stage.state().ports[self.seat];
+        Inbox::subscribe(port, self.stage.next_id())
+    }
+
+    /// Takes the grant from a message. Returns the token and the end of the lease.
+    pub(super) fn take_message(&self, acquire: &mut Acquire) -> Option<(i64, u64)> {
+        let (token, span) = acquire.inbox.as_mut()?.grant(&format!("r{}", acquire.id))?;
+        let first = acquire.pending_since?;
+        // All clocks run at one speed here, so only the server's rounding is allowed for.
+        let ttl = (span - 3).max(TTL);
+        let deadline = first + ttl * MS;
+        // A place on a second server would be granted later, and this owner may keep its name.
+        let leaves_place = acquire.ports.len() > 1 && self.lane.style == Style::Reentrant;
+        if leaves_place || deadline < self.stage.clock.now() + TTL / 2 * MS {
+            return None;
+        }
+        let kind = Kind::Acquire {
+            mode: self.lane.mode(self.seat),
+            is_reentrant: self.lane.style == Style::Reentrant,
+            ttl,
+            block: acquire.block,
+        };
+        self.record(self.lane.index, kind, first, Outcome::Granted(token));
+        self.stage.state().grants_by_message += 1;
+        Some((token, deadline))
+    }
+
     fn acquire_request(&self, acquire: &Acquire) -> String {
         let (target, id) = (self.target(), acquire.id);
         let mut words = vec![match self.lane.style {
@@ -128,6 +158,12 @@ impl<'a> Requests<'a> {
         });
         words.extend(acquire.block.map(|timeout| format!("BLOCK {timeout}")));
         words.extend(acquire.keep.map(|keep| format!("QUEUE {keep}")));
+        words.extend(
+            acquire
+                .inbox
+                .as_ref()
+                .map(|inbox| format!("NOTIFY {}", inbox.channel)),
+        );
         if self.lane.upkeep == Upkeep::Watchdog && acquire.keep.is_none() {
             words.push("WATCHDOG".to_owned());
         }

@@ -61,6 +61,7 @@ pub(super) struct State {
     pub(super) history: History,
     /// Replies that no server should give.
     pub(super) unexpected: Vec<String>,
+    pub(super) grants_by_message: usize,
     last_id: u32,
 }
 

@@ -1,0 +1,42 @@
+//! What becomes of [places that lost their connection](crate::queue::Orphans).
+
+use super::deliver::notify;
+use super::{Caller, Engine, SLICE};
+use crate::keyspace::Keyspace;
+use crate::name::Lock;
+use crate::queue::{Client, OrphanStep};
+use crate::rules::Acquire;
+use crate::time::Now;
+
+impl<C: Client> Engine<C> {
+    /// Gives such a place back to its client, which asks again. The lock may have become free meanwhile.
+    #[cold]
+    pub(super) fn adopt(&mut self, lock: Lock<'_>, asked: &Acquire<'_>, caller: &impl Caller) {
+        if let Some(ticket) = self.place_of(lock, asked)
+            && let Some(waiter) = self.waits.waiter(ticket)
+            && self.waits.is_orphan(waiter)
+        {
+            self.waits.move_to(ticket, caller.client_id());
+            self.waits.look_again(self.waits.shared_name(lock));
+        }
+    }
+
+    /// Notifies or drops a slice of them.
+    pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
+        for _ in 0..SLICE {
+            match self.waits.orphans.step(now.steady.as_millis()) {
+                Some(OrphanStep::Notify(ticket)) => {
+                    if let Some(waiter) = self.waits.waiter(ticket) {
+                        notify(keys, waiter);
+                    }
+                }
+                Some(OrphanStep::Drop(ticket)) => {
+                    self.stats.timeouts += 1;
+                    self.waits.leave(ticket);
+                }
+                Some(OrphanStep::Advanced) => {}
+                None => return,
+            }
+        }
+    }
+}

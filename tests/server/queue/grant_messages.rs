@@ -1,0 +1,135 @@
+//! Channels that end in `+grant`: the message carries the grant, and a place depends on its connection.
+
+use std::fs;
+
+use testkit::waiters::{clock_of, nobody_waits, queue, take};
+use testkit::{Raw, Server, on_every_server, wait_until};
+
+/// The request of an owner whose id is its name.
+fn request(owner: &str, ttl: i64) -> String {
+    format!("LOCK.ACQUIRE k {owner} {ttl} REQID {owner} QUEUE 60000 NOTIFY inbox+grant")
+}
+
+fn subscribe(server: &Server) -> Raw {
+    let mut inbox = server.raw();
+    assert_eq!(inbox.call("SUBSCRIBE inbox+grant").items()[2], 1);
+    inbox
+}
+
+fn message(inbox: &mut Raw) -> String {
+    inbox.read().items()[2].as_text().to_owned()
+}
+
+/// Reads the token and the span of an owner's grant.
+fn grant(inbox: &mut Raw, owner: &str) -> (i64, i64) {
+    let message = message(inbox);
+    match message.split(' ').collect::<Vec<_>>()[..] {
+        [id, token, span] if id == owner => (token.parse().unwrap(), span.parse().unwrap()),
+        _ => panic!("no grant for {owner}: {message}"),
+    }
+}
+
+fn is_in_append_only_file(server: &Server, text: &str) -> bool {
+    let mut files = fs::read_dir(server.dir().join("appendonlydir")).unwrap();
+    files.any(|file| {
+        let bytes = fs::read(file.unwrap().path()).unwrap();
+        String::from_utf8_lossy(&bytes).contains(text)
+    })
+}
+
+on_every_server! {
+    fn the_message_has_the_token_and_a_lease_that_the_server_keeps(flavour) {
+        let server = Server::start(flavour);
+        let mut inbox = subscribe(&server);
+        for (owner, ttl, mode) in [("b", 30_000, ""), ("c", 90_000, ""), ("d", 30_000, " SHARED"), ("e", 30_000, " LIMIT 2")] {
+            take(&server);
+            let first = clock_of(&server);
+            assert_eq!(server.call(request(owner, ttl) + mode), 0);
+            assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+            let (token, span) = grant(&mut inbox, owner);
+            let end = server.call("PEXPIRETIME k").as_int();
+            assert!(span >= ttl.min(60_000) && first + span * 99 / 100 - 3 <= end, "{owner}: {span}");
+            assert!(end <= token / 1_000 + ttl.min(60_000), "{owner}");
+            // Unlike a plain grant, it is not shortened by a first claim.
+            assert_eq!(server.call(request(owner, 1_000) + mode), token);
+            assert_eq!(server.call("PEXPIRETIME k"), end);
+            assert_eq!(server.call(format!("LOCK.RELEASE k {owner} TOKEN {token}")), 1);
+            assert_eq!(server.call(request(owner, ttl) + mode).error_code(), Some("ENDED"));
+        }
+    }
+
+    fn a_client_that_misses_its_message_keeps_its_rank_and_gets_time_to_poll(flavour) {
+        let server = Server::start(flavour);
+        let mut inbox = subscribe(&server);
+        take(&server);
+        for (owner, ttl) in [("deaf", 20), ("next", 30_000), ("last", 30_000)] {
+            assert_eq!(server.call(request(owner, ttl)), 0);
+        }
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        grant(&mut inbox, "deaf");
+        grant(&mut inbox, "next");
+        assert_eq!(server.call(request("deaf", 20)), 0);
+        assert_eq!(server.call("LOCK.RELEASE k next"), 1);
+        assert_eq!(message(&mut inbox), "deaf");
+        assert!(server.call("PTTL k").as_int() > 30_000);
+    }
+
+    fn a_grant_is_published_after_the_append_only_file_is_written(flavour) {
+        let server = Server::build(flavour).aof().start();
+        let mut inbox = subscribe(&server);
+        take(&server);
+        assert_eq!(server.call(request("b", 30_000)), 0);
+        // The file is written after the whole pipeline, so an earlier grant would come before the marker.
+        server.raw().pipeline(["LOCK.RELEASE k a", "PUBLISH inbox+grant marker"]);
+        assert_eq!(message(&mut inbox), "marker");
+        let (token, _) = grant(&mut inbox, "b");
+        assert!(is_in_append_only_file(&server, &token.to_string()));
+        // The timer grants this one.
+        assert_eq!(server.call(request("c", 30_000)), 0);
+        assert_eq!(server.call("LOCK.RENEW k b 20"), 1);
+        let (token, _) = grant(&mut inbox, "c");
+        assert!(is_in_append_only_file(&server, &token.to_string()));
+    }
+
+    fn dead_waiters_are_granted_nothing_and_a_plain_place_outlives_its_connection(flavour) {
+        let server = Server::start(flavour);
+        let mut inbox = subscribe(&server);
+        take(&server);
+        let mut dead = server.raw();
+        for number in 0..50 {
+            assert_eq!(dead.call(request(&format!("dead{number}"), 30_000)), 0);
+        }
+        assert_eq!(server.call(request("alive", 30_000)), 0);
+        assert_eq!(dead.call("LOCK.ACQUIRE k plain 30000 REQID p QUEUE 60000 NOTIFY inbox"), 0);
+        dead.close();
+        for number in 0..50 {
+            assert_eq!(message(&mut inbox), format!("dead{number}"));
+        }
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert!(server.call("LOCK.ACQUIRE k late 30000").is_nil());
+        grant(&mut inbox, "alive");
+        assert_eq!(queue(&server), ["plain"]);
+    }
+
+    fn waiters_that_ask_again_after_a_cut_keep_their_order_across_a_write_pause(flavour) {
+        let server = Server::start(flavour);
+        let mut inbox = subscribe(&server);
+        take(&server);
+        let (mut cut, mut new) = (server.raw(), server.raw());
+        for owner in ["b", "c"] {
+            assert_eq!(cut.call(request(owner, 30_000)), 0);
+        }
+        let kill = format!("CLIENT KILL ID {}", cut.id());
+        server.raw().pipeline([&kill, "LOCK.RELEASE k a", "CLIENT PAUSE 60000 WRITE"]);
+        assert_eq!([message(&mut inbox), message(&mut inbox)], ["b", "c"]);
+        new.send_all([request("c", 30_000), request("b", 30_000)]);
+        let notified = clock_of(&server);
+        wait_until("the pause to outlast the grace", || clock_of(&server) > notified + 1_100);
+        assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
+        assert_eq!(new.read(), 0);
+        assert_eq!(new.read(), grant(&mut inbox, "b").0);
+        assert_eq!(server.call("LOCK.RELEASE k b"), 1);
+        grant(&mut inbox, "c");
+        nobody_waits(&server);
+    }
+}

@@ -1,0 +1,37 @@
+//! The subscription of one call that takes its grant from a message.
+
+use testkit::Raw;
+
+use super::router::try_call;
+
+pub(super) struct Inbox {
+    pub(super) channel: String,
+    connection: Raw,
+}
+
+impl Inbox {
+    /// `None` if the server cannot be reached.
+    pub(super) fn subscribe(port: u16, number: u32) -> Option<Self> {
+        let channel = format!("c{number}+grant");
+        let mut connection = Raw::connect(port).ok()?;
+        try_call(&mut connection, &format!("SUBSCRIBE {channel}"))?;
+        Some(Self {
+            channel,
+            connection,
+        })
+    }
+
+    /// The token and the span of a grant for this request, if one has arrived.
+    pub(super) fn grant(&mut self, request: &str) -> Option<(i64, u64)> {
+        while self.connection.has_reply() {
+            let message = self.connection.try_read().ok()?;
+            let words: Vec<_> = message.items()[2].as_text().split(' ').collect();
+            if let [id, token, span] = words[..]
+                && id == request
+            {
+                return Some((token.parse().unwrap(), span.parse().unwrap()));
+            }
+        }
+        None
+    }
+}
