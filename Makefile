@@ -213,6 +213,20 @@ test-upgrade: export REDIS_LOCK_MODULE_BEFORE = $(RELEASES)/$(BEFORE)/$(LIBRARY)
 test-upgrade: servers $(RELEASES)/$(FIRST)/$(LIBRARY) $(RELEASES)/$(BEFORE)/$(LIBRARY) ## Upgrade running servers from an earlier release, and roll back
 	scripts/test server -k upgrades_and_roll_backs -k first_release $(call on,full)
 
+# The released packages run their own scenarios, all of which have an underscore in their names. The default server
+# stands in for the three that they ask for.
+.PHONY: test-clients-released
+test-clients-released: RELEASED := $(RELEASES)/ed93e7a-source
+test-clients-released: OLD_MODULE ?= $(RELEASED)/target/debug/$(LIBRARY)
+test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-clients-released: servers build ## Run the client packages on the module of ed93e7a, and its packages on this module
+	scripts/install-deps --clients
+	mkdir -p $(RELEASED) && git archive ed93e7a | tar -x -C $(RELEASED)
+	[ -f $(OLD_MODULE) ] || cargo build --locked --manifest-path $(RELEASED)/Cargo.toml --target-dir $(RELEASED)/target
+	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --old-module --skip tests installs
+	for name in redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
+	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only _
+
 sbom: ## Write the parts list of the module and redis-lock-top to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \
 	  cargo install --quiet --locked --root .tools --version 0.5.10 cargo-cyclonedx

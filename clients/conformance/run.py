@@ -54,6 +54,7 @@ def parse_options():
         "--only", nargs="+", metavar="WORD", help="just the scenarios with one of these words"
     )
     parser.add_argument("--skip", nargs="+", choices=STEPS, default=[], help="steps to leave out")
+    parser.add_argument("--old-module", action="store_true", help="the module is that of ed93e7a")
     parser.add_argument("--jobs", type=int, default=16, help="scenarios that run side by side")
     options = parser.parse_args()
     if options.only:
@@ -84,14 +85,16 @@ def can_build(target):
 
 
 def is_selected(scenario, target, options):
-    if not scenario.applies_to(target):
+    if not scenario.applies_to(target) or (scenario.new_module and options.old_module):
         return False
     if options.only:
         return any(word in scenario.name for word in options.only)
     is_newest = target.version.name == NEWEST
     if options.long:
         return is_newest or scenario.load is not Load.FULL
-    if not is_newest or "variant" in target.traits:
+    if "variant" in target.traits:
+        return scenario.reach >= Reach.VARIANTS
+    if not is_newest:
         return scenario.reach >= Reach.VERSIONS
     is_first = target.client == next(iter(target.version.clients))
     return scenario.reach >= (Reach.PACKAGES if is_first else Reach.CLIENTS)
@@ -167,7 +170,7 @@ def main():
             for command in version.tests:
                 report.check(f"{version}  {command.splitlines()[0]}", version.run, command)
         if "installs" not in options.skip and version.name == NEWEST:
-            for way in ways_to_install(version.package):
+            for way in ways_to_install(version.package) if options.long else ["readme"]:
                 report.check(f"{version}  install from {way}", install, version, way)
 
     if "build" not in options.skip:

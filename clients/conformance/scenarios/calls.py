@@ -11,6 +11,7 @@ from .steps import (
     is_free,
     occupy,
     owner_of,
+    prefix_of,
     queue_up,
     vacate,
     wait_for_waiters,
@@ -75,10 +76,10 @@ def force_release(driver, inspection):
     return driver.send("force_release", inspected=inspection.id).field("released")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def force_release_ends_only_the_inspected_grant(trial):
     server = trial.server()
-    prefix = "shop:" if "prefix" in trial.target.traits else ""
+    prefix = prefix_of(trial)
     key = prefix + "k"
     driver = trial.driver(server, prefix=prefix)
     free = driver.send("inspect", key="k")

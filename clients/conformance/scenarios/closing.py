@@ -34,7 +34,7 @@ def waiting_driver(trial):
     return server, driver, requests
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def close_fails_waiters_and_keeps_holders(trial):
     server, driver, requests = waiting_driver(trial)
     lock = hold(driver, "held", ttl=6000)
@@ -55,7 +55,7 @@ def close_on_a_silent_server(trial):
     assert {within(0, request).error() for request in requests} == {"closed"}
 
 
-@scenario(reach=Reach.VERSIONS)
+@scenario(reach=Reach.NONE)
 def process_exits_and_leaves_no_place(trial):
     server, driver, _ = waiting_driver(trial)
     driver.send("exit")
@@ -75,7 +75,7 @@ def closing_the_client_fails_waiters(trial):
     assert {within(2 + GRACE_S, request).error() for request in requests} <= {"closed", "other"}
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def nothing_is_left_per_client_object(trial):
     server = trial.server(*ANY_KEEP)
     driver = trial.driver(server)
@@ -100,7 +100,7 @@ def nothing_is_left_per_client_object(trial):
     wait_until("no thread per client is left", lambda: driver.threads() < threads + clients)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def idle_subscriber_ends_and_comes_back(trial):
     server, driver, requests = waiting_driver(trial)
     vacate(server, "k")

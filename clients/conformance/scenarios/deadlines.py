@@ -37,7 +37,7 @@ def time_is_over(trial):
     assert lock.release()
 
 
-@scenario(load=Load.HEAVY)
+@scenario(load=Load.HEAVY, reach=Reach.PACKAGES)
 def cancelled_at_any_moment(trial):
     """What is left behind would stay for longer than the runner waits."""
     server = trial.server()
@@ -64,7 +64,7 @@ def cancelled_at_any_moment(trial):
     wait_until("nobody waits", lambda: server.info("lock")["lock_waiters"] == "0")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def server_hangs(trial):
     """Who waits goes on waiting, and nothing is left behind by a caller who did not."""
     server = trial.server()
@@ -134,7 +134,7 @@ def busy_pool(trial):
     wait_until("no lock is left behind", lambda: server.call("KEYS", "*") == [b"cancelled"])
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, load=Load.URGENT)
 def link_slower_than_a_third_of_the_ttl(trial):
     server = trial.server()
     proxy = trial.proxy(server)

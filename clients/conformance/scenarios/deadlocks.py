@@ -1,6 +1,6 @@
 """Rule 6: nested and crossed locks are detected, and nothing else is."""
 
-from .registry import scenario
+from .registry import Reach, scenario
 from .steps import occupy, vacate, wait_for_waiters
 
 
@@ -17,7 +17,7 @@ def nested_lock(trial):
         assert server.call("DBSIZE") == 0
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def crossed_locks(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -32,7 +32,7 @@ def crossed_locks(trial):
     assert server.call("DBSIZE") == 0
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def same_order_is_no_deadlock(trial):
     driver = trial.driver(trial.server())
     for request in [driver.send("nest", keys=["a", "b", "c"], wait=None) for _ in range(20)]:

@@ -13,7 +13,7 @@ def first_failure(trial, server, wait_ms, **options):
     return connect if "error" in connect.answer() else driver.acquire("k", wait=wait_ms)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def connection_refused(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -22,13 +22,13 @@ def connection_refused(trial):
     assert within(GRACE_S, driver.acquire("k", wait=0)).error() == "other"
 
 
-@scenario()
+@scenario(reach=Reach.NONE)
 def unknown_certificate(trial):
     server, stranger = trial.start(TlsServer), trial.start(TlsServer)
     assert_cause(first_failure(trial, server, 3000, tls_ca=stranger.tls_ca), "certifica|PKIX")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def wrong_password(trial):
     server = trial.server()
     server.call("CONFIG", "SET", "requirepass", "right")
@@ -42,7 +42,7 @@ def missing_right(trial):
     assert_cause(trial.driver(server).acquire("k"), "permission")
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def module_is_not_loaded(trial):
     driver = trial.driver(trial.server(modules=()))
     assert_cause(driver.acquire("k"), "the redis-lock module is not loaded")

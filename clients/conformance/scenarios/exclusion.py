@@ -21,12 +21,12 @@ def refuses_reply_of(trial, command):
     assert calls(server, command) > 0
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def a_status_is_no_token(trial):
     refuses_reply_of(trial, "HMSET")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def an_array_is_no_token(trial):
     refuses_reply_of(trial, "MGET")
 
@@ -36,9 +36,10 @@ def grant_expires_before_its_reply_arrives(trial):
     server = trial.server()
     proxy = trial.proxy(server)
     driver = warm_driver(trial, proxy)
+    grants = server.info("lock")["lock_grants"]
     proxy.delay = 0.7
     request = driver.acquire("k", ttl=300)
-    wait_until("the server grants the lock", lambda: calls(server, "LOCK.ACQUIRE") > 1)
+    wait_until("the server grants the lock", lambda: server.info("lock")["lock_grants"] != grants)
     assert server.call("LOCK.ACQUIRE", "k", "runner", FOR_EVER_MS, "BLOCK", 0)
     proxy.delay = 0
     wait_until("the reply has had its effect", lambda: request.done() or waiters(server) == 1)

@@ -73,7 +73,7 @@ def old_primary_answers_noreplicas(trial):
     old_primary_refuses(trial, lambda old, _: old.call("CONFIG", "SET", "min-replicas-to-write", 1))
 
 
-@scenario(needs="sentinel", reach=Reach.PACKAGES)
+@scenario(needs="sentinel", reach=Reach.NONE)
 def old_primary_answers_readonly(trial):
     old_primary_refuses(trial, lambda old, new: old.call("REPLICAOF", "127.0.0.1", new.port))
 
@@ -90,12 +90,12 @@ def dead_primary_in_a_cluster(trial):
     cluster_primary_fails(trial, lambda primary: primary.crash())
 
 
-@scenario(needs="cluster")
+@scenario(needs="cluster", reach=Reach.NONE)
 def silent_primary_in_a_cluster(trial):
     cluster_primary_fails(trial, lambda primary: primary.freeze())
 
 
-@scenario(needs="cluster")
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def silent_node_holds_back_no_other(trial):
     cluster = trial.start(Cluster, "--cluster-require-full-coverage", "no")
     driver = trial.driver(cluster)
@@ -184,13 +184,13 @@ def long_jobs_and_a_planned_restart(trial):
     work_through(trial, server, restart)
 
 
-@scenario(needs="sentinel", reach=Reach.PACKAGES)
+@scenario(needs="sentinel", reach=Reach.NONE)
 def long_jobs_and_a_failover(trial):
     sentinel = trial.start(Sentinel)
     work_through(trial, sentinel, lambda _keys: sentinel.primary.crash())
 
 
-@scenario(needs="cluster")
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def long_jobs_and_a_slot_that_moves(trial):
     cluster = trial.start(Cluster)
     work_through(trial, cluster, lambda keys: cluster.move(keys[0]))

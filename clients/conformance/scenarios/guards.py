@@ -3,11 +3,7 @@
 from testkit import Cluster
 
 from .registry import Reach, scenario
-from .steps import ATTEMPT_TIMEOUT_S, assert_cause, calls, hold, warm_driver, within
-
-
-def prefix_of(trial):
-    return "shop:" if "prefix" in trial.target.traits else ""
+from .steps import ATTEMPT_TIMEOUT_S, assert_cause, calls, hold, prefix_of, warm_driver, within
 
 
 @scenario()

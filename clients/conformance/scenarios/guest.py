@@ -53,7 +53,7 @@ def pool_of_one_connection(trial):
     pass_on_in_order(requests)
 
 
-@scenario(load=Load.HEAVY)
+@scenario(load=Load.HEAVY, reach=Reach.PACKAGES)
 def renewals_are_pipelined_and_bounded(trial):
     server = trial.server()
     proxy = trial.proxy(server)
@@ -73,7 +73,7 @@ def renewals_are_pipelined_and_bounded(trial):
     assert renewals <= attempts * IN_FLIGHT, f"{renewals} renewals were sent without a reply"
 
 
-@scenario(unless="threads", load=Load.HEAVY)
+@scenario(unless="threads", load=Load.HEAVY, reach=Reach.NONE)
 def renewals_go_first(trial):
     """The acquires take longer to get through the link than the lease lasts."""
     server = trial.server()
@@ -102,13 +102,13 @@ def hears_only_its_own(trial, server, node):
     assert heard.field("message") == "hello"
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def no_messages_in_the_handlers(trial):
     server = trial.server(*ANY_KEEP)
     hears_only_its_own(trial, server, server)
 
 
-@scenario(needs="cluster")
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def no_messages_in_the_handlers_of_a_cluster(trial):
     cluster = trial.start(Cluster, *ANY_KEEP)
     hears_only_its_own(trial, cluster, cluster.owner_of("k"))
@@ -130,12 +130,12 @@ def polls_quietly(trial, acl_rule):
     assert trial.log().count("falling back to polling") == 1
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def subscribe_is_refused(trial):
     polls_quietly(trial, "-subscribe")
 
 
-@scenario(reach=Reach.VERSIONS)
+@scenario()
 def channels_are_refused(trial):
     """New ACL users have no channels by default."""
     polls_quietly(trial, "resetchannels")

@@ -5,7 +5,16 @@ import time
 from quorum import Quorum
 
 from .registry import Reach, scenario
-from .steps import FOR_EVER_MS, assert_cause, assert_lasts, calls, hold, is_free, owner_of
+from .steps import (
+    FOR_EVER_MS,
+    assert_cause,
+    assert_lasts,
+    calls,
+    hold,
+    is_free,
+    owner_of,
+    prefix_of,
+)
 
 KEY = "订单.17 \0\n{é"
 
@@ -66,7 +75,7 @@ def through_every_language_over_a_quorum(trial):
 @scenario(reach=Reach.PACKAGES)
 def only_the_receiver_renews(trial):
     server = trial.server()
-    prefix = "shop:" if "prefix" in trial.target.traits else ""
+    prefix = prefix_of(trial)
     driver = trial.driver(server, prefix=prefix)
     sent = hold(driver, "dropped", ttl=4500, handle=True)
     told = sent.lost()

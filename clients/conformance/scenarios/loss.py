@@ -7,7 +7,7 @@ from concurrent.futures import wait
 from testkit import wait_until
 
 from .registry import Reach, scenario
-from .steps import FOR_EVER_MS, SLACK_S, calls, hold, within
+from .steps import FOR_EVER_MS, SLACK_S, calls, hold, owner_of, within
 
 
 @scenario(reach=Reach.NONE)
@@ -36,7 +36,7 @@ def told_and_logged_when_the_lock_is_gone(trial):
     assert re.search("order:17.+second line", lines[0]), "the key is missing or not escaped"
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def told_when_the_server_is_out_of_reach(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k", ttl=2000)
@@ -62,8 +62,7 @@ def lost_stays_lost_after_a_pause_of_the_process(trial):
     lock = hold(driver, "k", ttl=3000)
     told = lock.lost()
     driver.freeze()
-    owner = server.lock("k")["owners"][0].decode()
-    assert server.call("LOCK.RENEW", "k", owner, FOR_EVER_MS) == 1
+    assert server.call("LOCK.RENEW", "k", owner_of(server, "k"), FOR_EVER_MS) == 1
     time.sleep(3.1)
     driver.thaw()
     assert not lock.held()
@@ -72,7 +71,7 @@ def lost_stays_lost_after_a_pause_of_the_process(trial):
     assert not lock.release()
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def nothing_fires_after_the_release(trial):
     """Releases and renewals are under way together, so some renewals find their lock released."""
     server = trial.server()

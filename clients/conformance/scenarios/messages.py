@@ -40,7 +40,7 @@ def listen(trial, server):
     return channel, next_grant
 
 
-@scenario()
+@scenario(new_module=True)
 def waiter_starts_without_asking_again(trial):
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)
@@ -91,7 +91,7 @@ def unclaimed_grant_ends_first_in_the_client(trial):
     assert lock.held() != is_free(server, "k")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, new_module=True)
 def late_and_repeated_grant(trial):
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)
@@ -158,7 +158,7 @@ def lost_grant_is_found_by_polling(trial):
     pass_on_in_order(requests)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, new_module=True)
 def killed_waiters_leave_the_lock_idle_for_a_second(trial):
     server = trial.server()
     victim = trial.driver(server)

@@ -19,6 +19,7 @@ from .steps import (
     hold,
     pass_on,
     pass_on_in_order,
+    prefix_of,
     warm_driver,
     within,
 )
@@ -27,7 +28,7 @@ from .steps import (
 @scenario()
 def waiting_takes_one_connection_and_delays_nothing(trial):
     quorum = Quorum(trial)
-    prefix = "shop:" if "prefix" in trial.target.traits else ""
+    prefix = prefix_of(trial)
     del quorum.entries[1]
     driver = warm_driver(trial, quorum, prefix=prefix)
     lock = hold(driver, "k", ttl=LONG_MS)

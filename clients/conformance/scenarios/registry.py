@@ -20,8 +20,10 @@ class Reach(enum.IntEnum):
     PACKAGES = 1
     # Each client in its newest version.
     CLIENTS = 2
-    # Variants and the oldest versions too, for code that depends on the version.
+    # The oldest versions too, for code that depends on the version.
     VERSIONS = 3
+    # Also the clients that share their adapter with another.
+    VARIANTS = 4
 
 
 @dataclass(frozen=True)
@@ -34,6 +36,8 @@ class Scenario:
     load: Load = Load.LIGHT
     # Runs once, with drivers of all selected packages.
     together: bool = False
+    # Needs a module that sends grants in messages and notices dead waiters.
+    new_module: bool = False
 
     @property
     def name(self):

@@ -50,7 +50,7 @@ def pause_and_cut(trial, count):
     assert server.call("DBSIZE") == 0
 
 
-@scenario(load=Load.HEAVY)
+@scenario(load=Load.HEAVY, reach=Reach.PACKAGES)
 def one_thousand(trial):
     pause_and_cut(trial, 1000)
 

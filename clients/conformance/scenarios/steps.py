@@ -121,6 +121,10 @@ def assert_cause(request, pattern):
     assert re.search(pattern, request.field("text"), re.IGNORECASE), request.answer()
 
 
+def prefix_of(trial):
+    return "shop:" if "prefix" in trial.target.traits else ""
+
+
 def owner_of(server, key):
     return server.lock(key)["owners"][0].decode()
 

@@ -17,6 +17,7 @@ from .steps import (
     pass_on,
     pass_on_in_order,
     queue_up,
+    subscribers,
     warm_driver,
 )
 
@@ -37,7 +38,7 @@ def two_commands_when_nobody_waits(trial):
     assert connections_opened(server) == 0
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def operators_see_which_process_has_a_lock(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k")
@@ -76,7 +77,7 @@ def more_waiters_than_connections(trial):
     pass_on_in_order(requests)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def wait_longer_than_time_outs(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -119,6 +120,7 @@ def message_lost(trial):
     server.call("CONFIG", "SET", "lock.max-keep", FOR_EVER_MS)
     token = server.call("LOCK.ACQUIRE", "k", "runner", FOR_EVER_MS)
     requests = queue_up(server, driver, "k", 1, keep=FOR_EVER_MS)
+    wait_until("the package subscribes", lambda: subscribers(server))
     server.call("MULTI")
     server.call("CLIENT", "KILL", "TYPE", "pubsub")
     server.call("LOCK.RELEASE", "k", "runner", "TOKEN", token)
@@ -136,7 +138,7 @@ def process_killed_while_it_holds(trial):
     pass_on_in_order(requests)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.NONE)
 def process_killed_while_it_waits(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)
