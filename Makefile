@@ -13,7 +13,7 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
 on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
-.PHONY: help run quorum build top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
+.PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
 
 help: ## List what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -31,15 +31,18 @@ quorum: ## Build the module and show a lock over five servers, one of which is k
 build: ## Build the module for use
 	cargo build --release --locked
 
-top: ## Build redis-lock-top, which shows the locks of a server in a terminal
+cli: ## Build the redis-lock command
 	scripts/install-deps
-	cargo build --release --locked --package redis-lock-top
+	cargo build --release --locked --package redis-lock-cli --bin redis-lock
+	ln -sf redis-lock $(TARGET)/release/redis-lock-top
+
+top: cli
 
 check: servers ## Run the unit tests, and the quick tests on one server
 	scripts/test unit server $(call on,default)
 
 test: servers ## Run the quick tests on every server, and the slow tests on three
-	scripts/test unit server docs top $(call on,all)
+	scripts/test unit server docs cli $(call on,all)
 	scripts/test system $(call on,full)
 
 test-system: servers ## Run the slow tests on every server
@@ -73,7 +76,7 @@ lint: ## Check format, code and types in every language, and the licences, with 
 	scripts/fuzz --lint
 	python3 benches/run.py --check
 	scripts/repeated-sentences
-	scripts/import-cycles src top/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
+	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
 	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/*
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources
@@ -130,7 +133,7 @@ soak: servers ## Run ten million operations on each server and see that memory i
 IN_MODES := server system -k '^(?!faults::|failover::|random_commands::)'
 
 test-replicas: servers ## Run the tests of one server with a replica beside each server
-	scripts/test docs top $(IN_MODES) $(call on,redis-8.8) --mode replicas
+	scripts/test docs cli $(IN_MODES) $(call on,redis-8.8) --mode replicas
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.
@@ -179,7 +182,7 @@ instructions sharing stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= 
 .PHONY: checksums test-package test-oldest test-upgrade sbom lint-package
 
 # TARGETS="aarch64-unknown-linux-gnu x86_64-unknown-linux-musl" packs for other machines than this one.
-package: ## Pack the module and redis-lock-top into dist/, for distributions and as a tarball
+package: ## Pack the module and the command into dist/, for distributions and as a tarball
 	scripts/install-deps --package
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) scripts/package dist $(TARGETS)
 	$(MAKE) --no-print-directory checksums
@@ -227,12 +230,12 @@ test-clients-released: servers build ## Run the client packages on the module of
 	for name in redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
 	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only _
 
-sbom: ## Write the parts list of the module and redis-lock-top to dist/, in the format of CycloneDX
+sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \
 	  cargo install --quiet --locked --root .tools --version 0.5.10 cargo-cyclonedx
 	.tools/bin/cargo-cyclonedx cyclonedx --format json --spec-version 1.5 --override-filename sbom
 	install -D -m 644 sbom.json dist/redis-lock.cdx.json
-	install -D -m 644 top/sbom.json dist/redis-lock-top.cdx.json
+	install -D -m 644 cli/sbom.json dist/redis-lock-cli.cdx.json
 	rm sbom.json */sbom.json */*/sbom.json benches/server/floor/sbom.json
 
 lint-package: ## Check the files under packaging/ and .github/ with the tools that read them

@@ -29,8 +29,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use testkit::cli::runs_once;
 use testkit::commands::COMMANDS;
-use testkit::top::runs_once;
 use testkit::{
     Flavour, Raw, Reply, Server, Words, address, is_deprecated, module_path, on_every_server, root,
 };

@@ -35,12 +35,12 @@
     reason = "only tests use this crate"
 )]
 
+pub mod cli;
 pub mod commands;
 pub mod guarding;
 pub mod quorum_locking;
 pub mod random;
 pub mod sharing;
-pub mod top;
 pub mod waiters;
 pub mod waiting;
 

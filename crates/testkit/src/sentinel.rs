@@ -73,6 +73,10 @@ impl Sentinels {
         self.set("down-after-milliseconds", ms);
     }
 
+    pub fn ports(&self) -> Vec<u16> {
+        self.0.iter().map(|sentinel| sentinel.port).collect()
+    }
+
     fn set(&self, setting: &str, ms: u32) {
         for sentinel in &self.0 {
             let set = format!("SENTINEL SET locks {setting} {ms}");

@@ -1,30 +1,23 @@
 //! `redis-lock-top`: the live screen, in a real terminal, and what it prints once.
 
-// A test says what it expects by panicking when it does not get it.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing
-)]
-
-use std::collections::BTreeSet;
-use std::fs;
-use std::process::Command;
+use std::process::Output;
 
 use serde_json::Value;
-use tempfile::TempDir;
 
-use testkit::top::{program, run, url};
-use testkit::{Raw, Reply, Server, deadline, on_every_server, wait_at_most};
+use crate::support::{EVIL, EVIL_SHOWN, Terminal, has_line};
+use testkit::cli::{command, url};
+use testkit::{Raw, Reply, Server, on_every_server};
 #[cfg(target_os = "linux")]
 use testkit::{certify, free_port, path};
 
-/// A key that clears a screen and rings a bell, if a terminal gets it as it is.
-const EVIL: &[u8] = b"evil\x1b[2J\x07";
-
-/// How it is to be shown.
-const EVIL_SHOWN: &str = "evil\\u{1b}[2J\\u{7}";
+/// Runs the program to its end.
+fn run(password: &str, arguments: &[&str]) -> Output {
+    command("redis-lock-top")
+        .args(arguments)
+        .env("REDISCLI_AUTH", password)
+        .output()
+        .unwrap()
+}
 
 /// What it printed, after it ended well.
 fn printed(server: &Server, arguments: &[&str]) -> String {
@@ -48,87 +41,6 @@ fn json(server: &Server, arguments: &[&str]) -> Value {
 fn lock<'j>(json: &'j Value, key: &str) -> Option<&'j Value> {
     let locks = json["locks"].as_array().unwrap();
     locks.iter().find(|lock| lock["key"] == key)
-}
-
-/// A terminal of its own, in which the program runs.
-struct Terminal {
-    dir: TempDir,
-}
-
-impl Terminal {
-    /// Starts the program. The terminal outlives it, and then shows how it ended.
-    fn start(arguments: &[&str]) -> Self {
-        let terminal = Self {
-            dir: tempfile::tempdir().unwrap(),
-        };
-        let shell = "\"$@\"; echo \"ended with $?\"; read -r line";
-        let program = program().display().to_string();
-        let mut command = vec!["-u", "-f", "/dev/null", "new-session", "-d"];
-        command.extend(["-x", "150", "-y", "30", "sh", "-c", shell, "sh", &program]);
-        command.extend(arguments);
-        terminal.tmux(&command);
-        terminal
-    }
-
-    fn tmux(&self, arguments: &[&str]) -> String {
-        let output = Command::new("tmux")
-            .arg("-S")
-            .arg(self.dir.path().join("socket"))
-            .args(arguments)
-            .env_remove("TMUX")
-            .env_remove("REDIS_URL")
-            .env_remove("REDISCLI_AUTH")
-            .env("LC_ALL", "C.UTF-8")
-            .output()
-            .expect("tmux, which `make servers` installs");
-        let problem = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "tmux {arguments:?}: {problem}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    }
-
-    fn press(&self, key: &str) {
-        self.tmux(&["send-keys", key]);
-    }
-
-    fn screen(&self) -> String {
-        self.tmux(&["capture-pane", "-p"])
-    }
-
-    /// Waits until the screen is as it should be.
-    fn wait_until(&self, what: &str, mut is_right: impl FnMut(&str) -> bool) {
-        let mut last = String::new();
-        let done = wait_at_most(deadline(), || {
-            last = self.screen();
-            is_right(&last).then_some(())
-        });
-        assert!(done.is_some(), "the screen does not show {what}:\n{last}");
-    }
-
-    /// Waits until a line has all of these in this order.
-    fn wait_for_line(&self, parts: &[&str]) {
-        self.wait_until(&format!("{parts:?}"), |screen| has_line(screen, parts));
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        // The program may have ended the terminal already.
-        let _ = Command::new("tmux")
-            .arg("-S")
-            .arg(self.dir.path().join("socket"))
-            .arg("kill-server")
-            .output();
-    }
-}
-
-/// Whether a line has all of these in this order.
-fn has_line(text: &str, parts: &[&str]) -> bool {
-    text.lines().any(|line| {
-        let rest = parts
-            .iter()
-            .try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
-        rest.is_some()
-    })
 }
 
 /// Locks of every kind, and the clients that wait for one of them.
@@ -159,30 +71,11 @@ fn fill(server: &Server) -> Vec<Raw> {
     clients
 }
 
-/// The manual page explains each option that the program has, and no other.
-#[test]
-fn the_manual_has_every_option() {
-    let page = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../packaging/debian/redis-lock-top.1"
-    );
-    let page = fs::read_to_string(page).unwrap();
-    let options = |text: &str| -> BTreeSet<String> {
-        let names = text.split("--").skip(1).map(|rest| {
-            let is_name = |char: &char| char.is_ascii_lowercase() || *char == '-';
-            rest.chars().take_while(is_name).collect()
-        });
-        names.filter(|name: &String| !name.is_empty()).collect()
-    };
-    let help = String::from_utf8(run("", &["--help"]).stdout).unwrap();
-    assert_eq!(options(&page.replace("\\-", "-")), options(&help));
-}
-
 on_every_server! {
     fn the_screen_shows_holders_waiters_and_rates_as_they_change(flavour) {
         let server = Server::start(flavour);
         let clients = fill(&server);
-        let terminal = Terminal::start(&[&url(&server), "--interval", "100"]);
+        let terminal = Terminal::start(&["redis-lock-top", &url(&server), "--interval", "100"]);
         terminal.wait_for_line(&["KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED"]);
         terminal.wait_for_line(&["order:17", "exclusive", "alice x2", "2: bob, carol"]);
         terminal.wait_for_line(&["cron:1", "exclusive", "dave", "yes"]);
@@ -231,7 +124,7 @@ on_every_server! {
     fn the_screen_outlives_the_server(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE order:17 alice 600000");
-        let terminal = Terminal::start(&[&url(&server), "--interval", "100"]);
+        let terminal = Terminal::start(&["redis-lock-top", &url(&server), "--interval", "100"]);
         terminal.wait_for_line(&["order:17", "alice"]);
         let stopped = server.shutdown();
         terminal.wait_for_line(&["Connection refused"]);
@@ -265,7 +158,7 @@ on_every_server! {
         let some = json(&server, &["--limit", "100000", "--match", "held:0?"]);
         assert_eq!(some["locks"].as_array().unwrap().len(), 11);
 
-        let terminal = Terminal::start(&[&url(&server), "--interval", "100", "--limit", "500"]);
+        let terminal = Terminal::start(&["redis-lock-top", &url(&server), "--interval", "100", "--limit", "500"]);
         terminal.wait_until("all locks after some refreshes", |screen| {
             (0..20).all(|number| has_line(screen, &[&format!("held:{number:02}")]))
         });

@@ -22,6 +22,15 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
     text
 }
 
+/// Like [`escape`], for a message whose parts may be escaped already.
+pub(crate) fn printable(message: &str) -> String {
+    let parts: Vec<String> = message
+        .split('\\')
+        .map(|part| escape(part.as_bytes()))
+        .collect();
+    parts.join("\\")
+}
+
 /// Milliseconds in the largest unit that leaves a digit or two, as `12.3s` or `2h05m`.
 pub(crate) fn duration(ms: i64) -> String {
     let seconds = ms / 1_000;

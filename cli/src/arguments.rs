@@ -1,0 +1,43 @@
+//! The command line.
+
+use crate::{connect, doctor, failover, list, release, show, top};
+use clap::{Parser, Subcommand};
+
+const ENVIRONMENT: &str = "Without a URL, the server is REDIS_URL, or redis://127.0.0.1:6379.
+The password is read from REDISCLI_AUTH, or stands in REDIS_URL; never on the command line.";
+
+/// Runs jobs under a lock, and operates the locks of a Redis or Valkey server
+#[derive(Parser)]
+#[command(name = "redis-lock", version, after_help = ENVIRONMENT, disable_help_subcommand = true)]
+pub struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    #[command(flatten)]
+    pub(crate) connection: connect::Options,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// List the locks that are held
+    List(list::Options),
+    /// Show who holds a lock, who waits for it, and its slow log
+    Show(show::Options),
+    /// Release a lock whose holder is gone
+    Release(release::Options),
+    /// Say what is wrong with the servers for locks
+    Doctor(doctor::Options),
+    /// Watch the locks live
+    Top(top::Options),
+    /// Move the primary to a replica, without the quiet time
+    Failover(failover::Options),
+}
+
+/// Shows the held, contended and watched locks of a server
+#[derive(Parser)]
+#[command(name = "redis-lock-top", version, after_help = ENVIRONMENT)]
+pub(crate) struct TopArguments {
+    #[command(flatten)]
+    pub(crate) top: top::Options,
+    #[command(flatten)]
+    pub(crate) connection: connect::Options,
+}

@@ -1,0 +1,80 @@
+//! The nodes of a cluster, and its redirections. A single server counts as a cluster of one.
+
+use super::node::{Address, Connection, Mode, Node};
+use crate::failure::{Failure, Result, status};
+use crate::reply::{items, list_field, number_field, text_field};
+use redis::{Cmd, Value, cmd};
+
+const MAX_REDIRECTIONS: usize = 16;
+
+pub(crate) struct Member {
+    pub(crate) node: Node,
+    /// Whether the locks of a shard are on this node.
+    pub(crate) has_locks: bool,
+}
+
+/// Lists all nodes. `CLUSTER SLOTS` would miss the locks on a node that is importing its first slot.
+pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
+    if server.mode != Mode::Cluster {
+        let node = server.node.clone();
+        return Ok(vec![Member {
+            node,
+            has_locks: true,
+        }]);
+    }
+    let is_primary = |node: &Value| text_field(node, "role").as_deref() != Some("replica");
+    let is_online = |node: &Value| text_field(node, "health").as_deref() == Some("online");
+    let mut members = Vec::new();
+    for shard in items(&server.call(cmd("CLUSTER").arg("SHARDS"))?) {
+        let nodes = list_field(shard, "nodes");
+        // A failed primary stays in the list after its replica has taken over.
+        let is_down = !list_field(shard, "slots").is_empty()
+            && !nodes.iter().any(|node| is_primary(node) && is_online(node));
+        for node in nodes {
+            members.extend(address(node, server.node.is_tls()).map(|address| Member {
+                node: server.node.at(&address),
+                has_locks: is_primary(node) && (is_online(node) || is_down),
+            }));
+        }
+    }
+    // The address that the user gave is known to work, also behind a port mapping.
+    if let [only] = members.as_mut_slice() {
+        only.node = server.node.clone();
+    }
+    members.sort_by_cached_key(|member| member.node.to_string());
+    Ok(members)
+}
+
+fn address(node: &Value, is_tls: bool) -> Option<Address> {
+    let tls_port = number_field(node, "tls-port").filter(|_| is_tls);
+    let port = tls_port.or(number_field(node, "port"))?;
+    let endpoint = text_field(node, "endpoint").filter(|host| !host.is_empty() && host != "?");
+    Some(Address {
+        host: endpoint.or(text_field(node, "ip")).unwrap_or_default(),
+        port: port.try_into().ok()?,
+    })
+}
+
+/// Sends a command to the node that has its key, and leaves `server` connected to that node.
+pub(crate) fn route(server: &mut Connection, command: &Cmd) -> Result<Value> {
+    for _ in 0..MAX_REDIRECTIONS {
+        let error = match server.send(command)?.extract_error() {
+            Ok(reply) => return Ok(reply),
+            Err(error) => error,
+        };
+        let Some(address) = error
+            .redirect_node()
+            .and_then(|(node, _)| node.parse().ok())
+        else {
+            return Err(server.node.failure(error));
+        };
+        *server = server.node.at(&address).open()?;
+        if error.code() == Some("ASK") {
+            server.call(&cmd("ASKING"))?;
+        }
+    }
+    Err(Failure::new(
+        status::UNREACHABLE,
+        "the nodes disagree on which of them has the key",
+    ))
+}

@@ -1,0 +1,190 @@
+//! One server, and a connection to it.
+
+use crate::failure::{Failure, Result};
+use crate::reply::{items, text, text_field};
+use crate::text::escape;
+use redis::{
+    Client, Cmd, ConnectionAddr, ConnectionInfo, ConnectionLike, Pipeline, RedisConnectionInfo,
+    RedisError, RedisResult, Value, cmd,
+};
+use std::fmt::{self, Display};
+use std::panic::resume_unwind;
+use std::str::FromStr;
+use std::thread;
+use std::time::Duration;
+
+/// How long a server may take to accept a connection, or to reply.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Where a server listens, as another server names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Address {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl Address {
+    pub(crate) fn new(host: &str, port: &str) -> Option<Self> {
+        Some(Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: port.parse().ok()?,
+        })
+    }
+
+    /// Reads an array of a host and a port.
+    pub(crate) fn from_reply(reply: &Value) -> Option<Self> {
+        let [host, port] = items(reply) else {
+            return None;
+        };
+        Self::new(&text(host)?, &text(port)?)
+    }
+}
+
+impl FromStr for Address {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
+        text.rsplit_once(':')
+            .filter(|(host, _)| !host.contains('/'))
+            .and_then(|(host, port)| Self::new(host, port))
+            .ok_or("expected HOST:PORT")
+    }
+}
+
+impl Display for Address {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", escape(self.host.as_bytes()), self.port)
+    }
+}
+
+/// A server, with the login and the certificates for it.
+#[derive(Clone)]
+pub(crate) struct Node(pub(crate) ConnectionInfo);
+
+impl Node {
+    pub(super) fn new(client: &Client) -> Self {
+        Self(client.get_connection_info().clone())
+    }
+
+    /// Another server with the same login and certificates. An empty host stands for this one's.
+    pub(crate) fn at(&self, address: &Address) -> Self {
+        let mut other = self.0.addr().clone();
+        if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
+            &mut other
+        {
+            if !address.host.is_empty() {
+                host.clone_from(&address.host);
+            }
+            *port = address.port;
+        } else {
+            other = ConnectionAddr::Tcp(address.host.clone(), address.port);
+        }
+        Self(self.0.clone().set_addr(other))
+    }
+
+    pub(super) fn with_login(&self, login: &RedisConnectionInfo) -> Self {
+        Self(self.0.clone().set_redis_settings(login.clone()))
+    }
+
+    pub(super) fn is_tls(&self) -> bool {
+        matches!(self.0.addr(), ConnectionAddr::TcpTls { .. })
+    }
+
+    pub(crate) fn client(&self) -> RedisResult<Client> {
+        Client::open(self.0.clone())
+    }
+
+    pub(crate) fn open(&self) -> Result<Connection> {
+        self.handshake().map_err(|error| self.failure(error))
+    }
+
+    fn handshake(&self) -> RedisResult<Connection> {
+        let mut stream = self.client()?.get_connection_with_timeout(TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        // Unlike INFO and ROLE, HELLO needs no right. A proxy may not know it.
+        let hello = match cmd("HELLO").query(&mut stream) {
+            Err(error) if error.code() == Some("ERR") => Value::Nil,
+            reply => reply?,
+        };
+        Ok(Connection {
+            node: self.clone(),
+            stream,
+            mode: match text_field(&hello, "mode").as_deref() {
+                Some("cluster") => Mode::Cluster,
+                Some("sentinel") => Mode::Sentinel,
+                _ => Mode::Standalone,
+            },
+            is_replica: text_field(&hello, "role").as_deref() == Some("replica"),
+        })
+    }
+
+    pub(crate) fn failure(&self, error: RedisError) -> Failure {
+        Failure::from(error).context(self)
+    }
+}
+
+/// Shows the address, and never the password.
+impl Display for Node {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&escape(self.0.addr().to_string().as_bytes()))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Standalone,
+    Cluster,
+    Sentinel,
+}
+
+pub(crate) struct Connection {
+    pub(crate) node: Node,
+    pub(crate) mode: Mode,
+    /// The role when the connection was opened.
+    pub(crate) is_replica: bool,
+    stream: redis::Connection,
+}
+
+impl Connection {
+    /// Returns the replies to commands, with errors of the server among them.
+    pub(crate) fn pipeline(&mut self, commands: &Pipeline) -> Result<Vec<Value>> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.stream
+            .req_packed_commands(&commands.get_packed_pipeline(), 0, commands.len())
+            .map_err(|error| self.node.failure(error))
+    }
+
+    /// Returns the reply, which may be an error of the server.
+    pub(crate) fn send(&mut self, command: &Cmd) -> Result<Value> {
+        self.stream
+            .req_command(command)
+            .map_err(|error| self.node.failure(error))
+    }
+
+    /// Returns the reply, and fails for an error of the server too.
+    pub(crate) fn call(&mut self, command: &Cmd) -> Result<Value> {
+        self.send(command)?
+            .extract_error()
+            .map_err(|error| self.node.failure(error))
+    }
+}
+
+/// Works on all servers at once, so that the timeouts of silent ones do not add up.
+pub(crate) fn in_parallel<S: Send, T: Send>(
+    servers: impl IntoIterator<Item = S>,
+    work: impl Fn(S) -> T + Sync,
+) -> Vec<T> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = servers
+            .into_iter()
+            .map(|server| scope.spawn(|| work(server)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
+    })
+}

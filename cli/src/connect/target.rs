@@ -1,0 +1,101 @@
+//! Finds the server that the user means.
+
+use super::node::{Address, Connection, Mode, Node};
+use crate::failure::{Failure, Result, status};
+use redis::{RedisConnectionInfo, TlsCertificates, cmd};
+use std::sync::mpsc;
+use std::thread;
+
+#[derive(Clone)]
+pub(crate) struct Target {
+    /// The addresses in the URLs, each with the login for the servers that have the locks.
+    pub(crate) seeds: Vec<Node>,
+    pub(crate) certificates: Option<TlsCertificates>,
+    /// The name of the primary, if the seeds are Sentinels.
+    pub(crate) service: Option<String>,
+    pub(super) sentinel_login: RedisConnectionInfo,
+}
+
+impl Target {
+    /// Connects to the server, to the primary that a Sentinel names, or to any node of a cluster.
+    pub(crate) fn connect(&self) -> Result<Connection> {
+        self.first_to_succeed(|target, seed| match &target.service {
+            Some(service) => target.ask_sentinel(seed, service),
+            None => target.open_directly(seed),
+        })
+    }
+
+    /// Connects to any coordinator of a quorum.
+    pub(crate) fn connect_to_coordinator(&self) -> Result<Connection> {
+        if self.service.is_some() {
+            return Err(Failure::usage(
+                "--quorum and --sentinel cannot be used together",
+            ));
+        }
+        self.first_to_succeed(|_, seed| seed.open())
+    }
+
+    pub(crate) fn connect_to_sentinel(&self) -> Result<Connection> {
+        self.first_to_succeed(Self::open_sentinel)
+    }
+
+    fn open_directly(&self, seed: &Node) -> Result<Connection> {
+        let server = seed.open()?;
+        match server.mode {
+            Mode::Sentinel => Err(Failure::usage(format!(
+                "{seed} is a Sentinel: name its primary with --sentinel"
+            ))),
+            // Two callers that chose different servers would both get the lock.
+            Mode::Standalone if self.seeds.len() > 1 => Err(Failure::usage(
+                "several URLs need a cluster, --sentinel or --quorum",
+            )),
+            _ => Ok(server),
+        }
+    }
+
+    fn open_sentinel(&self, seed: &Node) -> Result<Connection> {
+        let sentinel = seed.with_login(&self.sentinel_login).open()?;
+        if sentinel.mode != Mode::Sentinel {
+            return Err(Failure::usage(format!("{seed} is not a Sentinel")));
+        }
+        Ok(sentinel)
+    }
+
+    fn ask_sentinel(&self, seed: &Node, service: &str) -> Result<Connection> {
+        let mut sentinel = self.open_sentinel(seed)?;
+        let reply = sentinel.call(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(service))?;
+        let Some(address) = Address::from_reply(&reply) else {
+            let message = format!("the Sentinel {seed} knows no primary named {service}");
+            return Err(Failure::new(status::REFUSED, message));
+        };
+        let primary = seed.at(&address).open()?;
+        if primary.is_replica {
+            let message = format!("the Sentinel {seed} names {address}, which is a replica");
+            return Err(Failure::new(status::UNREACHABLE, message));
+        }
+        Ok(primary)
+    }
+
+    /// Tries all seeds at once, so that a silent one delays nothing.
+    fn first_to_succeed(&self, open: fn(&Self, &Node) -> Result<Connection>) -> Result<Connection> {
+        let (sender, outcomes) = mpsc::channel();
+        for seed in &self.seeds {
+            let (target, seed, sender) = (self.clone(), seed.clone(), sender.clone());
+            thread::spawn(move || drop(sender.send(open(&target, &seed))));
+        }
+        drop(sender);
+        let mut worst = status::UNREACHABLE;
+        let mut messages = Vec::new();
+        for outcome in outcomes {
+            let Err(failure) = outcome else {
+                return outcome;
+            };
+            if failure.status != status::UNREACHABLE {
+                worst = failure.status;
+            }
+            messages.push(failure.to_string());
+        }
+        messages.dedup();
+        Err(Failure::new(worst, messages.join("; ")))
+    }
+}

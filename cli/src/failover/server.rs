@@ -1,0 +1,127 @@
+//! Talks to a server whose role is changing.
+
+use crate::connect::{Address, Connection, Node};
+use crate::failure::{Failure, Result, status};
+use crate::reply::{info_field, info_lines};
+use redis::{Cmd, ToRedisArgs, Value};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Reconnects after a failure, since Sentinel closes the connections of servers that it reconfigures.
+pub(super) struct Server {
+    pub(super) node: Node,
+    connection: Option<Connection>,
+}
+
+impl Server {
+    pub(super) fn new(node: Node) -> Self {
+        Self {
+            node,
+            connection: None,
+        }
+    }
+
+    /// Sends a command once, and returns the reply, which may be an error of the server.
+    pub(super) fn send(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+        let mut connection = self
+            .connection
+            .take()
+            .map_or_else(|| self.node.open(), Ok)?;
+        let reply = connection.send(Cmd::new().arg(command))?;
+        self.connection = Some(connection);
+        Ok(reply)
+    }
+
+    /// Sends a command once, and fails for an error of the server too.
+    pub(super) fn call(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+        self.send(command)?
+            .extract_error()
+            .map_err(|error| self.node.failure(error))
+    }
+
+    /// Sends a command that may be repeated, over a new connection if the old one was closed.
+    pub(super) fn call_idempotent(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+        let was_connected = self.connection.is_some();
+        match self.call(&command) {
+            Err(_) if was_connected && self.connection.is_none() => self.call(&command),
+            outcome => outcome,
+        }
+    }
+
+    pub(super) fn info(&mut self) -> Result<Info> {
+        self.call_idempotent(("INFO", "server", "replication", "lock"))
+            .map(Info)
+    }
+}
+
+pub(super) struct Info(Value);
+
+impl Info {
+    pub(super) fn field(&self, name: &str) -> &str {
+        info_field(&self.0, name).unwrap_or_default()
+    }
+
+    pub(super) fn is_primary(&self) -> bool {
+        self.field("role") == "master"
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        self.field("master_link_status") == "up"
+    }
+
+    pub(super) fn is_failing_over(&self) -> bool {
+        self.field("master_failover_state") != "no-failover"
+    }
+
+    pub(super) fn has_module(&self) -> bool {
+        info_lines(&self.0).any(|(name, _)| name.starts_with("lock_"))
+    }
+
+    pub(super) fn offset(&self) -> u64 {
+        self.field("master_repl_offset").parse().unwrap_or_default()
+    }
+
+    pub(super) fn quiet_ms(&self) -> i64 {
+        self.field("lock_quiet_ms").parse().unwrap_or_default()
+    }
+
+    /// The server that this one replicates.
+    pub(super) fn primary(&self) -> Option<Address> {
+        Address::new(self.field("master_host"), self.field("master_port"))
+    }
+
+    /// Reads lines such as `slave0:ip=127.0.0.1,port=6380,state=online`.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = Address> {
+        let lines = info_lines(&self.0).filter(|(name, _)| name.starts_with("slave"));
+        lines.filter_map(|(_, line)| {
+            let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
+            // Backup tools replicate without listening.
+            Address::new(part("ip=")?, part("port=")?).filter(|address| address.port != 0)
+        })
+    }
+}
+
+/// Polls until there is a value. Lost connections and transient errors count as "not yet".
+pub(super) fn wait_for<T>(
+    what: &str,
+    timeout: Duration,
+    mut poll: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let cause = match poll() {
+            Ok(Some(value)) => return Ok(value),
+            Ok(None) => String::new(),
+            Err(failure) if failure.status == status::UNREACHABLE => format!(": {failure}"),
+            Err(failure) => return Err(failure),
+        };
+        if Instant::now() >= deadline {
+            return Err(Failure::failed(format!(
+                "timed out waiting for {what}{cause}"
+            )));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}

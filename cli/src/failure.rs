@@ -1,0 +1,96 @@
+//! Why a subcommand failed, and the exit status that says so.
+
+use crate::text::printable;
+use redis::{ErrorKind, RedisError};
+use std::fmt::{self, Display};
+use std::io::{self, Write};
+
+/// Exit statuses. Most are those of `sysexits.h`, which few jobs use for themselves.
+pub(crate) mod status {
+    pub(crate) const OK: u8 = 0;
+    pub(crate) const FAILED: u8 = 1;
+    pub(crate) const USAGE: u8 = 64;
+    pub(crate) const UNREACHABLE: u8 = 69;
+    pub(crate) const SYSTEM: u8 = 71;
+    pub(crate) const BUSY: u8 = 75;
+    pub(crate) const LOST: u8 = 76;
+    pub(crate) const REFUSED: u8 = 77;
+    pub(crate) const NOT_EXECUTABLE: u8 = 126;
+    pub(crate) const NOT_FOUND: u8 = 127;
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
+
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: u8,
+    message: String,
+}
+
+impl Failure {
+    /// The message may quote a server or a user, so it is made safe for a terminal here.
+    pub(crate) fn new(status: u8, message: impl Display) -> Self {
+        let message = printable(&message.to_string());
+        Self { status, message }
+    }
+
+    pub(crate) fn usage(message: impl Display) -> Self {
+        Self::new(status::USAGE, message)
+    }
+
+    pub(crate) fn failed(message: impl Display) -> Self {
+        Self::new(status::FAILED, message)
+    }
+
+    /// Puts a server, a key or a step before the message.
+    pub(crate) fn context(self, context: impl Display) -> Self {
+        Self::new(self.status, format!("{context}: {self}"))
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.message)
+    }
+}
+
+impl From<RedisError> for Failure {
+    fn from(error: RedisError) -> Self {
+        let status = match (error.kind(), error.code()) {
+            (ErrorKind::InvalidClientConfig, _) => status::USAGE,
+            (ErrorKind::AuthenticationFailed, _)
+            | (_, Some("ERR" | "NOAUTH" | "NOPERM" | "WRONGPASS" | "WRONGTYPE" | "DENIED")) => {
+                status::REFUSED
+            }
+            _ => status::UNREACHABLE,
+        };
+        match (error.code(), error.detail()) {
+            (Some("NOAUTH"), _) => Self::new(status, "NOAUTH the server needs a password"),
+            (_, Some(detail)) if detail.contains("unknown command 'LOCK.") => Self::new(
+                status,
+                format!("the redis-lock module is not loaded, or too old: {detail}"),
+            ),
+            (Some(code), Some(detail)) => Self::new(status, format!("{code} {detail}")),
+            _ if error.is_timeout() => Self::new(status, format!("no reply in time: {error}")),
+            _ => Self::new(status, error),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::new(status::SYSTEM, error)
+    }
+}
+
+impl From<nix::Error> for Failure {
+    fn from(error: nix::Error) -> Self {
+        Self::new(status::SYSTEM, error)
+    }
+}
+
+/// Writes a line to the standard error, if that is still open.
+pub(crate) fn report(message: impl Display) {
+    let line = format!("redis-lock: {}\n", printable(&message.to_string()));
+    let _ = io::stderr().write_all(line.as_bytes());
+}

@@ -1,0 +1,100 @@
+//! Collects the locks of all nodes, and follows failovers.
+
+use super::scanner::{Scanner, Search};
+use super::snapshot::Snapshot;
+use crate::connect::{Connection, Mode, Node, Target, cluster, in_parallel};
+use crate::failure::{Failure, Result, status};
+use std::collections::BTreeMap;
+use std::mem;
+
+pub(crate) struct Collector {
+    target: Target,
+    search: Search,
+    /// The server that is asked for the others.
+    entry: Option<Connection>,
+    /// By address.
+    scanners: BTreeMap<String, Scanner>,
+}
+
+impl Collector {
+    pub(crate) fn new(target: Target, search: Search) -> Self {
+        Self {
+            target,
+            search,
+            entry: None,
+            scanners: BTreeMap::new(),
+        }
+    }
+
+    /// Fails only if no node replies. Other failures are among the snapshot's problems.
+    pub(crate) fn collect(&mut self) -> Result<Snapshot> {
+        let mut failures = Vec::new();
+        let nodes = self.find_nodes(&mut failures)?;
+        let mut previous = mem::take(&mut self.scanners);
+        for node in nodes {
+            let address = node.to_string();
+            let scanner = previous
+                .remove(&address)
+                .unwrap_or_else(|| Scanner::new(node));
+            self.scanners.insert(address, scanner);
+        }
+
+        let search = &self.search;
+        let mut parts = Vec::new();
+        for outcome in in_parallel(self.scanners.values_mut(), |scanner| {
+            scanner.collect(search)
+        }) {
+            match outcome {
+                Ok(part) => parts.push(part),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        let Some(mut snapshot) = parts.into_iter().reduce(Snapshot::merge) else {
+            let none = || Failure::new(status::UNREACHABLE, "the cluster has no primary");
+            return Err(failures.pop().unwrap_or_else(none));
+        };
+        for failure in failures {
+            snapshot.add_gap(failure.to_string());
+        }
+        snapshot
+            .locks
+            .sort_by(|one, other| (other.waiters, &one.key).cmp(&(one.waiters, &other.key)));
+        Ok(snapshot)
+    }
+
+    fn find_nodes(&mut self, failures: &mut Vec<Failure>) -> Result<Vec<Node>> {
+        // Only the Sentinels know whether their primary still is one.
+        let kept = self.entry.take().filter(|_| self.target.service.is_none());
+        let mut entry = kept.map_or_else(|| self.target.connect(), Ok)?;
+        let nodes = match cluster::members(&mut entry) {
+            Ok(members) => {
+                let members = members.into_iter().filter(|member| member.has_locks);
+                members.map(|member| member.node).collect()
+            }
+            Err(failure) if failure.status == status::REFUSED => {
+                failures.push(failure.context("the other nodes are not shown"));
+                vec![entry.node.clone()]
+            }
+            Err(failure) => return Err(failure),
+        };
+        if entry.mode == Mode::Cluster {
+            self.remember(&nodes);
+        }
+        self.entry = Some(entry);
+        Ok(nodes)
+    }
+
+    /// Lets the view outlive the node that the user named.
+    fn remember(&mut self, nodes: &[Node]) {
+        for node in nodes {
+            if self
+                .target
+                .seeds
+                .iter()
+                .all(|seed| seed.0.addr() != node.0.addr())
+            {
+                self.target.seeds.push(node.clone());
+            }
+        }
+    }
+}

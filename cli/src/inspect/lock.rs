@@ -1,0 +1,130 @@
+//! One lock, as its server describes it. All texts are escaped.
+
+use crate::connect::Node;
+use crate::reply::{bytes, field, items, number, pairs, text};
+use crate::text::escape;
+use redis::Value;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// A lock that is held, waited for or watched.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Lock {
+    pub(crate) key: String,
+    /// The address of its server.
+    pub(crate) node: String,
+    /// `exclusive` or `shared`; nothing when nobody holds it.
+    pub(crate) mode: Option<String>,
+    /// `module`, or the layout of other software.
+    pub(crate) layout: Option<String>,
+    pub(crate) holder_count: i64,
+    /// The first of them.
+    pub(crate) holders: Vec<Holder>,
+    pub(crate) waiters: i64,
+    /// The first of them.
+    pub(crate) queue: Vec<Waiter>,
+    pub(crate) watches: Vec<Watch>,
+    /// Milliseconds left of the longest lease; -1 for ever, -2 when it is free.
+    pub(crate) ttl: i64,
+    /// Milliseconds since the last grant.
+    pub(crate) age: Option<i64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Holder {
+    pub(crate) owner: String,
+    pub(crate) holds: i64,
+    pub(crate) token: Option<i64>,
+    pub(crate) ttl: i64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Waiter {
+    pub(crate) owner: String,
+    pub(crate) client_id: i64,
+    pub(crate) waited: i64,
+    pub(crate) mode: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Watch {
+    pub(crate) owner: String,
+    pub(crate) client_id: i64,
+    pub(crate) ttl: i64,
+    pub(crate) until: i64,
+}
+
+impl Lock {
+    /// What `LOCK.INFO` says of a key, or nobody's lock when that is an error.
+    pub(crate) fn new(
+        node: &Node,
+        key: &[u8],
+        info: &Value,
+        queue: Vec<Waiter>,
+        watches: Vec<Watch>,
+    ) -> Self {
+        let text_of = |name| field(info, name).and_then(text);
+        let number_of = |name| field(info, name).and_then(number);
+        let holds = field(info, "owners").into_iter().flat_map(pairs);
+        let grants = field(info, "grants").map(items).unwrap_or_default();
+        let holders = grants
+            .iter()
+            .zip(holds)
+            .map(|(grant, (owner, holds))| Holder {
+                owner: text(owner).unwrap_or_default(),
+                holds: number(holds).unwrap_or_default(),
+                token: field(grant, "token").and_then(number),
+                ttl: field(grant, "ttl").and_then(number).unwrap_or(-2),
+            })
+            .collect();
+        Self {
+            key: escape(key),
+            node: node.to_string(),
+            holder_count: number_of("holders").unwrap_or_default(),
+            mode: text_of("mode"),
+            layout: text_of("layout"),
+            holders,
+            waiters: number_of("waiters").unwrap_or_default(),
+            queue,
+            watches,
+            ttl: number_of("ttl").unwrap_or(-2),
+            age: number_of("age"),
+        }
+    }
+}
+
+/// The answer of `LOCK.QUEUE`.
+pub(crate) fn waiters_of(queue: &Value) -> Vec<Waiter> {
+    let number_of = |waiter, name| field(waiter, name).and_then(number).unwrap_or_default();
+    let text_of = |waiter, name| field(waiter, name).and_then(text).unwrap_or_default();
+    items(queue)
+        .iter()
+        .map(|waiter| Waiter {
+            owner: text_of(waiter, "owner"),
+            client_id: number_of(waiter, "client-id"),
+            waited: number_of(waiter, "waited"),
+            mode: text_of(waiter, "mode"),
+        })
+        .collect()
+}
+
+/// The answer of `LOCK.WATCHED`, by key.
+pub(crate) fn watches_of(watched: &Value) -> BTreeMap<Vec<u8>, Vec<Watch>> {
+    let number_of = |watch, name| field(watch, name).and_then(number).unwrap_or_default();
+    let mut watches: BTreeMap<Vec<u8>, Vec<Watch>> = BTreeMap::new();
+    for watch in items(watched) {
+        if let Some(key) = field(watch, "key").and_then(bytes) {
+            watches.entry(key.to_vec()).or_default().push(Watch {
+                owner: field(watch, "owner").and_then(text).unwrap_or_default(),
+                client_id: number_of(watch, "client-id"),
+                ttl: number_of(watch, "ttl"),
+                until: number_of(watch, "until"),
+            });
+        }
+    }
+    watches
+}

@@ -1,0 +1,272 @@
+//! Finds the locks of one server.
+
+use super::lock::{Lock, Watch, waiters_of, watches_of};
+use super::slowlog::SlowLog;
+use super::snapshot::Snapshot;
+use crate::connect::{Connection, Node};
+use crate::failure::Result;
+use crate::reply::{bytes, error, info_lines, items, number, number_field, text};
+use crate::text::escape;
+use redis::{Pipeline, Value, cmd};
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::Instant;
+
+/// How many waiters of a lock are shown by name.
+const WAITERS_SHOWN: u32 = 10;
+
+/// How many locks, at most, the server shows that somebody waits for or that it watches.
+const MOST_SHOWN: u32 = 1_000;
+
+/// How many commands are sent in one go.
+const BATCH: usize = 500;
+
+/// How many keys one `SCAN` looks at.
+const PAGE: u32 = 1_000;
+
+type Key = Vec<u8>;
+
+/// Which locks to look for.
+pub(crate) struct Search {
+    pub(crate) pattern: String,
+    /// How many keys of a node are looked at each time. Without a limit, all are.
+    pub(crate) limit: Option<u32>,
+    /// Whether locks in the layouts of other software are shown.
+    pub(crate) foreign: bool,
+    /// Whether to add what `top` shows: figures, the slow log, and all contended and watched locks.
+    pub(crate) with_activity: bool,
+}
+
+/// Looks at a server again and again.
+pub(super) struct Scanner {
+    node: Node,
+    connection: Option<Connection>,
+    /// Where the scan of the keys goes on.
+    cursor: u64,
+    is_complete: bool,
+    /// The locks that were held when they were last looked at.
+    held: BTreeSet<Key>,
+    previous: Option<(Instant, BTreeMap<String, u64>)>,
+}
+
+impl Scanner {
+    pub(super) fn new(node: Node) -> Self {
+        Self {
+            node,
+            connection: None,
+            cursor: 0,
+            is_complete: false,
+            held: BTreeSet::new(),
+            previous: None,
+        }
+    }
+
+    /// Takes a snapshot. A connection that failed is opened anew the next time.
+    pub(super) fn collect(&mut self, search: &Search) -> Result<Snapshot> {
+        let mut pass = Pass {
+            server: self
+                .connection
+                .take()
+                .map_or_else(|| self.node.open(), Ok)?,
+            search,
+            snapshot: Snapshot::default(),
+            watches: BTreeMap::new(),
+            locks: BTreeMap::new(),
+            refusals: BTreeMap::new(),
+        };
+        let mut known = mem::take(&mut self.held);
+        pass.read_watches()?;
+        if search.with_activity {
+            known.extend(pass.read_activity()?);
+            pass.snapshot.rates = self.rates(&pass.snapshot.figures);
+        }
+        pass.read_locks(known.iter().map(Vec::as_slice))?;
+        self.scan(&mut pass)?;
+
+        let held = pass
+            .locks
+            .iter()
+            .filter(|(_, lock)| !lock.holders.is_empty());
+        let remembered = held.take(search.limit.unwrap_or(0) as usize);
+        self.held = remembered.map(|(key, _)| key.clone()).collect();
+        self.connection = Some(pass.server);
+
+        let mut snapshot = pass.snapshot;
+        snapshot.scan.is_complete = self.is_complete;
+        snapshot.nodes.push(self.node.to_string());
+        snapshot.locks = pass.locks.into_values().collect();
+        for (command, refusal) in pass.refusals {
+            let problem = format!("{}: {command} failed: {refusal}", self.node);
+            match command {
+                "SCAN" | "LOCK.INFO" => snapshot.add_gap(problem),
+                _ => snapshot.problems.push(problem),
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Looks at the next keys page by page, so that only locks stay in memory.
+    fn scan(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut left = pass.search.limit;
+        while left != Some(0) {
+            let count = left.unwrap_or(PAGE).min(PAGE);
+            left = left.map(|left| left - count);
+            let pattern = &pass.search.pattern;
+            let reply = pass.send("SCAN", (self.cursor, "MATCH", pattern, "COUNT", count))?;
+            let [cursor, keys] = items(&reply) else {
+                break;
+            };
+            pass.read_locks(items(keys).iter().filter_map(bytes))?;
+            self.cursor = text(cursor).and_then(|text| text.parse().ok()).unwrap_or(0);
+            if self.cursor == 0 {
+                self.is_complete = true;
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// How much each counter rose each second. None does when the server was started anew.
+    fn rates(&mut self, figures: &BTreeMap<String, u64>) -> BTreeMap<String, f64> {
+        let now = Instant::now();
+        let previous = self.previous.replace((now, figures.clone()));
+        let Some((then, before)) = previous else {
+            return BTreeMap::new();
+        };
+        let seconds = now.duration_since(then).as_secs_f64().max(0.001);
+        figures
+            .iter()
+            .filter_map(|(name, figure)| {
+                let rise = figure.checked_sub(*before.get(name)?)?;
+                let rise = f64::from(u32::try_from(rise).unwrap_or(u32::MAX));
+                Some((name.clone(), rise / seconds))
+            })
+            .collect()
+    }
+}
+
+/// A snapshot in the making.
+struct Pass<'a> {
+    server: Connection,
+    search: &'a Search,
+    snapshot: Snapshot,
+    watches: BTreeMap<Key, Vec<Watch>>,
+    locks: BTreeMap<Key, Lock>,
+    /// The first error of each command.
+    refusals: BTreeMap<&'static str, String>,
+}
+
+impl Pass<'_> {
+    fn read_watches(&mut self) -> Result<()> {
+        self.watches = watches_of(&self.send("LOCK.WATCHED", ("COUNT", self.most_shown()))?);
+        Ok(())
+    }
+
+    /// Returns the keys of contended and watched locks.
+    fn read_activity(&mut self) -> Result<Vec<Key>> {
+        let info = self.send("INFO", ("server", "lock"))?;
+        self.snapshot.server = server_of(&info);
+        self.snapshot.figures = figures_of(&info);
+        self.snapshot.scan.keys = number(&self.send("DBSIZE", None::<&str>)?).unwrap_or_default();
+        self.snapshot.slowlog = SlowLog::read(&mut self.server, None)?;
+        let contended = self.send("LOCK.CONTENDED", ("COUNT", self.most_shown()))?;
+        let contended = items(&contended)
+            .iter()
+            .filter_map(|lock| bytes(items(lock).first()?));
+        Ok(contended
+            .map(<[u8]>::to_vec)
+            .chain(self.watches.keys().cloned())
+            .collect())
+    }
+
+    fn most_shown(&self) -> u32 {
+        self.search.limit.unwrap_or(MOST_SHOWN).min(MOST_SHOWN)
+    }
+
+    /// Keeps the locks among keys of every kind.
+    fn read_locks<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
+        let keys: Vec<&[u8]> = keys.filter(|key| !self.locks.contains_key(*key)).collect();
+        for keys in keys.chunks(BATCH) {
+            let infos = self.send_for_each("LOCK.INFO", keys, None)?;
+            let contended: Vec<&[u8]> = infos
+                .iter()
+                .filter(|(_, info)| number_field(info, "waiters") > Some(0))
+                .map(|(key, _)| *key)
+                .collect();
+            let queues = self.send_for_each("LOCK.QUEUE", &contended, Some(WAITERS_SHOWN))?;
+            for (key, info) in infos {
+                let queue = queues.get(key).map(waiters_of).unwrap_or_default();
+                let watches = self.watches.remove(key).unwrap_or_default();
+                let lock = Lock::new(&self.server.node, key, &info, queue, watches);
+                let is_module = lock.layout.as_deref() == Some("module");
+                let is_wanted = !lock.holders.is_empty() && (self.search.foreign || is_module);
+                if is_wanted || lock.waiters > 0 || !lock.watches.is_empty() {
+                    self.locks.insert(key.to_vec(), lock);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn send_for_each<'k>(
+        &mut self,
+        name: &'static str,
+        keys: &[&'k [u8]],
+        count: Option<u32>,
+    ) -> Result<BTreeMap<&'k [u8], Value>> {
+        let count = count.map(|count| ("COUNT", count));
+        let mut commands = Pipeline::new();
+        for key in keys {
+            commands.cmd(name).arg(key).arg(count);
+        }
+        let mut replies = BTreeMap::new();
+        for (&key, mut reply) in keys.iter().zip(self.server.pipeline(&commands)?) {
+            // A key that is here, in a slot that is not yet, is being imported.
+            if error_code(&reply) == Some("MOVED") {
+                self.send("ASKING", None::<&str>)?;
+                reply = self.server.send(cmd(name).arg(key).arg(count))?;
+            }
+            if error_code(&reply) != Some("WRONGTYPE") {
+                self.note_refusal(name, &reply);
+            }
+            replies.insert(key, reply);
+        }
+        Ok(replies)
+    }
+
+    fn send(&mut self, name: &'static str, arguments: impl redis::ToRedisArgs) -> Result<Value> {
+        let reply = self.server.send(cmd(name).arg(arguments))?;
+        self.note_refusal(name, &reply);
+        Ok(reply)
+    }
+
+    fn note_refusal(&mut self, command: &'static str, reply: &Value) {
+        if let Some(refusal) = error(reply) {
+            self.refusals.entry(command).or_insert(refusal);
+        }
+    }
+}
+
+fn error_code(reply: &Value) -> Option<&str> {
+    match reply {
+        Value::ServerError(error) => Some(error.code()),
+        _ => None,
+    }
+}
+
+/// The numbers of a section of `INFO`.
+fn figures_of(info: &Value) -> BTreeMap<String, u64> {
+    info_lines(info)
+        .filter_map(|(name, value)| Some((name.strip_prefix("lock_")?, value.parse().ok()?)))
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}
+
+/// Its name and version.
+fn server_of(info: &Value) -> String {
+    let version = |wanted: &str| info_lines(info).find(|(name, _)| *name == wanted);
+    let valkey = version("valkey_version").map(|(_, version)| format!("valkey {version}"));
+    let redis = || version("redis_version").map(|(_, version)| format!("redis {version}"));
+    let name = valkey.or_else(redis).unwrap_or_default();
+    escape(name.as_bytes())
+}

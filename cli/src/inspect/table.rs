@@ -1,0 +1,164 @@
+//! Locks as text: a row for each, or one in full.
+
+use super::lock::{Holder, Lock};
+use super::snapshot::Snapshot;
+use crate::output::columns;
+use crate::text::duration;
+
+pub(crate) const HEADINGS: [&str; 7] = [
+    "KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED",
+];
+
+/// How many names stand in a column.
+const NAMES: usize = 3;
+
+/// The line of a lock, a text for each of [`HEADINGS`].
+pub(crate) fn line(lock: &Lock) -> [String; 7] {
+    let holder = |holder: &Holder| match holder.holds {
+        1 => holder.owner.clone(),
+        holds => format!("{} x{holds}", holder.owner),
+    };
+    let holding = usize::try_from(lock.holder_count).unwrap_or_default();
+    let holders = names(
+        lock.holders.iter().map(holder),
+        holding.max(lock.holders.len()),
+    );
+    let waiting = usize::try_from(lock.waiters).unwrap_or_default();
+    let queue = lock.queue.iter().map(|waiter| waiter.owner.clone());
+    [
+        lock.key.clone(),
+        mode(lock).to_owned(),
+        holders,
+        match waiting {
+            0 => String::new(),
+            _ => format!("{waiting}: {}", names(queue, waiting)),
+        },
+        ttl(lock.ttl),
+        lock.age.map(duration).unwrap_or_default(),
+        match lock.watches.len() {
+            0 => String::new(),
+            _ => "yes".to_owned(),
+        },
+    ]
+}
+
+/// The first names, and how many more there are.
+fn names(names: impl Iterator<Item = String>, count: usize) -> String {
+    let mut shown: Vec<String> = names.take(NAMES).collect();
+    let more = count.saturating_sub(shown.len());
+    if more > 0 {
+        shown.push(format!("+{more}"));
+    }
+    shown.join(", ")
+}
+
+fn mode(lock: &Lock) -> &str {
+    match (lock.mode.as_deref(), lock.layout.as_deref()) {
+        (None, _) => "free",
+        (Some(mode), Some("module") | None) => mode,
+        (Some(_), Some(layout)) => layout,
+    }
+}
+
+pub(crate) fn ttl(ms: i64) -> String {
+    match ms {
+        -1 => "for ever".to_owned(),
+        ..0 => String::new(),
+        _ => duration(ms),
+    }
+}
+
+/// What stands above the table. A figure that the server would not tell is a question mark.
+pub(crate) fn summary(snapshot: &Snapshot) -> String {
+    let held = match snapshot
+        .locks
+        .iter()
+        .filter(|lock| !lock.holders.is_empty())
+        .count()
+    {
+        0 if snapshot.scan.has_gaps => "?".to_owned(),
+        count if snapshot.scan.is_complete => count.to_string(),
+        count => format!("{count}+"),
+    };
+    let nodes = match snapshot.nodes.len() {
+        ..=1 => String::new(),
+        count => format!("  nodes {count}"),
+    };
+    let quiet = match snapshot.figure("quiet_ms") {
+        None | Some(0) => String::new(),
+        Some(ms) => format!(
+            "  quiet {}",
+            duration(i64::try_from(ms).unwrap_or(i64::MAX))
+        ),
+    };
+    let figure = |name| {
+        snapshot
+            .figure(name)
+            .map_or("?".to_owned(), |figure| figure.to_string())
+    };
+    format!(
+        "{}{nodes}{quiet}  held {held}  contended {}  watched {}  waiters {}  kept {}  keys {}",
+        snapshot.server,
+        figure("contended_keys"),
+        figure("watchdogs"),
+        figure("waiters"),
+        figure("kept_places"),
+        snapshot.scan.keys,
+    )
+}
+
+/// A row for each lock, with its node if there are several.
+pub(crate) fn rows(snapshot: &Snapshot) -> Vec<String> {
+    let mut rows = columns(HEADINGS, snapshot.locks.iter().map(line));
+    if snapshot.nodes.len() <= 1 {
+        return rows;
+    }
+    let headings = rows.remove(0);
+    let rows = rows.into_iter().zip(&snapshot.locks);
+    columns(
+        [&headings, "NODE"],
+        rows.map(|(row, lock)| [row, lock.node.clone()]),
+    )
+}
+
+/// One lock with its holders and waiters. Owners come last in a row, since they can be long.
+pub(crate) fn details(lock: &Lock) -> Vec<String> {
+    let mut lines = vec![
+        format!("key      {}", lock.key),
+        format!("node     {}", lock.node),
+        format!("mode     {}", mode(lock)),
+        format!("holders  {}", lock.holder_count),
+        format!("waiters  {}", lock.waiters),
+    ];
+    lines.extend(lock.age.map(|age| format!("held     {}", duration(age))));
+    if !lock.holders.is_empty() {
+        let rows = lock.holders.iter().map(|holder| {
+            let token = holder
+                .token
+                .map(|token| token.to_string())
+                .unwrap_or_default();
+            [
+                token,
+                ttl(holder.ttl),
+                holder.holds.to_string(),
+                holder.owner.clone(),
+            ]
+        });
+        lines.push(String::new());
+        lines.extend(columns(["TOKEN", "TTL", "HOLDS", "HOLDER"], rows));
+    }
+    if !lock.queue.is_empty() {
+        let rows = lock.queue.iter().map(|waiter| {
+            let client = waiter.client_id.to_string();
+            [
+                duration(waiter.waited),
+                waiter.mode.clone(),
+                client,
+                waiter.owner.clone(),
+            ]
+        });
+        lines.push(String::new());
+        lines.extend(columns(["WAITED", "MODE", "CLIENT", "WAITER"], rows));
+    }
+    lines
+}

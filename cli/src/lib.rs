@@ -1,0 +1,78 @@
+//! The `redis-lock` command. Each subcommand has a module of its name; `connect` finds the servers
+//! for all of them, and `inspect` reads the locks.
+
+mod arguments;
+mod connect;
+mod doctor;
+mod duration;
+mod failover;
+mod failure;
+mod inspect;
+mod list;
+mod output;
+mod release;
+mod reply;
+mod show;
+mod text;
+mod top;
+
+pub use arguments::Arguments;
+
+use arguments::{Command, TopArguments};
+use clap::Parser;
+use failure::{Result, report, status};
+use std::env;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Runs `redis-lock`, or the program by whose name it was called.
+pub fn main() -> ExitCode {
+    let program = PathBuf::from(env::args_os().next().unwrap_or_default());
+    if program.ends_with("redis-lock-top") {
+        return top_main();
+    }
+    ExitCode::from(match Arguments::try_parse() {
+        Ok(arguments) => {
+            execute(arguments.command, arguments.connection).unwrap_or_else(|failure| {
+                report(&failure);
+                failure.status
+            })
+        }
+        Err(error) => {
+            let _ = error.print();
+            if error.use_stderr() {
+                status::USAGE
+            } else {
+                status::OK
+            }
+        }
+    })
+}
+
+/// Runs `redis-lock-top`, which exits with 2 for a wrong option and with 1 for any other failure.
+pub fn top_main() -> ExitCode {
+    let TopArguments { top, connection } = TopArguments::parse();
+    match execute(Command::Top(top), connection) {
+        Ok(status) => status.into(),
+        Err(failure) => {
+            let _ = writeln!(io::stderr(), "redis-lock-top: {failure}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn execute(command: Command, mut connection: connect::Options) -> Result<u8> {
+    if let Command::Top(options) = &command {
+        connection.urls.extend(options.url.clone());
+    }
+    let target = connection.target()?;
+    match command {
+        Command::List(options) => list::run(target, &options),
+        Command::Show(options) => show::run(&target, &options),
+        Command::Release(options) => release::run(&target, &options),
+        Command::Doctor(options) => doctor::run(&target, &options),
+        Command::Top(options) => top::run(target, &options),
+        Command::Failover(options) => failover::run(&target, &options),
+    }
+}

@@ -1,0 +1,42 @@
+//! `redis-lock list`
+
+use crate::connect::Target;
+use crate::failure::{Result, report, status};
+use crate::inspect::{Collector, Search, table};
+use crate::output::{print, print_json};
+use clap::Args;
+use serde_json::json;
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// List only keys like this
+    #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
+    pattern: String,
+    /// List strings and hashes as well that other software uses as locks
+    #[arg(long)]
+    foreign: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(target: Target, options: &Options) -> Result<u8> {
+    let search = Search {
+        pattern: options.pattern.clone(),
+        limit: None,
+        foreign: options.foreign,
+        with_activity: false,
+    };
+    let snapshot = Collector::new(target, search).collect()?;
+    if options.json {
+        print_json(&json!({ "locks": snapshot.locks, "problems": snapshot.problems }))?;
+    } else {
+        print(table::rows(&snapshot))?;
+    }
+    snapshot.problems.iter().for_each(report);
+    Ok(if snapshot.problems.is_empty() {
+        status::OK
+    } else {
+        status::FAILED
+    })
+}

@@ -1,0 +1,103 @@
+//! `redis-lock release`. Every request carries the token, so a later holder never loses its lock.
+
+use crate::connect::{Connection, Target, cluster};
+use crate::failure::{Failure, Result, status};
+use crate::output::{print, print_json};
+use crate::reply::{bytes, field, list_field, number, number_field, pairs};
+use crate::text::escape;
+use clap::Args;
+use redis::cmd;
+use serde_json::json;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The lock
+    key: OsString,
+    /// The token of the grant to release, as `show` prints it
+    #[arg(long, value_parser = clap::value_parser!(i64).range(1..))]
+    token: i64,
+    /// The lock is held over a quorum, and the URLs are those of coordinators
+    #[arg(long)]
+    quorum: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
+    let (key, token) = (options.key.as_bytes(), options.token);
+    let owner = if options.quorum {
+        release_over_quorum(&mut target.connect_to_coordinator()?, key, token)?
+    } else {
+        release(&mut target.connect()?, key, token)?
+    };
+    let key = escape(key);
+    if options.json {
+        print_json(
+            &json!({ "key": key, "token": token, "released": owner.is_some(), "owner": owner }),
+        )?;
+    }
+    let owner =
+        owner.ok_or_else(|| Failure::failed(format!("token {token} does not hold {key}")))?;
+    if !options.json {
+        print([format!("released {key}, which {owner} held")])?;
+    }
+    Ok(status::OK)
+}
+
+/// Releases a grant with all its re-entries, and returns its owner.
+fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
+    let Some((owner, holds)) = find_grant(server, key, token)? else {
+        return Ok(None);
+    };
+    let mut request = cmd("LOCK.RELEASE");
+    request.arg(key).arg(&owner).arg("TOKEN").arg(token);
+    let mut is_released = false;
+    for _ in 0..holds {
+        is_released |= number(&cluster::route(server, &request)?) == Some(1);
+    }
+    let owner = escape(&owner);
+    if find_grant(server, key, token)?.is_some() {
+        return Err(Failure::failed(format!(
+            "{owner} has re-entered the lock: stop it first"
+        )));
+    }
+    Ok(is_released.then_some(owner))
+}
+
+/// Returns the owner that has this token, and how often it has acquired the lock.
+fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<(Vec<u8>, i64)>> {
+    let info = cluster::route(server, cmd("LOCK.INFO").arg(key).arg("COUNT").arg(u32::MAX))?;
+    let owners = field(&info, "owners").into_iter().flat_map(pairs);
+    Ok(list_field(&info, "grants")
+        .iter()
+        .zip(owners)
+        .find(|(grant, _)| number_field(grant, "token") == Some(token))
+        .and_then(|(_, (owner, holds))| Some((bytes(owner)?.to_vec(), number(holds)?))))
+}
+
+/// A quorum does not say which owner has which token, so each is tried.
+fn release_over_quorum(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
+    let info = server.call(cmd("LOCK.QINFO").arg(key))?;
+    if field(&info, "state").and_then(bytes) == Some(b"unknown") {
+        return Err(Failure::new(
+            status::UNREACHABLE,
+            "too few servers of the quorum replied",
+        ));
+    }
+    for owner in list_field(&info, "owners").iter().filter_map(bytes) {
+        let reply = server.call(
+            cmd("LOCK.QRELEASE")
+                .arg(key)
+                .arg(owner)
+                .arg("TOKEN")
+                .arg(token),
+        )?;
+        if number(&reply) == Some(1) {
+            return Ok(Some(escape(owner)));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,257 @@
+//! The live screen: what it shows, and what the keys do.
+
+use crate::failure::Result;
+use crate::inspect::table::{HEADINGS, details, line, summary};
+use crate::inspect::{Lock, Snapshot, slowlog};
+use ratatui::Frame;
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::layout::{Constraint, Layout, Rect};
+use ratatui::style::{Modifier, Style};
+use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
+use std::fmt::Write;
+
+const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
+const REVERSED: Style = Style::new().add_modifier(Modifier::REVERSED);
+
+/// The counters whose rates are shown, in this order.
+const RATES: [&str; 9] = [
+    "grants",
+    "handovers",
+    "releases",
+    "renewals",
+    "refusals",
+    "timeouts",
+    "stale_releases",
+    "expiries_with_waiters",
+    "lost",
+];
+
+/// Which locks are shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Filter {
+    All,
+    Contended,
+    Watched,
+}
+
+impl Filter {
+    fn accepts(self, lock: &Lock) -> bool {
+        match self {
+            Self::All => true,
+            Self::Contended => lock.waiters > 0,
+            Self::Watched => !lock.watches.is_empty(),
+        }
+    }
+}
+
+/// What fills the middle of the screen.
+enum Page {
+    Locks,
+    /// The lock with this key, in full.
+    Details(String),
+    SlowLog,
+}
+
+/// What is on the screen.
+pub(super) struct View {
+    title: String,
+    snapshot: Option<Snapshot>,
+    /// Why there is no newer one.
+    failure: Option<String>,
+    page: Page,
+    filter: Filter,
+    table: TableState,
+    /// The first visible line of a page of text.
+    scroll: u16,
+}
+
+impl View {
+    pub(super) fn new(title: String, starts_with_slowlog: bool) -> Self {
+        Self {
+            title,
+            snapshot: None,
+            failure: None,
+            page: if starts_with_slowlog {
+                Page::SlowLog
+            } else {
+                Page::Locks
+            },
+            filter: Filter::All,
+            table: TableState::new(),
+            scroll: 0,
+        }
+    }
+
+    pub(super) fn update(&mut self, outcome: Result<Snapshot>) {
+        match outcome {
+            Ok(snapshot) => {
+                self.snapshot = Some(snapshot);
+                self.failure = None;
+            }
+            Err(failure) => self.failure = Some(failure.to_string()),
+        }
+    }
+
+    /// Does what a key stands for. Returns whether that is to quit.
+    pub(super) fn press(&mut self, key: KeyEvent) -> bool {
+        let is_table = matches!(self.page, Page::Locks);
+        match key.code {
+            KeyCode::Esc | KeyCode::Enter if !is_table => self.open(Page::Locks),
+            KeyCode::Char('q') | KeyCode::Esc => return true,
+            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return true,
+            KeyCode::Char('a') => self.show_only(Filter::All),
+            KeyCode::Char('c') => self.show_only(Filter::Contended),
+            KeyCode::Char('w') => self.show_only(Filter::Watched),
+            KeyCode::Char('s') => self.open(Page::SlowLog),
+            KeyCode::Enter => {
+                let selected = self.locks().nth(self.table.selected().unwrap_or(0));
+                if let Some(lock) = selected {
+                    self.open(Page::Details(lock.key.clone()));
+                }
+            }
+            code if is_table => self.select(code),
+            code => self.scroll(code),
+        }
+        false
+    }
+
+    fn open(&mut self, page: Page) {
+        self.page = page;
+        self.scroll = 0;
+    }
+
+    fn show_only(&mut self, filter: Filter) {
+        self.filter = filter;
+        self.open(Page::Locks);
+    }
+
+    fn select(&mut self, key: KeyCode) {
+        match key {
+            KeyCode::Down | KeyCode::Char('j') => self.table.select_next(),
+            KeyCode::Up | KeyCode::Char('k') => self.table.select_previous(),
+            KeyCode::Home => self.table.select_first(),
+            KeyCode::End => self.table.select_last(),
+            KeyCode::PageDown => self.table.scroll_down_by(10),
+            KeyCode::PageUp => self.table.scroll_up_by(10),
+            _ => {}
+        }
+    }
+
+    fn scroll(&mut self, key: KeyCode) {
+        self.scroll = match key {
+            KeyCode::Down | KeyCode::Char('j') => self.scroll.saturating_add(1),
+            KeyCode::Up | KeyCode::Char('k') => self.scroll.saturating_sub(1),
+            KeyCode::PageDown => self.scroll.saturating_add(10),
+            KeyCode::PageUp => self.scroll.saturating_sub(10),
+            KeyCode::Home => 0,
+            _ => self.scroll,
+        };
+    }
+
+    fn locks(&self) -> impl Iterator<Item = &Lock> {
+        let locks = self.snapshot.iter().flat_map(|snapshot| &snapshot.locks);
+        locks.filter(|lock| self.filter.accepts(lock))
+    }
+
+    pub(super) fn draw(&mut self, frame: &mut Frame<'_>) {
+        let [top, rates, middle, bottom] = Layout::vertical([
+            Constraint::Length(1),
+            Constraint::Length(1),
+            Constraint::Fill(1),
+            Constraint::Length(1),
+        ])
+        .areas(frame.area());
+        match (&self.page, &self.snapshot) {
+            (Page::Details(key), Some(snapshot)) => {
+                self.draw_text(frame, middle, &describe(snapshot, key))
+            }
+            (Page::SlowLog, Some(snapshot)) => {
+                self.draw_text(frame, middle, &snapshot.slowlog.lines())
+            }
+            _ => self.draw_table(frame, middle),
+        }
+        let what = self.snapshot.as_ref().map(summary).unwrap_or_default();
+        let title = format!("{}  {what}", self.title);
+        frame.render_widget(Paragraph::new(title).style(BOLD), top);
+        frame.render_widget(Paragraph::new(self.rates()), rates);
+        frame.render_widget(Paragraph::new(self.help()).style(REVERSED), bottom);
+    }
+
+    fn draw_text(&self, frame: &mut Frame<'_>, area: Rect, lines: &[String]) {
+        let text = Paragraph::new(lines.join("\n")).wrap(Wrap { trim: false });
+        frame.render_widget(text.scroll((self.scroll, 0)), area);
+    }
+
+    fn draw_table(&mut self, frame: &mut Frame<'_>, area: Rect) {
+        let has_nodes = self
+            .snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.nodes.len() > 1);
+        let rows = self.locks().map(|lock| {
+            let style = if lock.waiters > 0 { BOLD } else { Style::new() };
+            let node = has_nodes.then(|| lock.node.clone());
+            Row::new(line(lock).into_iter().chain(node)).style(style)
+        });
+        let widths = [
+            Constraint::Fill(3),
+            Constraint::Length(9),
+            Constraint::Fill(2),
+            Constraint::Fill(2),
+            Constraint::Length(8),
+            Constraint::Length(8),
+            Constraint::Length(7),
+        ];
+        let widths = widths
+            .into_iter()
+            .chain(has_nodes.then_some(Constraint::Length(21)));
+        let headings = HEADINGS.into_iter().chain(has_nodes.then_some("NODE"));
+        let table = Table::new(rows, widths)
+            .header(Row::new(headings).style(REVERSED))
+            .row_highlight_style(REVERSED);
+        frame.render_stateful_widget(table, area, &mut self.table);
+    }
+
+    /// What happens each second.
+    fn rates(&self) -> String {
+        let mut text = "per second".to_owned();
+        let rates = self.snapshot.as_ref().map(|snapshot| &snapshot.rates);
+        for name in RATES {
+            match rates.and_then(|rates| rates.get(name)) {
+                Some(rate) => write!(text, "  {name} {rate:.1}"),
+                None => write!(text, "  {name} -"),
+            }
+            // Writing to a string does not fail.
+            .unwrap_or_default();
+        }
+        text
+    }
+
+    /// The last line: what is wrong, or which keys there are.
+    fn help(&self) -> String {
+        let problems = self.snapshot.iter().flat_map(|snapshot| &snapshot.problems);
+        match self.failure.iter().chain(problems).next() {
+            Some(problem) => problem.clone(),
+            None => {
+                "q quit  a all  c contended  w watched  s slow log  up/down select  enter details"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+/// A lock in full, and its recent entries in the slow log.
+fn describe(snapshot: &Snapshot, key: &str) -> Vec<String> {
+    let mut lines = match snapshot.locks.iter().find(|lock| lock.key == key) {
+        Some(lock) => details(lock),
+        None => vec![format!("{key} is no longer listed")],
+    };
+    lines.push(String::new());
+    lines.extend(slowlog::rows(
+        snapshot
+            .slowlog
+            .entries
+            .iter()
+            .filter(|entry| entry.key == key),
+    ));
+    lines
+}

@@ -1,0 +1,13 @@
+//! The `redis-lock` command against real servers.
+
+// A test says what it expects by panicking when it does not get it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
+
+mod failover;
+mod support;
+mod top;

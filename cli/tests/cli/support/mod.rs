@@ -1,0 +1,86 @@
+//! What the tests of the subcommands share.
+
+mod terminal;
+
+pub(crate) use terminal::{Terminal, has_line};
+
+use std::process::Command;
+use testkit::{Server, cli};
+
+/// A key that clears a screen and rings a bell, if a terminal gets it as it is.
+pub(crate) const EVIL: &[u8] = b"evil\x1b[2J\x07";
+
+/// How it is to be shown.
+pub(crate) const EVIL_SHOWN: &str = "evil\\u{1b}[2J\\u{7}";
+
+/// `redis-lock` with arguments that are separated by spaces.
+pub(crate) fn redis_lock(server: &Server, arguments: &str) -> Command {
+    redis_lock_at(&cli::url(server), arguments)
+}
+
+pub(crate) fn redis_lock_at(url: &str, arguments: &str) -> Command {
+    let mut command = cli::command("redis-lock");
+    command
+        .env("REDIS_URL", url)
+        .args(arguments.split_whitespace());
+    command
+}
+
+/// A value for `REDIS_URL`.
+pub(crate) fn urls(ports: impl IntoIterator<Item = u16>) -> String {
+    let urls: Vec<_> = ports
+        .into_iter()
+        .map(|port| format!("redis://127.0.0.1:{port}"))
+        .collect();
+    urls.join(",")
+}
+
+pub(crate) trait Expect {
+    /// Runs to the end, and returns the standard output and error. Neither may control a terminal.
+    fn exits(&mut self, status: i32) -> (String, String);
+
+    #[track_caller]
+    fn succeeds(&mut self) -> String {
+        self.exits(0).0
+    }
+
+    #[track_caller]
+    fn fails(&mut self, status: i32, cause: &str) {
+        let (_, error) = self.exits(status);
+        assert!(error.contains(cause), "{cause:?} is not in {error:?}");
+    }
+
+    #[track_caller]
+    fn json(&mut self, status: i32) -> serde_json::Value {
+        serde_json::from_str(&self.exits(status).0).unwrap()
+    }
+}
+
+impl Expect for Command {
+    #[track_caller]
+    fn exits(&mut self, status: i32) -> (String, String) {
+        let output = self.output().unwrap();
+        assert_eq!(
+            output.status.code(),
+            Some(status),
+            "{:?}: {output:?}",
+            self.get_args()
+        );
+        let texts = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        let is_text = |char: char| char == '\n' || !char.is_control();
+        assert!(texts.concat().chars().all(is_text), "{texts:?}");
+        texts.into()
+    }
+}
+
+/// Gives `user` the rights that docs/cli.md lists for it, and the password `secret`.
+pub(crate) fn add_documented_user(server: &Server, user: &str) {
+    let page = std::fs::read_to_string(testkit::root().join("docs/cli.md")).unwrap();
+    let start = format!("> ACL SETUSER {user} ");
+    let line = page.lines().find(|line| line.starts_with(&start)).unwrap();
+    assert_eq!(server.call(&line[2..]), "OK");
+}
+
+pub(crate) fn login(user: &str) -> [(&str, &str); 2] {
+    [("REDIS_LOCK_USER", user), ("REDISCLI_AUTH", "secret")]
+}

@@ -1,0 +1,82 @@
+//! A real terminal, by tmux.
+
+use tempfile::TempDir;
+use testkit::{cli, deadline, wait_at_most};
+
+/// A terminal of its own, in which the program runs.
+pub(crate) struct Terminal {
+    dir: TempDir,
+}
+
+impl Terminal {
+    /// Starts a command. The terminal outlives it, and then shows how it ended.
+    pub(crate) fn start(arguments: &[&str]) -> Self {
+        let terminal = Self {
+            dir: tempfile::tempdir().unwrap(),
+        };
+        let shell = "\"$@\"; echo \"ended with $?\"; read -r line";
+        let mut command = vec!["-u", "-f", "/dev/null", "new-session", "-d"];
+        command.extend(["-x", "150", "-y", "30", "sh", "-c", shell, "sh"]);
+        command.extend(arguments);
+        terminal.tmux(&command);
+        terminal
+    }
+
+    fn tmux(&self, arguments: &[&str]) -> String {
+        let output = cli::command("tmux")
+            .arg("-S")
+            .arg(self.dir.path().join("socket"))
+            .args(arguments)
+            .env_remove("TMUX")
+            .env("LC_ALL", "C.UTF-8")
+            .output()
+            .expect("tmux, which `make servers` installs");
+        let problem = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "tmux {arguments:?}: {problem}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    pub(crate) fn press(&self, key: &str) {
+        self.tmux(&["send-keys", key]);
+    }
+
+    pub(crate) fn screen(&self) -> String {
+        self.tmux(&["capture-pane", "-p"])
+    }
+
+    /// Waits until the screen is as it should be.
+    pub(crate) fn wait_until(&self, what: &str, mut is_right: impl FnMut(&str) -> bool) {
+        let mut last = String::new();
+        let done = wait_at_most(deadline(), || {
+            last = self.screen();
+            is_right(&last).then_some(())
+        });
+        assert!(done.is_some(), "the screen does not show {what}:\n{last}");
+    }
+
+    /// Waits until a line has all of these in this order.
+    pub(crate) fn wait_for_line(&self, parts: &[&str]) {
+        self.wait_until(&format!("{parts:?}"), |screen| has_line(screen, parts));
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // The program may have ended the terminal already.
+        let _ = cli::command("tmux")
+            .arg("-S")
+            .arg(self.dir.path().join("socket"))
+            .arg("kill-server")
+            .output();
+    }
+}
+
+/// Whether a line has all of these in this order.
+pub(crate) fn has_line(text: &str, parts: &[&str]) -> bool {
+    text.lines().any(|line| {
+        let rest = parts
+            .iter()
+            .try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
+        rest.is_some()
+    })
+}
