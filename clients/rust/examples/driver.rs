@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
+use futures_util::stream::FuturesUnordered;
 use redis::aio::MultiplexedConnection;
 use redis::cluster::ClusterClient;
 use redis::sentinel::{SentinelClient, SentinelServerType};
@@ -15,7 +16,7 @@ use redis::{
     Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo, RedisError,
     TlsCertificates, cmd,
 };
-use redis_lock_client::{Error as LockError, Lock, LockGuard, Locks};
+use redis_lock_client::{Error as LockError, Lock, LockGuard, LockInfo, Locks};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
@@ -29,7 +30,14 @@ struct Application {
     client: Client,
     /// For the application's own commands.
     connection: OnceCell<MultiplexedConnection>,
+    /// By the id of their request.
+    inspections: Mutex<HashMap<u64, LockInfo>>,
 }
+
+/// A request about a lock. One that makes a new guard brings the later requests for that.
+struct Order(Value, Option<Orders>);
+
+type Orders = UnboundedReceiver<Order>;
 
 /// One thread, so that a request can block the whole runtime.
 #[tokio::main(flavor = "current_thread")]
@@ -39,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut lines = BufReader::new(stdin()).lines();
     let mut application: Option<Arc<Application>> = None;
     // Each acquisition has a task, which gets the later requests for its lock.
-    let mut tasks: HashMap<u64, UnboundedSender<Value>> = HashMap::new();
+    let mut tasks: HashMap<u64, UnboundedSender<Order>> = HashMap::new();
     while let Some(line) = lines.next_line().await? {
         let request: Value = serde_json::from_str(&line)?;
         match text(&request, "op") {
@@ -55,19 +63,22 @@ async fn main() -> Result<(), Box<dyn Error>> {
             "cancel" => {
                 answer(&request, Ok(json!({"ok": true})));
                 // A task that has ended needs no cancelling.
-                let _ = tasks[&number(&request, "acquire")].send(request);
+                let _ = tasks[&number(&request, "acquire")].send(Order(request, None));
             }
-            operation @ ("release" | "lost" | "held" | "release_many") => {
+            operation @ ("release" | "lost" | "held" | "release_many" | "extend" | "export"
+            | "reenter" | "guard") => {
                 let field = if operation == "release_many" {
                     "locks"
                 } else {
                     "lock"
                 };
-                if let Err(ended) = tasks[&number(&request, field)].send(request)
-                    && ended.0["op"] != "lost"
-                {
-                    // The release has consumed the guard.
-                    answer(&ended.0, Ok(json!({"held": false})));
+                let later = (operation == "reenter").then(|| {
+                    let (sender, later) = unbounded_channel();
+                    tasks.insert(number(&request, "id"), sender);
+                    later
+                });
+                if let Err(ended) = tasks[&number(&request, field)].send(Order(request, later)) {
+                    answer_without_guard(&ended.0.0, false);
                 }
             }
             _ => {
@@ -83,27 +94,41 @@ async fn main() -> Result<(), Box<dyn Error>> {
     std::process::exit(0);
 }
 
-async fn perform(
-    application: &Application,
-    request: &Value,
-    mut later: UnboundedReceiver<Value>,
-) -> Outcome {
+async fn perform(application: &Application, request: &Value, mut later: Orders) -> Outcome {
     let Application {
         locks,
         client,
         connection,
+        inspections,
     } = application;
     let key = text(request, "key");
     match text(request, "op") {
         "acquire" => {
             let lock = lock(key, request);
+            let acquisition = async {
+                if request["try"] == true {
+                    lock.try_acquire(locks).await
+                } else {
+                    lock.acquire(locks).await.map(Some)
+                }
+            };
             let guard = tokio::select! {
-                outcome = lock.acquire(locks) => outcome?,
+                outcome = acquisition => outcome?,
                 _ = later.recv() => return Ok(json!({"error": "cancelled"})),
             };
-            let token = guard.token();
-            tokio::spawn(hold(guard, later));
-            return Ok(json!({"token": token}));
+            return Ok(guard.map_or(json!({"token": null}), |guard| keep(guard, later)));
+        }
+        "resume" => return Ok(keep(locks.resume(text(request, "handle")).await?, later)),
+        "run" => return run(locks, request).await,
+        "inspect" => {
+            let info = locks.inspect(key).await?;
+            let description = describe(&info);
+            inspections.lock().await.insert(number(request, "id"), info);
+            return Ok(description);
+        }
+        "force_release" => {
+            let holder = inspections.lock().await[&number(request, "inspected")].holders[0].clone();
+            return Ok(json!({"released": locks.force_release(&holder).await?}));
         }
         "hold_many" => {
             let mut guards = Vec::new();
@@ -112,7 +137,7 @@ async fn perform(
                 guards.push(lock(&key, request).acquire(locks).await?);
             }
             tokio::spawn(async move {
-                if let Some(request) = later.recv().await {
+                if let Some(Order(request, _)) = later.recv().await {
                     answer(&request, Ok(json!({"held": release_all(guards).await})));
                 }
             });
@@ -152,31 +177,115 @@ async fn perform(
     Ok(json!({"ok": true}))
 }
 
-/// Does what is asked for while a lock is held.
-async fn hold(guard: LockGuard, mut requests: UnboundedReceiver<Value>) {
-    let mut listeners = Vec::new();
+fn keep(guard: LockGuard, orders: Orders) -> Value {
+    let token = guard.token();
+    tokio::spawn(hold(guard, orders));
+    json!({"token": token})
+}
+
+/// Does what is asked for while a lock is held, and afterwards.
+async fn hold(guard: LockGuard, mut orders: Orders) {
+    let Some(last) = lend(&guard, &mut orders).await else {
+        return;
+    };
+    let was_held = if last["op"] == "export" {
+        let handle = guard.export().await;
+        let is_exported = handle.is_ok();
+        answer(&last, handle.map(|handle| json!({"handle": handle})));
+        is_exported
+    } else {
+        let was_held = guard.release().await.is_ok();
+        answer(&last, Ok(json!({"held": was_held})));
+        was_held
+    };
+    while let Some(Order(request, _)) = orders.recv().await {
+        answer_without_guard(&request, was_held);
+    }
+}
+
+/// Runs the requests that borrow the guard side by side, and returns the one that consumes it.
+async fn lend(guard: &LockGuard, orders: &mut Orders) -> Option<Value> {
+    let mut calls = FuturesUnordered::new();
     loop {
-        let request = tokio::select! {
-            request = requests.recv() => request,
-            () = guard.lost(), if !listeners.is_empty() => {
-                answer(&listeners.remove(0), Ok(json!({"lost": true})));
-                continue;
-            }
+        let Order(request, later) = tokio::select! {
+            biased;
+            Some(()) = calls.next() => continue,
+            order = orders.recv() => order?,
         };
-        let Some(request) = request else { return };
         match text(&request, "op") {
-            "lost" => listeners.push(request),
-            "held" => {
-                std::thread::sleep(Duration::from_millis(number(&request, "block")));
-                let is_lost = futures_util::FutureExt::now_or_never(guard.lost()).is_some();
-                answer(&request, Ok(json!({"held": !is_lost || guard.is_held()})));
-            }
-            "release" => {
-                return answer(&request, Ok(json!({"held": guard.release().await.is_ok()})));
-            }
-            _ => {}
+            "release" => return Some(request),
+            "export" if guard.hold_count() == 1 => return Some(request),
+            "cancel" => {}
+            _ => calls.push(async move { answer(&request, call(guard, &request, later).await) }),
         }
     }
+}
+
+async fn call(guard: &LockGuard, request: &Value, later: Option<Orders>) -> Outcome {
+    Ok(match text(request, "op") {
+        "lost" => {
+            guard.lost().await;
+            json!({"lost": true})
+        }
+        "held" => {
+            std::thread::sleep(Duration::from_millis(number(request, "block")));
+            let is_lost = futures_util::FutureExt::now_or_never(guard.lost()).is_some();
+            json!({"held": !is_lost || guard.is_held() || guard.expires_at().is_some()})
+        }
+        "extend" => {
+            guard
+                .extend(Duration::from_millis(number(request, "ttl")))
+                .await?;
+            json!({"ok": true})
+        }
+        "reenter" => keep(guard.reenter()?, later.expect("its requests")),
+        // A refused export consumes a guard too, and the scenario still needs this one.
+        "export" => json!({"handle": guard.reenter()?.export().await?}),
+        "guard" => {
+            let mut command = cmd(text(request, "command"));
+            for field in ["keys", "args"] {
+                for argument in request[field].as_array().into_iter().flatten() {
+                    command.arg(argument.as_str().expect("a string"));
+                }
+            }
+            json!({"reply": guard.guarded::<i64>(&command).await?})
+        }
+        other => panic!("unknown request {other}"),
+    })
+}
+
+/// Answers for calls that would not compile, because the guard is consumed.
+fn answer_without_guard(request: &Value, was_held: bool) {
+    match text(request, "op") {
+        "lost" | "cancel" => {}
+        "held" => answer(request, Ok(json!({"held": false}))),
+        "release" => answer(request, Ok(json!({"held": was_held}))),
+        _ => answer(request, Err(LockError::Lost)),
+    }
+}
+
+async fn run(locks: &Locks, request: &Value) -> Outcome {
+    lock(text(request, "key"), request)
+        .run(locks, async |_| {
+            tokio::time::sleep(Duration::from_millis(number(request, "work"))).await;
+            if request["fail"] == true {
+                return Err(LockError::Invalid("work failed"));
+            }
+            Ok(json!({"result": 42}))
+        })
+        .await
+}
+
+fn describe(info: &LockInfo) -> Value {
+    let grants: Vec<_> = info
+        .holders
+        .iter()
+        .map(|holder| {
+            let ttl = holder.ttl.map(|ttl| ttl.as_millis());
+            json!({"owner": holder.owner, "token": holder.token, "ttl": ttl})
+        })
+        .collect();
+    json!({"locked": info.is_locked(), "waiters": info.waiters.unwrap_or(0), "grants": grants})
 }
 
 async fn contend(locks: &Locks, request: &Value) -> Outcome {
@@ -232,6 +341,12 @@ fn lock(key: &str, request: &Value) -> Lock {
     }
     if let Some(keep) = duration("keep") {
         lock = lock.keep(keep);
+    }
+    if let Some(time) = duration("hold_at_least") {
+        lock = lock.hold_at_least(time);
+    }
+    if request["renew"] == false {
+        lock = lock.fixed();
     }
     if request["shared"] == true {
         lock = lock.shared();
@@ -289,6 +404,7 @@ async fn connect(request: &Value) -> Option<Application> {
                     locks,
                     client,
                     connection: OnceCell::new(),
+                    inspections: Mutex::default(),
                 });
             }
             // redis-rs gives up after a second, which a busy machine can take.
@@ -304,10 +420,9 @@ async fn connect(request: &Value) -> Option<Application> {
     }
 }
 
-/// Creates the client and its connection as an application would: with their default settings.
-async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
+fn client(request: &Value, port: &Value) -> Result<Client, Box<dyn Error>> {
     let host = request["host"].as_str().ok_or("host")?.to_owned();
-    let port = request["port"].as_u64().ok_or("port")?.try_into()?;
+    let port = port.as_u64().ok_or("port")?.try_into()?;
     let password = request["password"].as_str();
     let certificates = match request["tls_ca"].as_str() {
         Some(file) => Some(TlsCertificates {
@@ -330,7 +445,21 @@ async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
         settings = settings.set_password(password);
     }
     let server: ConnectionInfo = address.into_connection_info()?.set_redis_settings(settings);
+    Ok(match certificates {
+        Some(certificates) => Client::build_with_tls(server, certificates)?,
+        None => Client::open(server)?,
+    })
+}
 
+/// Creates the client and its connection as an application would: with their default settings.
+async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
+    if request["kind"] == "quorum" {
+        let ports = request["ports"].as_array().ok_or("ports")?;
+        let clients: Result<Vec<_>, _> = ports.iter().map(|port| client(request, port)).collect();
+        return Ok((Locks::quorum(clients?), client(request, &ports[0])?));
+    }
+    let client = client(request, &request["port"])?;
+    let server = client.get_connection_info().clone();
     if request["kind"] == "sentinel" {
         let mut client =
             SentinelClient::build(vec![server], "main", None, SentinelServerType::Master)?;
@@ -338,10 +467,6 @@ async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
         let primary = client.async_get_client().await?;
         return Ok((Locks::new(Mutex::new(client), connection), primary));
     }
-    let client = match certificates {
-        Some(certificates) => Client::build_with_tls(server.clone(), certificates)?,
-        None => Client::open(server.clone())?,
-    };
     let source = client.clone();
     let locks = match (text(request, "kind"), text(request, "client")) {
         // A cluster has no connection manager: the two names test its two constructors.

@@ -1,22 +1,23 @@
 //! The state of one call of `acquire`, however many requests that takes.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redis::{RedisError, RedisResult};
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
 use crate::lease::Lease;
 use crate::protocol::{
-    Backoff, GRACE, Holder, Mode, Queue, Reply, decode_acquire, is_transient, no_reply, random_id,
+    Backoff, GRACE, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire, is_transient,
+    no_reply, random_id, slow_link,
 };
 use crate::session::Session;
-use crate::subscriber::Waiter;
-use crate::transport::Lane;
+use crate::subscriber::{Listener, Subscriber, Waiter};
+use crate::sync::locked;
+use crate::term::Term;
+use crate::transport::{Lane, Transport};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
@@ -36,13 +37,17 @@ struct Grant {
 /// Dropping it gives up its place or its grant in the background.
 pub(crate) struct Acquisition<'a> {
     session: &'a Session,
+    transport: &'a Arc<Transport>,
+    subscriber: &'a Arc<Subscriber>,
     runtime: Handle,
     holder: Holder,
     mode: Mode,
     keep: Duration,
     id: String,
+    /// When the id was first sent.
+    first_sent: Option<Instant>,
     phase: Phase,
-    wake_up: Arc<Notify>,
+    listener: Arc<Listener>,
     waiter: Option<Waiter<'a>>,
     backoff: Backoff,
     /// Whether the server may have a place or a grant for the id.
@@ -54,20 +59,30 @@ pub(crate) struct Acquisition<'a> {
 }
 
 impl<'a> Acquisition<'a> {
-    pub(crate) fn new(session: &'a Session, holder: Holder, mode: Mode, keep: Duration) -> Self {
+    pub(crate) fn new(
+        session: &'a Session,
+        transport: &'a Arc<Transport>,
+        subscriber: &'a Arc<Subscriber>,
+        holder: Holder,
+        mode: Mode,
+        keep: Duration,
+    ) -> Self {
         Self {
             session,
+            transport,
+            subscriber,
             runtime: Handle::current(),
             holder,
             mode,
             keep,
             id: random_id(),
-            phase: if session.subscriber.is_running() {
+            first_sent: None,
+            phase: if subscriber.is_running() {
                 Phase::Waiting
             } else {
                 Phase::Trying
             },
-            wake_up: Arc::default(),
+            listener: Arc::default(),
             waiter: None,
             backoff: Backoff::default(),
             is_pending: false,
@@ -90,24 +105,27 @@ impl<'a> Acquisition<'a> {
         }
         if let Some(grant) = self
             .late
-            .filter(|grant| grant.sent.elapsed() < self.holder.ttl)
+            .filter(|grant| grant.sent.elapsed() < self.holder.policy.ttl)
         {
             return Ok(self.lease(grant));
         }
-        let cause = self.session.transport.cause().or(self.cause.take());
+        let cause = self.transport.cause().or(self.cause.take());
         Err(cause.unwrap_or_else(no_reply).into())
     }
 
     /// Sends requests until there is an outcome.
     async fn repeat(&mut self) -> Result<Lease, Error> {
         loop {
+            if let Some(lease) = self.take_notice() {
+                return Ok(lease);
+            }
             let (sent, reply) = self.attempt().await;
             match reply {
                 Err(error) if is_transient(&error) => {
                     if !error.is_timeout() {
                         self.cause = Some(error);
                     }
-                    let _ = timeout(self.backoff.next(), self.wake_up.notified()).await;
+                    let _ = timeout(self.backoff.next(), self.listener.wake_up.notified()).await;
                 }
                 Err(error) => return Err(error.into()),
                 Ok(Reply::Granted(token)) => {
@@ -131,17 +149,25 @@ impl<'a> Acquisition<'a> {
         }
     }
 
+    /// Takes the grant in a message, if that makes another request needless.
+    fn take_notice(&mut self) -> Option<Lease> {
+        let notice = locked(&self.listener.notice).take()?;
+        let policy = self.holder.policy;
+        // An unclaimed grant may end before the minimum hold.
+        if self.phase == Phase::Leaving || !policy.min_hold.is_zero() {
+            return None;
+        }
+        let term = Term::announced(policy, self.keep, self.first_sent?, notice, Instant::now())?;
+        Some(self.lease_for(notice.token, term))
+    }
+
     async fn attempt(&mut self) -> (Instant, RedisResult<Reply>) {
-        let Session {
-            transport,
-            subscriber,
-            ..
-        } = self.session;
+        let (transport, subscriber) = (self.transport, self.subscriber);
         let (queue, lane) = match self.phase {
             Phase::Trying => (Queue::Skip, Lane::Acquisition),
             Phase::Waiting => {
-                subscriber.listen(&self.id, &self.wake_up);
-                let (keep, channel) = (self.keep, &subscriber.channel);
+                subscriber.listen(&self.id, &self.listener);
+                let (keep, channel) = (self.keep, subscriber.channel());
                 (Queue::Join { keep, channel }, Lane::Acquisition)
             }
             Phase::Leaving if self.is_pending => (Queue::Leave, Lane::Release),
@@ -151,6 +177,7 @@ impl<'a> Acquisition<'a> {
         let permit = transport.admit(&self.holder.key, lane).await;
         let was_pending = std::mem::replace(&mut self.is_pending, true);
         let sent = Instant::now();
+        self.first_sent.get_or_insert(sent);
         let reply = decode_acquire(transport.send(permit, &command).await);
         if reply.as_ref().is_err_and(|error| !is_transient(error)) {
             self.is_pending = was_pending;
@@ -161,22 +188,26 @@ impl<'a> Acquisition<'a> {
     async fn await_turn(&mut self, reply: Reply) {
         self.cause = None;
         self.late = None;
-        self.waiter = Some(self.session.subscriber.add_waiter());
+        self.waiter = Some(self.subscriber.add_waiter());
         let pause = match reply {
             Reply::Queued => {
                 self.backoff = Backoff::default();
-                self.keep / 3
+                if self.subscriber.is_polling() {
+                    MIN_BACKOFF.max(self.keep.min(self.holder.policy.ttl) / 3)
+                } else {
+                    self.keep / 3
+                }
             }
             _ if self.phase == Phase::Trying => return,
             _ => self.backoff.next(),
         };
-        let _ = timeout(pause, self.wake_up.notified()).await;
+        let _ = timeout(pause, self.listener.wake_up.notified()).await;
     }
 
     /// Takes a grant if enough of its lease is left. The same request starts a lease anew, but on
     /// a slow link every reply is late, so that is tried once.
     async fn accept(&mut self, grant: Grant) -> RedisResult<Option<Lease>> {
-        let (age, ttl) = (grant.sent.elapsed(), self.holder.ttl);
+        let (age, ttl) = (grant.sent.elapsed(), self.holder.policy.ttl);
         if age < ttl / 3 || self.late.is_some() && age < ttl {
             return Ok(Some(self.lease(grant)));
         }
@@ -186,10 +217,7 @@ impl<'a> Acquisition<'a> {
                 return Err(slow_link());
             }
             let release = self.holder.release(grant.token);
-            self.session
-                .transport
-                .retry(&self.holder.key, &release)
-                .await?;
+            self.transport.retry(&self.holder.key, &release).await?;
             self.start_over().await;
         }
         Ok(None)
@@ -197,34 +225,38 @@ impl<'a> Acquisition<'a> {
 
     /// Takes a new id, since the grant of the old one is gone.
     async fn start_over(&mut self) {
-        self.session.subscriber.forget(&self.id);
+        self.subscriber.forget(&self.id);
         self.id = random_id();
+        self.first_sent = None;
+        self.listener = Arc::default();
         self.is_pending = false;
         self.late = None;
         sleep(self.backoff.next()).await;
     }
 
     fn lease(&mut self, grant: Grant) -> Lease {
-        self.is_pending = false;
-        let end = grant.sent + self.holder.ttl;
-        Lease::new(
-            self.session.transport.clone(),
-            self.holder.clone(),
+        let policy = self.holder.policy;
+        self.lease_for(
             grant.token,
-            end,
+            Term::confirmed(policy, grant.sent, policy.ttl, None),
         )
+    }
+
+    fn lease_for(&mut self, token: u64, term: Term) -> Lease {
+        self.is_pending = false;
+        Lease::new(self.session.route(), self.holder.clone(), token, term)
     }
 }
 
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
-        self.session.subscriber.forget(&self.id);
+        self.subscriber.forget(&self.id);
         if !self.is_pending {
             return;
         }
-        let (transport, holder) = (self.session.transport.clone(), self.holder.clone());
+        let (transport, holder) = (self.transport.clone(), self.holder.clone());
         let withdrawal = holder.acquire(&self.id, self.mode, Queue::Leave);
-        let limit = self.keep.saturating_add(holder.ttl);
+        let limit = self.keep.saturating_add(holder.policy.ttl);
         self.session.clean_up(&self.runtime, limit, async move {
             let reply = transport.retry(&holder.key, &withdrawal).await;
             if let Ok(Reply::Granted(token)) = decode_acquire(reply) {
@@ -232,9 +264,4 @@ impl Drop for Acquisition<'_> {
             }
         });
     }
-}
-
-fn slow_link() -> RedisError {
-    let text = "the lease expired before the reply arrived: raise ttl";
-    io::Error::new(io::ErrorKind::TimedOut, text).into()
 }

@@ -20,15 +20,19 @@ pub trait Source<C>: Send + Sync + 'static {
     fn pubsub(&self) -> impl Future<Output = RedisResult<PubSub>> + Send;
 }
 
+/// The caller limits the time. The defaults of redis-rs are too short for a slow link.
+pub(crate) async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    client
+        .get_multiplexed_async_connection_with_config(&config)
+        .await
+}
+
 impl Source<MultiplexedConnection> for Client {
     async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
-        // The transport limits the time. The defaults of redis-rs are too short for a slow link.
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(None)
-            .set_response_timeout(None);
-        let new = self
-            .get_multiplexed_async_connection_with_config(&config)
-            .await?;
+        let new = connect(self).await?;
         Ok(if_authenticated(new).await.unwrap_or(broken))
     }
 

@@ -19,6 +19,12 @@ pub enum Error {
     /// [`Locks::close`](crate::Locks::close) was called.
     #[error("the locks are closed")]
     Closed,
+    /// A quorum cannot keep this kind of lock. Nothing was sent.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    /// A setting, a handle or the call itself is wrong. Nothing was sent.
+    #[error("{0}")]
+    Invalid(&'static str),
     /// The command failed, or had no answer.
     #[error(transparent)]
     Redis(redis::RedisError),
@@ -30,7 +36,11 @@ impl From<redis::RedisError> for Error {
             Some("DEADLOCK") => Self::Deadlock(error),
             Some("QUEUEFULL") => Self::QueueFull(error),
             Some("ERR") if error.to_string().contains("unknown command") => {
-                let text = "the redis-lock module is not loaded";
+                let text = if error.to_string().contains("command 'LOCK.Q") {
+                    "the redis-lock module is not loaded: a coordinator needs libredis_quorum.so"
+                } else {
+                    "the redis-lock module is not loaded"
+                };
                 Self::Redis((error.kind(), text, error.to_string()).into())
             }
             _ => Self::Redis(error),

@@ -1,63 +1,110 @@
-//! A grant, kept until it is released or lost.
+//! A grant, kept until it is released, exported or lost.
 
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
+use std::time::Duration;
 
-use redis::{RedisError, RedisResult};
+use redis::{Cmd, RedisError, RedisResult, Value};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::error::Error;
-use crate::protocol::{Holder, decode_held, no_reply};
+use crate::handle::Handle;
+use crate::protocol::{Holder, MIN_BACKOFF, decode_held, is_transient, no_reply, round_up};
+use crate::route::Route;
 use crate::sync::locked;
-use crate::transport::{Lane, Transport};
+use crate::term::{Policy, Term};
+use crate::transport::Lane;
 
 const NOT_HELD: &str = "the server no longer has it";
 
 pub(crate) struct Lease {
     pub(crate) holder: Holder,
     pub(crate) token: u64,
-    transport: Arc<Transport>,
+    route: Route,
+    /// The end of the minimum hold.
+    hold_until: Instant,
     state: Mutex<State>,
+    /// Held during each renewal: it replaces the lease, so two must not cross.
+    turn: tokio::sync::Mutex<()>,
+    /// Notified when the term changes or the release begins.
+    pub(crate) changed: Notify,
     loss: Notify,
 }
 
 struct State {
-    /// By this process's clock, and no later than on the server. None once the lock is lost.
-    end: Option<Instant>,
+    term: Term,
+    is_over: bool,
     is_releasing: bool,
     /// Why the last renewal failed.
     cause: Option<RedisError>,
 }
 
+/// Why a renewal is sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Renewal {
+    Due,
+    Claim,
+    Extension(Duration),
+}
+
 impl Lease {
-    pub(crate) fn new(transport: Arc<Transport>, holder: Holder, token: u64, end: Instant) -> Self {
-        let state = Mutex::new(State {
-            end: Some(end),
-            is_releasing: false,
-            cause: None,
-        });
+    pub(crate) fn new(route: Route, holder: Holder, token: u64, term: Term) -> Self {
         Self {
+            hold_until: Instant::now() + holder.policy.min_hold,
             holder,
             token,
-            transport,
-            state,
+            route,
+            state: Mutex::new(State {
+                term,
+                is_over: false,
+                is_releasing: false,
+                cause: None,
+            }),
+            turn: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
             loss: Notify::new(),
         }
     }
 
-    /// Reads the clock, and returns the end of a lease that is still running.
-    pub(crate) fn end(&self) -> Option<Instant> {
+    /// Reads the clock, and returns the state of a lease that is still running.
+    fn running(&self) -> Option<MutexGuard<'_, State>> {
         let mut state = locked(&self.state);
-        if Instant::now() < state.end? {
-            return state.end;
+        if !state.is_over && Instant::now() < state.term.end {
+            return Some(state);
         }
-        let cause = state.cause.take().unwrap_or_else(no_reply);
-        self.lose(state, format_args!("the lease expired: {cause}"));
+        if state.term.due.is_none() {
+            self.lose(state, "its fixed lease expired");
+        } else {
+            let cause = state.cause.take().unwrap_or_else(no_reply);
+            self.lose(state, format_args!("the lease expired: {cause}"));
+        }
         None
+    }
+
+    /// Like `running`, until the release begins.
+    fn kept(&self) -> Option<MutexGuard<'_, State>> {
+        self.running().filter(|state| !state.is_releasing)
+    }
+
+    pub(crate) fn end(&self) -> Option<Instant> {
+        self.running().map(|state| state.term.end)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        self.running().map(drop).ok_or(Error::Lost)
+    }
+
+    /// The term, until the lock is lost or its release begins.
+    pub(crate) fn term(&self) -> Option<Term> {
+        self.kept().map(|state| state.term)
+    }
+
+    pub(crate) fn ttl(&self) -> Duration {
+        locked(&self.state).term.ttl
     }
 
     /// Reads the clock at each poll, since timers are late after a blocked runtime.
@@ -70,10 +117,20 @@ impl Lease {
         .await;
     }
 
-    /// Waits for the loss with a timer, which wakes the callers of `lost` too.
-    pub(crate) async fn watch(&self) {
-        while let Some(end) = self.end() {
-            let _ = timeout_at(end, self.lost()).await;
+    /// Runs `work` until the lock is lost. Its timer wakes the callers of `lost` too.
+    pub(crate) async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        let watch = async {
+            loop {
+                let changed = self.changed.notified();
+                let Some(end) = self.end() else { return };
+                let _ = timeout_at(end, changed).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.lost() => Err(Error::Lost),
+            () = watch => Err(Error::Lost),
+            outcome = work => Ok(outcome),
         }
     }
 
@@ -87,56 +144,170 @@ impl Lease {
 
     pub(crate) fn begin_release(&self) {
         locked(&self.state).is_releasing = true;
+        self.changed.notify_waiters();
     }
 
-    /// Makes one attempt, and returns whether it extended the lease.
-    pub(crate) async fn renew(&self) -> bool {
-        let permit = self.transport.admit(&self.holder.key, Lane::Renewal).await;
-        let sent = Instant::now();
-        let reply = self
-            .transport
-            .send(permit, &self.holder.renew(self.token))
-            .await;
-        let mut state = locked(&self.state);
-        match decode_held(reply) {
-            // A lost lock stays lost, and the release may have overtaken this renewal.
-            _ if state.is_releasing || state.end.is_none_or(|end| end <= Instant::now()) => {}
-            Ok(true) => {
-                state.end = Some(sent + self.holder.ttl);
-                state.cause = None;
-                return true;
+    /// Retries until there is an outcome. A renewal that is due has nobody to report a refusal to,
+    /// and retries after that too.
+    pub(crate) async fn renew(&self, renewal: Renewal) -> RedisResult<()> {
+        let mut backoff = self.route.backoff();
+        while let Err(error) = self.attempt(renewal).await {
+            if !is_transient(&error) && !matches!(renewal, Renewal::Due) {
+                return Err(error);
             }
-            Ok(false) => self.lose(state, NOT_HELD),
-            Err(error) => state.cause = Some(error),
+            locked(&self.state).cause = Some(error);
+            sleep(backoff.next().min(MIN_BACKOFF.max(self.ttl() / 10))).await;
         }
-        false
+        Ok(())
     }
 
-    /// Returns `None` if the lease ends before the server has replied.
-    pub(crate) async fn release(&self) -> Option<Result<(), Error>> {
-        let reply = tokio::select! {
-            biased;
-            () = self.watch() => return None,
-            reply = self.send_release() => reply,
+    async fn attempt(&self, renewal: Renewal) -> RedisResult<()> {
+        let Holder { key, owner, .. } = &self.holder;
+        let _turn = self.turn.lock().await;
+        let Some(before) = self.term() else {
+            return Ok(());
         };
-        Some(match reply {
-            Ok(true) => Ok(()),
-            Ok(false) => {
-                self.lose(locked(&self.state), NOT_HELD);
-                Err(Error::Lost)
-            }
-            Err(error) => Err(error.into()),
+        // The request that had the turn may have made this one needless.
+        match renewal {
+            Renewal::Due if before.due.is_none_or(|due| Instant::now() < due) => return Ok(()),
+            Renewal::Claim if before.is_claimed => return Ok(()),
+            _ => {}
+        }
+        let slot = self.route.admit(key, Lane::Renewal, before.ttl).await?;
+        let sent = Instant::now();
+        let length = match renewal {
+            Renewal::Extension(ttl) => ttl.max(self.hold_left()),
+            Renewal::Due | Renewal::Claim => before.renewal(sent),
+        };
+        match self.kept() {
+            None => return Ok(()),
+            // The nodes of a quorum never shorten a lease.
+            Some(_) if self.route.is_quorum() => {}
+            Some(mut state) => state.term.expect(sent, length),
+        }
+        self.changed.notify_waiters();
+        let reply = slot
+            .send(&self.route.renew(key, owner, self.token, length))
+            .await;
+
+        // A lost lock stays lost, and the release may have overtaken this renewal.
+        let Some(mut state) = self.kept() else {
+            return Ok(());
+        };
+        if reply
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.code().is_some())
+        {
+            state.term.cap = before.cap;
+        }
+        let validity = self.route.decode_renewal(reply?, length)?;
+        state.cause = None;
+        match (validity, renewal) {
+            (Some(validity), Renewal::Extension(_)) => state.term.extend(length, sent, validity),
+            (Some(validity), _) => state.term.confirm(sent, validity),
+            (None, _) => self.lose(state, NOT_HELD),
+        }
+        self.changed.notify_waiters();
+        Ok(())
+    }
+
+    /// Ends this process's part in the lease, and leaves it on the server.
+    pub(crate) async fn export(&self) -> Result<Handle, Error> {
+        self.while_held(self.renew(Renewal::Claim)).await??;
+        let _turn = self.while_held(self.turn.lock()).await?;
+        let term = self.term().ok_or(Error::Lost)?;
+        self.finish();
+        let policy = Policy {
+            ttl: term.ttl,
+            min_hold: self.hold_left().min(term.ttl),
+            ..self.holder.policy
+        };
+        Ok(Handle {
+            is_quorum: self.route.is_quorum(),
+            holder: Holder {
+                policy,
+                ..self.holder.clone()
+            },
+            token: self.token,
+            cap: term.cap,
         })
     }
 
-    /// Retries without a limit. Also for a lost lock, which the server may still have.
-    pub(crate) async fn send_release(&self) -> RedisResult<bool> {
-        let command = self.holder.release(self.token);
-        decode_held(self.transport.retry(&self.holder.key, &command).await)
+    /// Makes one attempt, since the command may not be safe to repeat.
+    pub(crate) async fn guard(&self, command: &Cmd) -> Result<Value, Error> {
+        let Route::Server(transport) = &self.route else {
+            return Err(Error::Unsupported(
+                "a quorum cannot guard a write: check the token where the data is stored",
+            ));
+        };
+        let permit = self
+            .while_held(transport.admit(&self.holder.key, Lane::Release))
+            .await?;
+        match transport
+            .send(permit, &self.holder.guard(self.token, command))
+            .await
+        {
+            Err(error) if error.code() == Some("NOTHELD") => {
+                self.lose(locked(&self.state), NOT_HELD);
+                Err(Error::Lost)
+            }
+            reply => reply.map_err(Error::Redis),
+        }
+    }
+
+    /// Retries for a `ttl`. Also for a lost lock, which the server may still have.
+    pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
+        let was_held = if self.hold_left().is_zero() {
+            self.send_release().await
+        } else if self.route.is_quorum() {
+            let lease = self.clone();
+            tokio::spawn(async move {
+                sleep_until(lease.hold_until).await;
+                lease.send_release().await
+            });
+            Ok(true)
+        } else {
+            let _turn = self.turn.lock().await;
+            self.send_release().await
+        };
+        if matches!(was_held, Ok(false)) {
+            self.lose(locked(&self.state), NOT_HELD);
+            return Err(Error::Lost);
+        }
+        self.finish();
+        Ok(was_held.map(drop)?)
+    }
+
+    /// Releases the lock, or cuts its lease to the rest of the minimum hold.
+    async fn send_release(&self) -> RedisResult<bool> {
+        let Holder { key, owner, .. } = &self.holder;
+        let is_remembered = !self.route.is_quorum() && self.hold_left().is_zero();
+        let command = || match self.hold_left() {
+            Duration::ZERO => self.route.release(key, owner.as_bytes(), Some(self.token)),
+            rest => self.route.renew(key, owner, self.token, rest),
+        };
+        let last = self
+            .route
+            .retry(key, Lane::Release, self.ttl(), command)
+            .await?;
+        // Only `LOCK.RELEASE` repeats its reply when an earlier attempt has freed the lock.
+        let may_have_freed = last.is_repeat && !is_remembered && self.hold_left().is_zero();
+        Ok(decode_held(&last.reply)? || may_have_freed)
+    }
+
+    fn hold_left(&self) -> Duration {
+        round_up(self.hold_until.saturating_duration_since(Instant::now()))
+    }
+
+    /// Ends the lease without a notice of loss.
+    fn finish(&self) {
+        locked(&self.state).is_over = true;
+        self.changed.notify_waiters();
     }
 
     fn lose(&self, mut state: MutexGuard<'_, State>, cause: impl Display) {
-        if state.end.take().is_some() {
+        if !std::mem::replace(&mut state.is_over, true) {
             drop(state);
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);

@@ -6,7 +6,10 @@ use crate::acquisition::Acquisition;
 use crate::error::Error;
 use crate::guard::LockGuard;
 use crate::locks::Locks;
-use crate::protocol::{Holder, Mode, random_id};
+use crate::protocol::{Holder, Mode, random_id, round_down};
+use crate::quorum::QuorumAcquisition;
+use crate::session::Backend;
+use crate::term::Policy;
 
 /// A lock to acquire: its name, and how it is held and waited for.
 ///
@@ -19,7 +22,7 @@ use crate::protocol::{Holder, Mode, random_id};
 pub struct Lock {
     key: String,
     owner: Option<String>,
-    ttl: Duration,
+    policy: Policy,
     wait: Option<Duration>,
     keep: Duration,
     mode: Mode,
@@ -32,7 +35,11 @@ impl Lock {
         Self {
             key: key.into(),
             owner: None,
-            ttl: Duration::from_secs(30),
+            policy: Policy {
+                ttl: Duration::from_secs(30),
+                is_fixed: false,
+                min_hold: Duration::ZERO,
+            },
             wait: None,
             keep: Duration::from_secs(10),
             mode: Mode::Exclusive,
@@ -48,7 +55,23 @@ impl Lock {
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         assert!(ttl.as_millis() > 0, "ttl must be at least a millisecond");
-        self.ttl = ttl;
+        self.policy.ttl = round_down(ttl);
+        self
+    }
+
+    /// Makes the lease fixed: it is not renewed, and the lock is lost after `ttl`, unless it is
+    /// [extended](LockGuard::extend).
+    #[must_use]
+    pub fn fixed(mut self) -> Self {
+        self.policy.is_fixed = true;
+        self
+    }
+
+    /// Keeps the lock taken for this long after the grant, even if it is released sooner or the
+    /// process crashes. It must not exceed `ttl`.
+    #[must_use]
+    pub fn hold_at_least(mut self, time: Duration) -> Self {
+        self.policy.min_hold = round_down(time);
         self
     }
 
@@ -110,20 +133,78 @@ impl Lock {
     ///
     /// [`Error::Busy`] when the time to wait is over, [`Error::Deadlock`], [`Error::QueueFull`],
     /// [`Error::Closed`], and [`Error::Redis`] if a retry would not help, or if there is no reply
-    /// within a second after the wait.
+    /// within a second after the wait. [`Error::Invalid`] and [`Error::Unsupported`] name settings
+    /// that do not go together.
     pub async fn acquire(&self, locks: &Locks) -> Result<LockGuard, Error> {
+        self.acquire_within(locks, self.wait.unwrap_or(Duration::MAX))
+            .await
+    }
+
+    /// Returns `None` if the lock is busy. Asks once, unless [`wait`](Self::wait) is set.
+    ///
+    /// # Errors
+    ///
+    /// The other errors of [`acquire`](Self::acquire).
+    pub async fn try_acquire(&self, locks: &Locks) -> Result<Option<LockGuard>, Error> {
+        match self
+            .acquire_within(locks, self.wait.unwrap_or_default())
+            .await
+        {
+            Err(Error::Busy) => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Acquires the lock, runs `work`, and releases the lock however that ends. A loss does not
+    /// interrupt the work, which can watch [`LockGuard::lost`].
+    ///
+    /// # Errors
+    ///
+    /// The first error of acquiring, working and releasing. So work that succeeded under a lock
+    /// that was lost gives [`Error::Lost`].
+    pub async fn run<T, E: From<Error>>(
+        &self,
+        locks: &Locks,
+        work: impl AsyncFnOnce(&LockGuard) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let guard = self.acquire(locks).await?;
+        let outcome = work(&guard).await;
+        let released = guard.release().await;
+        let value = outcome?;
+        released?;
+        Ok(value)
+    }
+
+    async fn acquire_within(&self, locks: &Locks, wait: Duration) -> Result<LockGuard, Error> {
+        if self.policy.min_hold > self.policy.ttl {
+            return Err(Error::Invalid("hold_at_least must not exceed ttl"));
+        }
         let session = &locks.0;
         let holder = Holder {
             key: self.key.clone(),
             owner: self.owner.clone().unwrap_or_else(default_owner),
-            ttl: self.ttl,
+            policy: self.policy,
         };
         let mut is_closed = session.is_closed.subscribe();
-        let acquisition = Acquisition::new(session, holder, self.mode, self.keep);
+        let acquisition = async {
+            match &session.backend {
+                Backend::Server(transport, subscriber) => {
+                    Acquisition::new(session, transport, subscriber, holder, self.mode, self.keep)
+                        .run(wait)
+                        .await
+                }
+                Backend::Quorum(coordinators, lines) => {
+                    let acquisition =
+                        QuorumAcquisition::new(session, coordinators, holder, self.mode, wait);
+                    // Boxed, to keep the future of every other call small.
+                    Box::pin(acquisition.run(lines)).await
+                }
+            }
+        };
         let lease = tokio::select! {
             biased;
             _ = is_closed.wait_for(|is_closed| *is_closed) => return Err(Error::Closed),
-            outcome = acquisition.run(self.wait.unwrap_or(Duration::MAX)) => outcome?,
+            outcome = acquisition => outcome?,
         };
         Ok(LockGuard::new(session.clone(), lease))
     }

@@ -8,7 +8,15 @@ use redis::aio::ConnectionLike;
 #[cfg(feature = "cluster")]
 use crate::cluster::ClusterAdapter;
 use crate::connection::{Source, SourceAdapter};
+use crate::error::Error;
+use crate::guard::LockGuard;
+use crate::handle::Handle;
+use crate::info::{HolderInfo, LockInfo};
+use crate::protocol::decode_held;
+use crate::quorum::Coordinators;
+use crate::route::{CALL_TIMEOUT, Route};
 use crate::session::Session;
+use crate::transport::Lane;
 
 /// The connections that the locks of a process use: one for commands, and one for notifications
 /// while somebody waits.
@@ -48,6 +56,75 @@ impl Locks {
         let connection = cluster.get_async_connection().await?;
         let adapter = ClusterAdapter::new(Some(cluster), node, connection);
         Ok(Self(Session::new(adapter)))
+    }
+
+    /// Acquires locks over a quorum (Redlock), with a client for each coordinator. Requests go to
+    /// the first, and move to the next when one fails. Connections are opened on demand.
+    ///
+    /// # Panics
+    ///
+    /// If there is no coordinator.
+    pub fn quorum(coordinators: impl IntoIterator<Item = redis::Client>) -> Self {
+        let coordinators = Coordinators::new(coordinators);
+        assert!(coordinators.count() > 0, "a quorum needs a coordinator");
+        Self(Session::quorum(coordinators))
+    }
+
+    /// Takes over a lock from [`LockGuard::export`], and starts its lease anew.
+    ///
+    /// Resume a handle once: the server cannot tell two processes with the same handle apart.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`] if the lock has expired or was released, [`Error::Invalid`] for a wrong
+    /// handle, [`Error::Closed`], and [`Error::Redis`] within three seconds.
+    pub async fn resume(&self, handle: &str) -> Result<LockGuard, Error> {
+        let handle = Handle::parse(handle).ok_or(Error::Invalid(
+            "the handle is malformed, or its key or owner is not UTF-8",
+        ))?;
+        if *self.0.is_closed.borrow() {
+            return Err(Error::Closed);
+        }
+        let lease = handle.resume(self.0.route()).await?;
+        Ok(LockGuard::new(self.0.clone(), lease))
+    }
+
+    /// Tells whether a lock is held, by whom, and for how long.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Redis`], within three seconds.
+    pub async fn inspect(&self, key: &str) -> Result<LockInfo, Error> {
+        let route = self.0.route();
+        let last = route
+            .retry(key, Lane::Inspection, CALL_TIMEOUT, || route.info(key))
+            .await?;
+        Ok(match route {
+            Route::Server(_) => LockInfo::of_server(key, &last.reply)?,
+            Route::Quorum(_) => LockInfo::of_quorum(key, &last.reply)?,
+        })
+    }
+
+    /// Ends a grant that [`inspect`](Self::inspect) showed, and returns whether the server
+    /// confirmed that. The token keeps it from ending a later grant.
+    ///
+    /// The holder goes on working until its next renewal, or to the end of a fixed lease.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Redis`].
+    pub async fn force_release(&self, holder: &HolderInfo) -> Result<bool, Error> {
+        let (route, key) = (self.0.route(), &holder.key);
+        let release = || route.release(key, &holder.owner_bytes, holder.token);
+        for released in 0..holder.holds {
+            let last = route
+                .retry(key, Lane::Release, CALL_TIMEOUT, release)
+                .await?;
+            if !decode_held(&last.reply)? {
+                return Ok(released > 0);
+            }
+        }
+        Ok(true)
     }
 
     /// Fails waiting and later calls of `acquire` with [`Error::Closed`](crate::Error::Closed), for

@@ -3,7 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use redis::{Cmd, ErrorKind, RedisError, RedisResult, RetryMethod, ToRedisArgs, Value, cmd};
+use redis::{Arg, Cmd, ErrorKind, RedisError, RedisResult, RetryMethod, ToRedisArgs, Value, cmd};
+use tokio::time::Instant;
+
+use crate::term::Policy;
 
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const GRACE: Duration = Duration::from_secs(1);
@@ -13,6 +16,15 @@ pub(crate) const MAX_IN_FLIGHT: usize = 256;
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SUBSCRIBER_IDLE_TIME: Duration = Duration::from_secs(10);
 pub(crate) const REFUSED_SUBSCRIPTION: Duration = Duration::from_secs(30);
+pub(crate) const CLAIM_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const MIN_QUORUM_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The highest token, and the most milliseconds, that the server accepts.
+const MAX_NUMBER: u64 = (1 << 53) - 1;
+pub(crate) const MAX_TIME: Duration = Duration::from_millis(MAX_NUMBER);
+
+/// Asks the server to put the grant into the message, and to watch the waiter's connection.
+pub(crate) const GRANT_SUFFIX: &str = "+grant";
 
 /// Longer than an attempt, since connecting takes several round trips.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,12 +49,14 @@ pub(crate) enum Queue<'a> {
 pub(crate) struct Holder {
     pub(crate) key: String,
     pub(crate) owner: String,
-    pub(crate) ttl: Duration,
+    /// As it was at the grant.
+    pub(crate) policy: Policy,
 }
 
 impl Holder {
     pub(crate) fn acquire(&self, id: &str, mode: Mode, queue: Queue<'_>) -> Cmd {
-        let mut command = self.command("LOCK.ACQUIRE", (milliseconds(self.ttl), "REQID", id));
+        let mut command =
+            self.command("LOCK.ACQUIRE", (milliseconds(self.policy.ttl), "REQID", id));
         match mode {
             Mode::Exclusive => &mut command,
             Mode::Shared => command.arg("SHARED"),
@@ -58,8 +72,27 @@ impl Holder {
         command
     }
 
-    pub(crate) fn renew(&self, token: u64) -> Cmd {
-        self.command("LOCK.RENEW", (milliseconds(self.ttl), "TOKEN", token))
+    /// A `block` of zero waits for ever.
+    pub(crate) fn acquire_on_quorum(&self, mode: Mode, block: Option<Duration>) -> Cmd {
+        let shared = matches!(mode, Mode::Shared).then_some("SHARED");
+        let block = block.map(|block| ("BLOCK", milliseconds(block)));
+        self.command(
+            "LOCK.QACQUIRE",
+            (milliseconds(self.policy.ttl), block, shared),
+        )
+    }
+
+    pub(crate) fn guard(&self, token: u64, guarded: &Cmd) -> Cmd {
+        let mut command = cmd("LOCK.GUARD");
+        command.arg(&self.key).arg(token);
+        for argument in guarded.args_iter() {
+            match argument {
+                Arg::Simple(bytes) => command.arg(bytes),
+                // The cursor of a scan.
+                _ => command.arg(0),
+            };
+        }
+        command
     }
 
     pub(crate) fn release(&self, token: u64) -> Cmd {
@@ -96,13 +129,55 @@ pub(crate) fn decode_acquire(reply: RedisResult<Value>) -> RedisResult<Reply> {
     }
 }
 
+/// Decodes a reply to `LOCK.QACQUIRE` into the token and the validity.
+pub(crate) fn decode_quorum_grant(reply: &Value) -> RedisResult<Option<(u64, Duration)>> {
+    match reply.as_sequence() {
+        _ if *reply == Value::Nil => Ok(None),
+        Some(&[Value::Int(token @ 1..), Value::Int(validity @ 0..)]) => Ok(Some((
+            token.unsigned_abs(),
+            Duration::from_millis(validity.unsigned_abs()),
+        ))),
+        _ => Err(unexpected(reply)),
+    }
+}
+
 /// Decodes a reply to `LOCK.RENEW` or `LOCK.RELEASE`.
-pub(crate) fn decode_held(reply: RedisResult<Value>) -> RedisResult<bool> {
-    match reply? {
+pub(crate) fn decode_held(reply: &Value) -> RedisResult<bool> {
+    match reply {
         Value::Int(1) => Ok(true),
         Value::Int(0 | -1) => Ok(false),
-        other => Err(unexpected(&other)),
+        other => Err(unexpected(other)),
     }
+}
+
+/// A grant in a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Notice {
+    pub(crate) token: u64,
+    /// From the start of the place to the end of the unclaimed grant.
+    pub(crate) span: Duration,
+    pub(crate) arrived: Instant,
+}
+
+/// Decodes a message into a request id and a grant. No grant means "ask again".
+pub(crate) fn decode_message(text: &str, arrived: Instant) -> (&str, Option<Notice>) {
+    let mut words = text.split(' ');
+    let id = words.next().unwrap_or_default();
+    let mut number = || words.next().and_then(parse_number);
+    let notice = match (number(), number().map(Duration::from_millis)) {
+        (Some(token @ 1..), Some(span)) => Some(Notice {
+            token,
+            span,
+            arrived,
+        }),
+        _ => None,
+    };
+    (id, notice)
+}
+
+pub(crate) fn parse_number(text: &str) -> Option<u64> {
+    let number = text.parse().ok()?;
+    (number <= MAX_NUMBER && !text.starts_with('+')).then_some(number)
 }
 
 fn unexpected(reply: &Value) -> RedisError {
@@ -116,6 +191,11 @@ fn unexpected(reply: &Value) -> RedisError {
 
 pub(crate) fn no_reply() -> RedisError {
     io::Error::new(io::ErrorKind::TimedOut, "no reply from the server").into()
+}
+
+pub(crate) fn slow_link() -> RedisError {
+    let text = "the lease expired before the reply arrived: raise ttl";
+    io::Error::new(io::ErrorKind::TimedOut, text).into()
 }
 
 /// Whether another server may be the primary by now.
@@ -133,18 +213,37 @@ pub(crate) fn is_transient(error: &RedisError) -> bool {
             "LOADING" | "BUSY" | "CLUSTERDOWN" | "TRYAGAIN" | "UNBLOCKED" | "QUIET" | "MOVED"
             | "ASK",
         ) => true,
+        Some("NOQUORUM") => !error.to_string().contains("lock.quorum-max-ttl allows"),
         _ => error.kind() != ErrorKind::AuthenticationFailed && needs_lookup(error),
     }
 }
 
 /// Growing pauses, with jitter.
 #[derive(Default)]
-pub(crate) struct Backoff(Duration);
+pub(crate) struct Backoff {
+    pause: Duration,
+    /// How many more servers are tried before each pause.
+    alternatives: usize,
+    tried: usize,
+}
 
 impl Backoff {
+    /// Pauses only after each of so many servers has failed.
+    pub(crate) fn after_each(servers: usize) -> Self {
+        Self {
+            alternatives: servers - 1,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn next(&mut self) -> Duration {
-        self.0 = (self.0 * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
-        self.0.mul_f64(rand::random_range(0.5..1.0))
+        if self.tried < self.alternatives {
+            self.tried += 1;
+            return Duration::ZERO;
+        }
+        self.tried = 0;
+        self.pause = (self.pause * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        self.pause.mul_f64(rand::random_range(0.5..1.0))
     }
 }
 
@@ -152,6 +251,15 @@ pub(crate) fn random_id() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-fn milliseconds(duration: Duration) -> u64 {
+/// Rounds to what the server is told.
+pub(crate) fn round_down(duration: Duration) -> Duration {
+    Duration::from_millis(milliseconds(duration))
+}
+
+pub(crate) fn round_up(duration: Duration) -> Duration {
+    round_down(duration.saturating_add(Duration::from_nanos(999_999)))
+}
+
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

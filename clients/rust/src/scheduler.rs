@@ -5,11 +5,9 @@
 
 use std::sync::Arc;
 
-use tokio::task::AbortHandle;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::timeout_at;
 
-use crate::lease::Lease;
-use crate::protocol::{Backoff, MIN_BACKOFF};
+use crate::lease::{Lease, Renewal};
 
 /// Tells the work if the task is dropped with its runtime.
 struct Scheduled(Arc<Lease>);
@@ -20,27 +18,24 @@ impl Drop for Scheduled {
     }
 }
 
-/// Renews a lease until it is lost, or the handle aborts.
-pub(crate) fn schedule(lease: Arc<Lease>) -> AbortHandle {
+/// Renews a lease until it is lost, or its release begins.
+pub(crate) fn schedule(lease: Arc<Lease>) {
     let scheduled = Scheduled(lease);
-    let task = tokio::spawn(async move {
+    tokio::spawn(async move {
         let lease = &scheduled.0;
-        tokio::select! {
-            biased;
-            () = lease.watch() => {}
-            () = keep_renewing(lease) => {}
-        }
+        let _ = lease.while_held(keep_renewing(lease)).await;
     });
-    task.abort_handle()
 }
 
 async fn keep_renewing(lease: &Lease) {
-    let ttl = lease.holder.ttl;
-    while let Some(end) = lease.end() {
-        sleep_until(end - ttl / 3 * 2).await;
-        let mut backoff = Backoff::default();
-        while !lease.renew().await {
-            sleep(backoff.next().min(MIN_BACKOFF.max(ttl / 10))).await;
+    loop {
+        let changed = lease.changed.notified();
+        let Some(term) = lease.term() else { return };
+        if timeout_at(term.due.unwrap_or(term.end), changed)
+            .await
+            .is_err()
+        {
+            let _ = lease.renew(Renewal::Due).await;
         }
     }
 }

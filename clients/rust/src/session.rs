@@ -9,12 +9,18 @@ use tokio::time::timeout;
 
 use crate::connection::Adapter;
 use crate::protocol::GRACE;
+use crate::quorum::{Coordinators, Lines};
+use crate::route::Route;
 use crate::subscriber::Subscriber;
 use crate::transport::Transport;
 
+pub(crate) enum Backend {
+    Server(Arc<Transport>, Arc<Subscriber>),
+    Quorum(Arc<Coordinators>, Lines),
+}
+
 pub(crate) struct Session {
-    pub(crate) transport: Arc<Transport>,
-    pub(crate) subscriber: Arc<Subscriber>,
+    pub(crate) backend: Backend,
     /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
     pub(crate) is_closed: watch::Sender<bool>,
 }
@@ -22,11 +28,26 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(adapter: impl Adapter + 'static) -> Arc<Self> {
         let transport = Arc::new(Transport::new(Box::new(adapter)));
+        let subscriber = Arc::new(Subscriber::new(transport.clone()));
+        Self::with(Backend::Server(transport, subscriber))
+    }
+
+    pub(crate) fn quorum(coordinators: Coordinators) -> Arc<Self> {
+        Self::with(Backend::Quorum(Arc::new(coordinators), Lines::default()))
+    }
+
+    fn with(backend: Backend) -> Arc<Self> {
         Arc::new(Self {
-            subscriber: Arc::new(Subscriber::new(transport.clone())),
-            transport,
+            backend,
             is_closed: watch::channel(false).0,
         })
+    }
+
+    pub(crate) fn route(&self) -> Route {
+        match &self.backend {
+            Backend::Server(transport, _) => Route::Server(transport.clone()),
+            Backend::Quorum(coordinators, _) => Route::Quorum(coordinators.clone()),
+        }
     }
 
     /// Finishes in the background what a dropped future or guard leaves behind. Either may be
@@ -47,12 +68,18 @@ impl Session {
     pub(crate) async fn close(&self) {
         self.is_closed.send_replace(true);
         let _ = timeout(GRACE, self.is_closed.closed()).await;
-        self.subscriber.stop();
+        self.unsubscribe();
+    }
+
+    fn unsubscribe(&self) {
+        if let Backend::Server(_, subscriber) = &self.backend {
+            subscriber.stop();
+        }
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.subscriber.stop();
+        self.unsubscribe();
     }
 }

@@ -14,25 +14,34 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, Backoff, CONNECT_TIMEOUT, MAX_BACKOFF, REFUSED_SUBSCRIPTION,
-    SUBSCRIBER_IDLE_TIME, is_transient, random_id,
+    ATTEMPT_TIMEOUT, Backoff, CONNECT_TIMEOUT, GRANT_SUFFIX, MAX_BACKOFF, Notice,
+    REFUSED_SUBSCRIPTION, SUBSCRIBER_IDLE_TIME, decode_message, is_transient, random_id,
 };
 use crate::sync::{locked, within};
 use crate::transport::Transport;
 
+/// Where an acquisition gets the notifications for one id.
+#[derive(Default)]
+pub(crate) struct Listener {
+    pub(crate) wake_up: Notify,
+    /// The grant in the last message.
+    pub(crate) notice: Mutex<Option<Notice>>,
+}
+
 pub(crate) struct Subscriber {
-    pub(crate) channel: String,
+    channel: String,
     transport: Arc<Transport>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    listeners: HashMap<String, Arc<Notify>>,
+    listeners: HashMap<String, Arc<Listener>>,
     waiters: usize,
     last_wait: Option<Instant>,
     task: Option<JoinHandle<()>>,
-    has_warned: bool,
+    /// From a failure to subscribe until the next success.
+    is_polling: bool,
     refused_until: Option<Instant>,
 }
 
@@ -40,6 +49,21 @@ impl State {
     /// The task also ends with its runtime, which `Locks` may outlive.
     fn is_running(&self) -> bool {
         self.task.as_ref().is_some_and(|task| !task.is_finished())
+    }
+
+    fn wake_all(&self) {
+        for listener in self.listeners.values() {
+            listener.wake_up.notify_one();
+        }
+    }
+
+    /// Returns whether that is a change. The waiters then have to name the other channel.
+    fn set_polling(&mut self, is_polling: bool) -> bool {
+        let is_change = mem::replace(&mut self.is_polling, is_polling) != is_polling;
+        if is_change {
+            self.wake_all();
+        }
+        is_change
     }
 
     fn stop(&mut self) {
@@ -63,17 +87,31 @@ impl Drop for Waiter<'_> {
 impl Subscriber {
     pub(crate) fn new(transport: Arc<Transport>) -> Self {
         Self {
-            channel: format!("redis-lock:{}", random_id()),
+            channel: format!("redis-lock:{}{GRANT_SUFFIX}", random_id()),
             transport,
             state: Mutex::default(),
         }
     }
 
+    pub(crate) fn is_polling(&self) -> bool {
+        locked(&self.state).is_polling
+    }
+
+    /// The channel for `NOTIFY`. A waiter that polls would not hear that its place was cut short,
+    /// so it does not opt in.
+    pub(crate) fn channel(&self) -> &str {
+        if self.is_polling() {
+            self.channel.trim_end_matches(GRANT_SUFFIX)
+        } else {
+            &self.channel
+        }
+    }
+
     /// Must precede the request, because a notification can overtake the reply.
-    pub(crate) fn listen(&self, id: &str, wake_up: &Arc<Notify>) {
+    pub(crate) fn listen(&self, id: &str, listener: &Arc<Listener>) {
         locked(&self.state)
             .listeners
-            .insert(id.to_owned(), wake_up.clone());
+            .insert(id.to_owned(), listener.clone());
     }
 
     pub(crate) fn forget(&self, id: &str) {
@@ -155,12 +193,8 @@ impl Subscriber {
     async fn subscribe(&self) -> RedisResult<PubSub> {
         let mut connection = self.transport.adapter.pubsub().await?;
         connection.subscribe(&self.channel).await?;
-        let state = locked(&self.state);
         // Earlier notifications may be lost.
-        state
-            .listeners
-            .values()
-            .for_each(|listener| listener.notify_one());
+        locked(&self.state).wake_all();
         Ok(connection)
     }
 
@@ -174,16 +208,17 @@ impl Subscriber {
             ) {
                 self.warn("the server refused SUBSCRIBE");
             } else {
-                locked(&self.state).has_warned = false;
+                locked(&self.state).set_polling(false);
             }
             silence(sink).await;
         };
         let mut messages = pin!(messages.take_until(checks));
         while let Some(message) = messages.next().await {
             let text = String::from_utf8_lossy(message.get_payload_bytes());
-            let id = text.split(' ').next().unwrap_or_default();
+            let (id, notice) = decode_message(&text, Instant::now());
             if let Some(listener) = locked(&self.state).listeners.get(id) {
-                listener.notify_one();
+                *locked(&listener.notice) = notice;
+                listener.wake_up.notify_one();
             }
         }
     }
@@ -206,7 +241,7 @@ impl Subscriber {
     }
 
     fn warn(&self, cause: impl Display) {
-        if !mem::replace(&mut locked(&self.state).has_warned, true) {
+        if locked(&self.state).set_polling(true) {
             log::warn!("cannot subscribe, falling back to polling: {cause}");
         }
     }

@@ -23,13 +23,18 @@ pub(crate) enum Lane {
     Renewal,
     Release,
     Acquisition,
+    Inspection,
 }
 
 impl Lane {
+    pub(crate) const COUNT: usize = 4;
+
     fn capacity(self) -> usize {
         match self {
             Self::Renewal => MAX_IN_FLIGHT,
-            Self::Release | Self::Acquisition => MAX_IN_FLIGHT / 2,
+            Self::Acquisition => MAX_IN_FLIGHT / 2,
+            Self::Release => MAX_IN_FLIGHT / 8 * 3,
+            Self::Inspection => MAX_IN_FLIGHT / 8,
         }
     }
 }

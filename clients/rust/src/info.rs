@@ -1,0 +1,118 @@
+//! Who holds a lock.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use redis::{FromRedisValue, RedisResult, Value, from_redis_value_ref};
+
+/// What [`Locks::inspect`](crate::Locks::inspect) saw.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LockInfo {
+    /// Whether the lock is held by readers or by permits.
+    pub is_shared: bool,
+    /// The time until the last lease ends. `None` if the lock is free, or never expires.
+    pub ttl: Option<Duration>,
+    /// How many requests wait. A quorum does not tell.
+    pub waiters: Option<u64>,
+    /// Up to 100 of the holders.
+    pub holders: Vec<HolderInfo>,
+}
+
+/// One grant of a lock, which [`Locks::force_release`](crate::Locks::force_release) can end.
+#[derive(Clone, Debug)]
+pub struct HolderInfo {
+    /// The name of the lock.
+    pub key: String,
+    /// Who holds it. Bytes that are not UTF-8 are replaced.
+    pub owner: String,
+    /// `None` for a lock of other software, and for a reader over a quorum.
+    pub token: Option<u64>,
+    /// What is left of the lease. `None` if it never expires.
+    pub ttl: Option<Duration>,
+    pub(crate) owner_bytes: Vec<u8>,
+    /// How often the owner has entered the lock on the server.
+    pub(crate) holds: u64,
+}
+
+impl LockInfo {
+    /// Whether anybody holds the lock.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        !self.holders.is_empty()
+    }
+
+    /// Decodes a reply to `LOCK.INFO`.
+    pub(crate) fn of_server(key: &str, reply: &Value) -> RedisResult<Self> {
+        let lock = Fields::new(reply)?;
+        let holds: HashMap<Vec<u8>, u64> = lock.get("owners")?;
+        let mut info = Self::summary(&lock)?;
+        for grant in lock.get::<Vec<Value>>("grants")? {
+            let grant = Fields::new(&grant)?;
+            let mut holder = HolderInfo::new(key, grant.get("owner")?, &grant)?;
+            holder.holds = holds
+                .get(&holder.owner_bytes)
+                .map_or(1, |holds| 1.max(*holds));
+            info.holders.push(holder);
+        }
+        Ok(info)
+    }
+
+    /// Decodes a reply to `LOCK.QINFO`, which has one token for all owners.
+    pub(crate) fn of_quorum(key: &str, reply: &Value) -> RedisResult<Self> {
+        let lock = Fields::new(reply)?;
+        let mut info = Self::summary(&lock)?;
+        for owner in lock.get::<Vec<Vec<u8>>>("owners")? {
+            let mut holder = HolderInfo::new(key, owner, &lock)?;
+            holder.token = holder.token.filter(|_| !info.is_shared);
+            info.holders.push(holder);
+        }
+        Ok(info)
+    }
+
+    fn summary(lock: &Fields) -> RedisResult<Self> {
+        Ok(Self {
+            is_shared: lock.is("mode", "shared"),
+            ttl: lock.ttl()?,
+            waiters: lock.get("waiters")?,
+            holders: Vec::new(),
+        })
+    }
+}
+
+impl HolderInfo {
+    fn new(key: &str, owner: Vec<u8>, grant: &Fields) -> RedisResult<Self> {
+        Ok(Self {
+            key: key.to_owned(),
+            owner: String::from_utf8_lossy(&owner).into_owned(),
+            token: grant.get("token")?,
+            ttl: grant.ttl()?,
+            owner_bytes: owner,
+            holds: 1,
+        })
+    }
+}
+
+/// A map in a reply, in either version of the protocol.
+pub(crate) struct Fields(HashMap<String, Value>);
+
+impl Fields {
+    pub(crate) fn new(reply: &Value) -> RedisResult<Self> {
+        Ok(Self(from_redis_value_ref(reply)?))
+    }
+
+    pub(crate) fn is(&self, name: &str, text: &str) -> bool {
+        self.get::<String>(name).is_ok_and(|value| value == text)
+    }
+
+    fn get<T: FromRedisValue>(&self, name: &str) -> RedisResult<T> {
+        Ok(from_redis_value_ref(
+            self.0.get(name).unwrap_or(&Value::Nil),
+        )?)
+    }
+
+    fn ttl(&self) -> RedisResult<Option<Duration>> {
+        let ttl: i64 = self.get("ttl")?;
+        Ok(ttl.try_into().ok().map(Duration::from_millis))
+    }
+}
