@@ -110,7 +110,9 @@ def late_and_repeated_grant(trial):
 
     [behind] = queue_up(server, driver, "k", 1)
     vacate(server, "k")
-    current = next_grant()
+    # The listener hears the runner's copy too.
+    while (current := next_grant()) == expired:
+        pass
     assert request.token() == int(current.split()[1])
     for message in (current, expired):
         server.call("PUBLISH", channel, message)
