@@ -2,6 +2,7 @@
 
 use super::clock::clocks;
 use super::locks::Locks;
+use super::outage;
 use lock::time::Now;
 use module_api::Context;
 
@@ -19,6 +20,8 @@ struct Facts {
     min_replicas: u64,
     idle_timeout_s: u64,
     keepalive_s: u64,
+    /// Whether a client has used `WATCHDOG` here.
+    uses_watchdog: bool,
     blocked: u64,
     max_blocked: u64,
     has_event_db_bug: bool,
@@ -28,6 +31,9 @@ struct Facts {
 
 /// A step of the clock that does no harm to leases of seconds.
 const SMALL_STEP_MS: u64 = 1_000;
+
+/// The server drops a dead host after twice its `tcp-keepalive`. From this value on, that takes minutes.
+const SLOW_KEEPALIVE_S: u64 = 60;
 
 /// What is wrong with this server, and what to do about it. Empty if nothing is.
 pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
@@ -43,13 +49,14 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
         min_replicas: number("min-replicas-to-write"),
         idle_timeout_s: number("timeout"),
         keepalive_s: number("tcp-keepalive"),
+        uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
         blocked: locks.engine.waits.blocked_len() as u64,
         max_blocked: locks.engine.limits.blocked,
         has_event_db_bug: locks.listening.has_event_db_bug,
         clock_step_ms: step(locks.loaded_at, clocks()),
     });
     lines.extend(locks.deprecated.missing_coordinator(ctx));
-    lines
+    outage::describe(ctx).into_iter().chain(lines).collect()
 }
 
 /// By how many milliseconds the wall clock was set between two moments.
@@ -97,9 +104,16 @@ fn advice(facts: &Facts) -> Vec<String> {
     if facts.keepalive_s == 0 {
         lines.push(
             "The server does not notice clients that vanish, and they keep their places in queues. Set \
-             tcp-keepalive 60."
+             tcp-keepalive 20."
                 .to_owned(),
         );
+    }
+    if facts.uses_watchdog && facts.keepalive_s >= SLOW_KEEPALIVE_S {
+        lines.push(format!(
+            "WATCHDOG renews the locks of a dead or unreachable host for up to {} seconds. Set tcp-keepalive 20, \
+             which applies to new connections.",
+            facts.keepalive_s.saturating_mul(2)
+        ));
     }
     if facts.blocked > facts.max_blocked / 2 {
         lines.push(format!(
@@ -149,7 +163,7 @@ mod tests {
     #[test]
     fn each_fault_has_its_own_advice() {
         assert_eq!(advice(&healthy()), Vec::<String>::new());
-        let cases: [(Fault, &str); 9] = [
+        let cases: [(Fault, &str); 10] = [
             (|facts| facts.evicted = 1, "maxmemory-policy noeviction"),
             (
                 |facts| {
@@ -160,7 +174,8 @@ mod tests {
             (|facts| facts.has_quiet_time = false, "lock.max-ttl"),
             (|facts| facts.min_replicas = 0, "min-replicas-to-write 1"),
             (|facts| facts.idle_timeout_s = 1, "timeout 0"),
-            (|facts| facts.keepalive_s = 0, "tcp-keepalive 60"),
+            (|facts| facts.keepalive_s = 0, "tcp-keepalive 20"),
+            (|facts| facts.uses_watchdog = true, "600 seconds"),
             (|facts| facts.blocked = 4_501, "maxclients"),
             (|facts| facts.has_event_db_bug = true, "9.1.2"),
             (|facts| facts.clock_step_ms = -1_001, "-1001 ms"),

@@ -24,6 +24,7 @@ mod keys;
 mod locks;
 mod marker;
 mod module;
+mod outage;
 mod quiet;
 mod reply;
 mod settings;

@@ -8,7 +8,7 @@ mod writes;
 
 pub(crate) use key::{Holders, holders, is_own_lock};
 pub(crate) use slot::{absent_neighbour, check_served};
-pub(crate) use writes::is_out_of_memory;
+pub(crate) use writes::{is_out_of_memory, write_error};
 
 use arguments::Printable;
 use lock::fence::Token;

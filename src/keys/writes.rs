@@ -18,15 +18,31 @@ pub(super) enum Answer {
 /// Asks the server, by a command that changes nothing: no deadline is as early as this one. In a cluster a key is
 /// another server's once its slot has moved away, and while it moves if the key is gone already.
 pub(super) fn ask(ctx: Context<'_>, key: &[u8]) -> Answer {
-    match call(ctx, c"PEXPIREAT", c"SE", &[key, b"1", b"GT"]) {
-        // ESPIPE, EROFS and ENETDOWN, as the server documents for `RM_Call`.
-        Value::Error(
-            _,
-            ErrorKind::NotSeekable | ErrorKind::ReadOnlyFilesystem | ErrorKind::NetworkDown,
-        ) => Answer::NotNow,
+    match probe(ctx, key) {
+        Value::Error(_, kind) if is_about_server(kind) => Answer::NotNow,
         Value::Error(..) => Answer::NotHere,
         _ => Answer::Yes,
     }
+}
+
+/// The error with which the server refuses all writes, if it does.
+pub(crate) fn write_error(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
+    match probe(ctx, key) {
+        Value::Error(text, kind) if is_about_server(kind) => Some(text),
+        _ => None,
+    }
+}
+
+fn probe(ctx: Context<'_>, key: &[u8]) -> Value {
+    call(ctx, c"PEXPIREAT", c"SE", &[key, b"1", b"GT"])
+}
+
+/// ESPIPE, EROFS and ENETDOWN, as the server documents for `RM_Call`.
+fn is_about_server(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::NotSeekable | ErrorKind::ReadOnlyFilesystem | ErrorKind::NetworkDown
+    )
 }
 
 /// Whether the server would refuse a command that needs memory. Being over `maxmemory` is not enough, since it may

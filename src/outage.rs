@@ -1,0 +1,41 @@
+//! Why the server refuses or delays every acquire at present, for `LOCK.DOCTOR`.
+
+use crate::keys::{is_out_of_memory, write_error};
+use module_api::{Context, call};
+
+/// Any key will do: the server is asked by commands that change nothing.
+const PROBE_KEY: &[u8] = b"redis-lock:doctor";
+
+/// The doctor's line for a server that accepts no acquire.
+pub(crate) fn describe(ctx: Context<'_>) -> Option<String> {
+    cause(ctx).map(|cause| format!("This server grants no locks now: {cause}"))
+}
+
+fn cause(ctx: Context<'_>) -> Option<&'static str> {
+    if ctx.is_replica() {
+        return Some("it is a replica. Send lock commands to its primary.");
+    }
+    if ctx.is_paused() {
+        return Some(
+            "writes are paused, by CLIENT PAUSE, a failover or a shutdown. CLIENT UNPAUSE ends the first.",
+        );
+    }
+    if ctx.is_in_cluster()
+        && call(ctx, c"CLUSTER", c"", &[b"INFO"])
+            .text()
+            .starts_with(b"cluster_state:fail")
+    {
+        return Some("the cluster is down (CLUSTERDOWN). See CLUSTER NODES.");
+    }
+    match write_error(ctx, PROBE_KEY) {
+        Some(error) if error.starts_with(b"NOREPLICAS") => Some(
+            "fewer replicas are in sync than min-replicas-to-write demands (NOREPLICAS). See INFO replication.",
+        ),
+        Some(error) if error.starts_with(b"MISCONF") => {
+            Some("it cannot write to its disk (MISCONF). See INFO persistence and the log.")
+        }
+        Some(_) => Some("it refuses writes. See the log."),
+        None => is_out_of_memory(ctx, PROBE_KEY)
+            .then_some("its memory is full (OOM). Raise maxmemory, or delete other data."),
+    }
+}
