@@ -2,6 +2,7 @@
 
 use super::clock::clocks;
 use super::locks::Locks;
+use lock::monitor::BOUNDS_MS;
 use std::ffi::CStr;
 
 /// The lines of the section, which the server prefixes with `lock_`.
@@ -17,9 +18,11 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"stale_releases", stats.stale_releases),
         (c"renewals", stats.renewals),
         (c"stale_renewals", stats.stale_renewals),
+        (c"lost_leases", stats.lost_leases),
         (c"handovers", stats.handovers),
         (c"expiries_with_waiters", stats.expiries),
         (c"timeouts", stats.timeouts),
+        (c"slow_timeouts", engine.monitor.slow_timeouts),
         (c"deadlocks", stats.deadlocks),
         (c"queue_full", stats.queue_full),
         (c"guarded", stats.guarded),
@@ -47,4 +50,72 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"wait_ms_p999", stats.waits.percentile(99.9)),
         (c"wait_ms_max", stats.waits.max()),
     ]
+}
+
+const WAIT_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
+    c"wait_ms_le_1",
+    c"wait_ms_le_5",
+    c"wait_ms_le_10",
+    c"wait_ms_le_25",
+    c"wait_ms_le_50",
+    c"wait_ms_le_100",
+    c"wait_ms_le_250",
+    c"wait_ms_le_500",
+    c"wait_ms_le_1000",
+    c"wait_ms_le_2500",
+    c"wait_ms_le_5000",
+    c"wait_ms_le_10000",
+    c"wait_ms_le_60000",
+    c"wait_ms_le_600000",
+];
+
+const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
+    c"hold_ms_le_1",
+    c"hold_ms_le_5",
+    c"hold_ms_le_10",
+    c"hold_ms_le_25",
+    c"hold_ms_le_50",
+    c"hold_ms_le_100",
+    c"hold_ms_le_250",
+    c"hold_ms_le_500",
+    c"hold_ms_le_1000",
+    c"hold_ms_le_2500",
+    c"hold_ms_le_5000",
+    c"hold_ms_le_10000",
+    c"hold_ms_le_60000",
+    c"hold_ms_le_600000",
+];
+
+/// The lines on how long locks are waited for and held. They leave out `lock.long-held-keys`.
+pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
+    let monitor = &locks.engine.monitor;
+    let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);
+    let now = clocks().steady.as_millis();
+    let oldest = locks
+        .engine
+        .waits
+        .oldest(|key| monitor.long_held.matches(key));
+    let oldest_ms = oldest.map_or(0, |since| now.0.saturating_sub(since.0));
+
+    let mut lines = vec![(c"oldest_wait_ms", oldest_ms)];
+    lines.extend(WAIT_BUCKETS.into_iter().zip(waits.cumulative()));
+    lines.push((c"wait_ms_le_inf", waits.count));
+    lines.push((c"wait_ms_sum", waits.sum_ms));
+    lines.extend(HOLD_BUCKETS.into_iter().zip(holds.cumulative()));
+    lines.push((c"hold_ms_le_inf", holds.count));
+    lines.push((c"hold_ms_sum", holds.sum_ms));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_are_named_after_their_bounds() {
+        for (kind, names) in [("wait", WAIT_BUCKETS), ("hold", HOLD_BUCKETS)] {
+            let expected = BOUNDS_MS.map(|bound| format!("{kind}_ms_le_{bound}"));
+            assert_eq!(names.map(CStr::to_string_lossy), expected);
+        }
+    }
 }

@@ -25,6 +25,10 @@ pub(crate) struct Locks {
     pub(crate) max_keep_ms: u64,
     /// The longest ttl, in milliseconds, that a lock over a quorum can have here.
     pub(crate) quorum_max_ttl_ms: u64,
+    /// How many entries of each kind the slow log keeps.
+    pub(crate) slowlog_max_len: u64,
+    /// The patterns of locks that are waited for on purpose, as they were set. The engine has them parsed.
+    pub(crate) long_held_keys: String,
     pub(crate) quiet: QuietTimes,
     /// What this server remembers as a node of a quorum.
     pub(crate) node: Node,

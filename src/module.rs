@@ -149,7 +149,12 @@ impl Module for Locks {
     }
 
     fn info(&self) -> Vec<(&'static CStr, u64)> {
-        [info::fields(self), deprecated::info::fields(self)].concat()
+        [
+            info::fields(self),
+            info::durations(self),
+            deprecated::info::fields(self),
+        ]
+        .concat()
     }
 }
 
@@ -198,6 +203,7 @@ impl Locks {
         self.eviction.check(ctx);
         self.note_max_clients(ctx);
         self.note_max_memory(ctx);
+        self.configure_monitor();
         self.check_replicas(ctx);
     }
 
@@ -289,6 +295,18 @@ impl Locks {
             _ => self.max_request_bytes,
         };
         self.engine.replays.max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+    }
+
+    /// Passes on the settings that the monitor does not keep as plain numbers.
+    fn configure_monitor(&mut self) {
+        let monitor = &mut self.engine.monitor;
+        let max_len = usize::try_from(self.slowlog_max_len).unwrap_or(usize::MAX);
+        monitor.log.set_max_len(max_len);
+        let long_held = self.long_held_keys.parse().unwrap_or_default();
+        if monitor.long_held != long_held {
+            monitor.long_held = long_held;
+            self.engine.waits.reset_exemptions();
+        }
     }
 
     /// What the module has to hear of now.

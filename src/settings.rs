@@ -2,6 +2,7 @@
 
 use super::locks::Locks;
 use lock::lease::MAX_TTL_MS;
+use lock::monitor::KeyPatterns;
 use module_api::Setting;
 
 /// The most that a limit of numbers can be set to: far more than a server has connections.
@@ -61,6 +62,20 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::number(c"watchdog-max-hold", DAY_MS, 1..=MAX_TTL_MS, |locks| {
         &mut locks.engine.watches.limits.max_hold_ms
     }),
+    Setting::number(c"slowlog-hold-time", 1_000, 0..=MAX_TTL_MS, |locks| {
+        &mut locks.engine.monitor.slow_hold_ms
+    }),
+    Setting::number(c"slowlog-wait-time", 1_000, 0..=MAX_TTL_MS, |locks| {
+        &mut locks.engine.monitor.slow_wait_ms
+    }),
+    Setting::number(c"slowlog-max-len", 256, 0..=10_000, |locks| {
+        &mut locks.slowlog_max_len
+    }),
+    Setting::text_by(
+        c"long-held-keys",
+        |text| text.parse::<KeyPatterns>().map(|_| text.to_owned()),
+        |locks| &mut locks.long_held_keys,
+    ),
     Setting::number(c"quorum-max-ttl", 60_000, 1..=MAX_TTL_MS, |locks| {
         &mut locks.quorum_max_ttl_ms
     }),

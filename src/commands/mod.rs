@@ -17,6 +17,7 @@ mod quiet;
 mod racquire;
 mod release;
 mod renew;
+mod slowlog;
 mod watched;
 
 use crate::locks::Locks;
@@ -41,6 +42,7 @@ pub(crate) const COMMANDS: &[Entry<Locks>] = &[
     Entry::of::<queue::Queue>(FIRST),
     Entry::of::<contended::Contended>(FIRST),
     Entry::of::<watched::Watched>(FIRST),
+    Entry::of::<slowlog::SlowLog>(FIRST),
     Entry::of::<doctor::Doctor>(FIRST),
     Entry::of::<help::Help>(FIRST),
     #[cfg(debug_assertions)]

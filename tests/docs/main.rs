@@ -627,8 +627,12 @@ on_every_server! {
         let figures = server.info("lock").into_iter().chain(server.info("quorum"));
         for (figure, _) in figures.filter(|(name, _)| !is_deprecated(name)) {
             let (_, name) = figure.split_once('_').unwrap();
+            if let Some((histogram, bound)) = name.split_once("_le_") {
+                assert!(text.contains(&format!("`{histogram}_le_N`")) && text.contains(&format!("`{bound}`")), "{figure}");
+                continue;
+            }
             // The percentiles share a row and the start of their names.
-            let end = name.strip_prefix("wait_ms").filter(|end| *end != "_p50");
+            let end = name.strip_prefix("wait_ms").filter(|end| !["_p50", "_sum"].contains(end));
             let name = format!("`{}`", end.unwrap_or(name));
             assert!(text.contains(&name), "{figure}");
         }

@@ -148,6 +148,8 @@ pub struct Options<'a> {
     pub request: Option<RequestId<'a>>,
     pub token: Option<Token>,
     pub count: Option<usize>,
+    /// The only key to show.
+    pub key: Option<&'a [u8]>,
     /// The mode that `SHARED` or `LIMIT` stands for.
     pub shared: Option<Mode>,
     /// For how many milliseconds a place in the queue is to be kept; 0 gives it up.
@@ -171,6 +173,7 @@ pub struct Place<'a> {
 pub enum Word {
     Block,
     Count,
+    Key,
     Limit,
     Notify,
     Place,
@@ -197,6 +200,7 @@ impl Word {
         match self {
             Self::Block => "BLOCK",
             Self::Count => "COUNT",
+            Self::Key => "KEY",
             Self::Limit => "LIMIT",
             Self::Notify => "NOTIFY",
             Self::Place => "PLACE",
@@ -244,6 +248,7 @@ impl<'a> Options<'a> {
             let repeated = match word {
                 Word::Block => options.timeout.replace(timeout(value()?)?).is_some(),
                 Word::Count => options.count.replace(count(value()?)?).is_some(),
+                Word::Key => options.key.replace(value()?).is_some(),
                 Word::Queue => {
                     let keep_ms = millis(value()?, "QUEUE")?;
                     options.keep_ms.replace(keep_ms).is_some()

@@ -164,7 +164,7 @@ impl<C: Client> Search<'_, C> {
     fn holders(&mut self, wait: &Wait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
         if wait.place.is_some()
             && !keys.has_others_in_reach()
-            && let Some(Holder::One(owner)) = self.table.holder(&wait.lock, self.asking.now)
+            && let Some(Holder::One(owner, _)) = self.table.holder(&wait.lock, self.asking.now)
         {
             return vec![owner.clone()];
         }

@@ -3,6 +3,7 @@
 //! A cycle of waits can only close at a contended lock that the asker holds. Hardly anybody holds
 //! one, and this table tells that at once.
 
+use super::fence::Token;
 use super::name::LockName;
 use super::record::{Owner, OwnerBuf};
 use super::rules::LockState;
@@ -14,8 +15,8 @@ pub enum Holder {
     /// Nobody, or nobody that could wait for another lock.
     #[default]
     Unknown,
-    /// One owner, exclusively.
-    One(OwnerBuf),
+    /// One owner, exclusively, with its token unless other software wrote the lock.
+    One(OwnerBuf, Option<Token>),
     /// Any number of sharing owners.
     Shared,
 }
@@ -26,19 +27,26 @@ impl Holder {
         match state {
             // The value of a plain lock may be too long for an owner. Then nobody of that name can
             // wait.
-            LockState::Exclusive(hold) => {
-                Owner::new(&hold.owner).map_or(Self::Unknown, |owner| Self::One(owner.into()))
-            }
+            LockState::Exclusive(hold) => Owner::new(&hold.owner)
+                .map_or(Self::Unknown, |owner| Self::One(owner.into(), hold.token())),
             LockState::Shared(_) => Self::Shared,
             LockState::Free => Self::Unknown,
         }
     }
 
-    /// The same, unless it is this owner.
+    /// The owner, if it is the only one.
+    pub(super) fn owner(&self) -> Option<&OwnerBuf> {
+        match self {
+            Self::One(owner, _) => Some(owner),
+            Self::Unknown | Self::Shared => None,
+        }
+    }
+
+    /// The holder of a lock in this state, unless it is this one.
     pub(super) fn changed(&self, state: &LockState<'_>) -> Option<Self> {
         let is_same = match (self, state) {
-            (Self::One(owner), LockState::Exclusive(hold)) => {
-                *owner.as_owner().bytes() == *hold.owner
+            (Self::One(owner, token), LockState::Exclusive(hold)) => {
+                *token == hold.token() && *owner.as_owner().bytes() == *hold.owner
             }
             (Self::Shared, LockState::Shared(_)) | (Self::Unknown, LockState::Free) => true,
             _ => false,
@@ -69,7 +77,7 @@ impl Holders {
 
     pub(super) fn add(&mut self, name: &LockName, holder: &Holder, has_exclusive_waiter: bool) {
         match holder {
-            Holder::One(owner) => *self.alone.entry(owner.clone()).or_default() += 1,
+            Holder::One(owner, _) => *self.alone.entry(owner.clone()).or_default() += 1,
             _ => self.note_waiters(name, holder, has_exclusive_waiter),
         }
     }
@@ -91,7 +99,7 @@ impl Holders {
     pub(super) fn remove(&mut self, name: &LockName, holder: &Holder) {
         match holder {
             Holder::Unknown => {}
-            Holder::One(owner) => {
+            Holder::One(owner, _) => {
                 if let Some(count) = self.alone.get_mut(owner) {
                     *count -= 1;
                     if *count == 0 {

@@ -19,6 +19,7 @@ pub mod lease;
 pub mod memory;
 #[cfg(any(test, feature = "models"))]
 pub mod models;
+pub mod monitor;
 pub mod name;
 mod owners;
 pub mod queue;

@@ -24,6 +24,8 @@ pub struct Stats {
     pub renewals: u64,
     /// Renewals answered with 0 or -1.
     pub stale_renewals: u64,
+    /// Stale renewals and releases that name a token which was not released: the holder had lost its lock.
+    pub lost_leases: u64,
     /// Locks passed from a holder to a waiter, for whatever reason.
     pub handovers: u64,
     /// Leases that expired while somebody waited.

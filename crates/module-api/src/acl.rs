@@ -59,6 +59,16 @@ impl Context<'_> {
     /// Whether an ACL user may write a key.
     pub fn may_write(self, user: &[u8], key: Str<'_>) -> bool {
         let flags = raw::REDISMODULE_CMD_KEY_ACCESS | raw::REDISMODULE_CMD_KEY_INSERT;
+        Self::may_use(user, key, flags)
+    }
+
+    /// Whether an ACL user may read a key.
+    pub fn may_read(self, user: &[u8], key: &[u8]) -> bool {
+        let key = OwnedStr::new(key);
+        Self::may_use(user, key.as_str(), raw::REDISMODULE_CMD_KEY_ACCESS)
+    }
+
+    fn may_use(user: &[u8], key: Str<'_>, flags: u32) -> bool {
         // SAFETY: `with_acl_user` passes a user that lives until this returns, and the key's name is alive.
         with_acl_user(user, |user| unsafe {
             api!(RedisModule_ACLCheckKeyPermissions(

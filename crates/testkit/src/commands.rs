@@ -265,6 +265,18 @@ pub const COMMANDS: &[Described] = &[
         key: "",
     },
     Described {
+        name: "LOCK.SLOWLOG",
+        summary: "Shows recent long holds, long waits, expired leases and deadlocks, newest first",
+        complexity: "O(N) where N is the length of the log",
+        syntax: "[KEY name] [COUNT count]",
+        args: &[("name", "string", "KEY"), COUNT],
+        arity: -1,
+        flags: "readonly module",
+        categories: "@read @slow @lock",
+        tips: "nondeterministic_output request_policy:all_shards response_policy:special",
+        key: "",
+    },
+    Described {
         name: "LOCK.DOCTOR",
         summary: "Says what is wrong with this server for locks, and what to set",
         complexity: "O(1)",

@@ -695,6 +695,7 @@ on_every_server! {
             "LOCK.QUEUE key [COUNT count]",
             "LOCK.CONTENDED [COUNT count]",
             "LOCK.WATCHED [COUNT count]",
+            "LOCK.SLOWLOG [KEY name] [COUNT count]",
             "LOCK.DOCTOR",
             "LOCK.HELP",
         ];

@@ -10,7 +10,7 @@ struct Command {
 }
 
 /// Every command.
-const COMMANDS: [Command; 18] = [
+const COMMANDS: [Command; 19] = [
     Command {
         words: "LOCK.ACQUIRE key owner 100000",
         options: &[
@@ -82,6 +82,10 @@ const COMMANDS: [Command; 18] = [
     Command {
         words: "LOCK.WATCHED",
         options: &["COUNT 5"],
+    },
+    Command {
+        words: "LOCK.SLOWLOG",
+        options: &["COUNT 5", "KEY k"],
     },
     Command {
         words: "LOCK.HELP",
@@ -330,7 +334,9 @@ on_every_server! {
         for command in &COMMANDS {
             for option in command.options {
                 let (word, value) = option.split_once(' ').unwrap_or((option, ""));
-                let lower = option.to_lowercase();
+                // In lower case alone, `KEY` would be taken for the placeholder.
+                let to_lower = |text: &str| text.to_lowercase().replace("key", "Key");
+                let lower = to_lower(option);
                 let twice = format!("ERR option {word} is given twice");
                 rows.push((command.and(format!("{option} {option}")), twice.clone()));
                 rows.push((command.and(format!("{option} {lower}")), twice.clone()));
@@ -345,7 +351,7 @@ on_every_server! {
                 } else {
                     let without = format!("ERR option {word} needs a value");
                     rows.push((command.and(word), without.clone()));
-                    rows.push((command.and(word.to_lowercase()), without.clone()));
+                    rows.push((command.and(to_lower(word)), without.clone()));
                     for other in command.options.iter().filter(|other| *other != option) {
                         rows.push((command.and(format!("{other} {word}")), without.clone()));
                     }

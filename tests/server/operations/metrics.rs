@@ -9,8 +9,8 @@ use testkit::{
     wait_until,
 };
 
-/// The fields of `INFO lock`.
-const FIELDS: [&str; 34] = [
+/// The fields of `INFO lock`, without the buckets of histograms.
+const FIELDS: [&str; 39] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -18,8 +18,11 @@ const FIELDS: [&str; 34] = [
     "grants",
     "guarded",
     "handovers",
+    "hold_ms_sum",
     "kept_places",
     "lost",
+    "lost_leases",
+    "oldest_wait_ms",
     "queue_full",
     "quiet_ms",
     "reentries",
@@ -30,6 +33,7 @@ const FIELDS: [&str; 34] = [
     "repetitions",
     "request_memory",
     "request_window_ms",
+    "slow_timeouts",
     "stale_guards",
     "stale_releases",
     "stale_renewals",
@@ -41,6 +45,7 @@ const FIELDS: [&str; 34] = [
     "wait_ms_p90",
     "wait_ms_p99",
     "wait_ms_p999",
+    "wait_ms_sum",
     "waiters",
     "waiters_peak",
     "watchdog_renewals",
@@ -48,7 +53,7 @@ const FIELDS: [&str; 34] = [
 ];
 
 /// Commands in order, with what each of them adds to the fields of `INFO lock`.
-const COUNTED: [(&str, &str); 72] = [
+const COUNTED: [(&str, &str); 73] = [
     ("LOCK.ACQUIRE k o 100000", "grants 1"),
     ("LOCK.ACQUIRE k o 100000", "refusals 1"),
     ("LOCK.ACQUIRE k * 100000", "refusals 1"),
@@ -59,10 +64,16 @@ const COUNTED: [(&str, &str); 72] = [
     ("LOCK.RACQUIRE k o 100000 BLOCK 0", "reentries 1"),
     ("LOCK.RENEW k o 100000", "renewals 1"),
     ("LOCK.RENEW k x 100000", "stale_renewals 1"),
-    ("LOCK.RENEW k o 100000 TOKEN 5", "stale_renewals 1"),
+    (
+        "LOCK.RENEW k o 100000 TOKEN 5",
+        "lost_leases 1, stale_renewals 1",
+    ),
     ("LOCK.RENEW none o 100000", "stale_renewals 1"),
     ("LOCK.RELEASE k x", "stale_releases 1"),
-    ("LOCK.RELEASE k o TOKEN 5", "stale_releases 1"),
+    (
+        "LOCK.RELEASE k o TOKEN 5",
+        "lost_leases 1, stale_releases 1",
+    ),
     ("LOCK.RELEASE none o", "stale_releases 1"),
     ("LOCK.RELEASE k o", "releases 1"),
     ("LOCK.RELEASE k o", "releases 1"),
@@ -87,6 +98,7 @@ const COUNTED: [(&str, &str); 72] = [
     ("LOCK.QUEUE k", ""),
     ("LOCK.CONTENDED", ""),
     ("LOCK.WATCHED", ""),
+    ("LOCK.SLOWLOG", ""),
     ("LOCK.DOCTOR", ""),
     ("LOCK.HELP", ""),
     ("INFO lock", ""),
@@ -132,7 +144,7 @@ const COUNTED: [(&str, &str); 72] = [
 ];
 
 /// The settings with their defaults and their ranges.
-const SETTINGS: [(&str, i64, i64, i64); 19] = [
+const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
     ("lock.max-keys", 10_000_000, 1, 10_000_000),
     ("lock.max-waiters", 100_000, 0, 10_000_000),
@@ -151,6 +163,9 @@ const SETTINGS: [(&str, i64, i64, i64); 19] = [
         1,
         9_007_199_254_740_991,
     ),
+    ("lock.slowlog-hold-time", 1_000, 0, 9_007_199_254_740_991),
+    ("lock.slowlog-wait-time", 1_000, 0, 9_007_199_254_740_991),
+    ("lock.slowlog-max-len", 256, 0, 10_000),
     ("lock.quorum-max-ttl", 60_000, 1, 9_007_199_254_740_991),
     ("quorum.node-timeout", 100, 1, 86_400_000),
     ("quorum.retry-delay", 50, 1, 86_400_000),
@@ -160,7 +175,7 @@ const SETTINGS: [(&str, i64, i64, i64); 19] = [
 ];
 
 /// The settings that are no numbers, without the password: no pattern finds that.
-const OTHER_SETTINGS: usize = 6;
+const OTHER_SETTINGS: usize = 7;
 
 /// Settings in order, and whether the module warns of each.
 const EVICTION: [(&str, &str, bool); 10] = [
@@ -179,7 +194,7 @@ const EVICTION: [(&str, &str, bool); 10] = [
 
 /// Commands in order, with the shapes of their replies in RESP3: see [`shape`]. The key `k` is held
 /// by `o`.
-const SHAPES: [(&str, &str); 70] = [
+const SHAPES: [(&str, &str); 71] = [
     ("LOCK.ACQUIRE k o 100000", "#"),
     ("LOCK.ACQUIRE k o 100000", "nil"),
     ("LOCK.ACQUIRE k x 100000 BLOCK 1", "nil"),
@@ -256,6 +271,7 @@ const SHAPES: [(&str, &str); 70] = [
     ("LOCK.QUEUE none", "[]"),
     ("LOCK.CONTENDED", "[]"),
     ("LOCK.WATCHED", "[]"),
+    ("LOCK.SLOWLOG KEY none", "[]"),
     ("LOCK.ACQUIRE watched o 100000 WATCHDOG", "#"),
     (
         "LOCK.WATCHED",
@@ -320,6 +336,11 @@ fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     own.collect()
 }
 
+/// Whether a field depends on how long something took.
+fn is_timed(field: &str) -> bool {
+    field.contains("wait_ms") || field.starts_with("hold_ms") || field == "slow_timeouts"
+}
+
 /// `INFO lock` as it was when it was last looked at.
 struct Ledger<'s> {
     server: &'s Server,
@@ -348,7 +369,7 @@ impl<'s> Ledger<'s> {
             let change = value.wrapping_sub(self.fields[field]).cast_signed();
             if change != 0 {
                 self.changed.insert(field.clone());
-                if !field.starts_with("wait_ms") && field != "request_memory" {
+                if !is_timed(field) && field != "request_memory" {
                     changes.push(format!("{field} {change}"));
                 }
             }
@@ -739,7 +760,7 @@ on_every_server! {
         count_expiries(&server, &mut client, &mut ledger);
         count_refused_waits(&server, &mut client, &mut ledger);
         count_renewals(&server, &mut client, &mut ledger);
-        let is_seen = |field: &str| ledger.changed.contains(field) || field.starts_with("wait_ms");
+        let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // Their tests need a server that evicts, one that is promoted, and one that is short of memory.
         assert_eq!(unseen, ["evicted_locks", "quiet_ms", "request_window_ms"]);
@@ -750,7 +771,7 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k o 100000");
         server.call("LOCK.RELEASE k o");
         let own = fields(&server, "lock");
-        assert_eq!(own.keys().collect::<Vec<_>>(), FIELDS);
+        assert_eq!(own.keys().filter(|name| !name.contains("_le_")).collect::<Vec<_>>(), FIELDS);
         assert_eq!((own["grants"], own["releases"]), (1, 1));
         for sections in [&["lock"][..], &["everything"], &["modules"], &["server", "lock"]] {
             let info = server.call([&["INFO"], sections].concat());

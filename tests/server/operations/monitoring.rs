@@ -56,11 +56,16 @@ on_every_server! {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)
             .into_iter()
-            .flat_map(|text| text.split("key=\"").skip(1))
-            .map(|rest| rest.split('"').next().unwrap().to_owned())
+            .flat_map(|text| text.split("{key=").skip(1))
+            .map(|rest| rest.split('"').nth(1).unwrap().to_owned())
             .collect();
         let mut figures = figures(&Server::start(flavour));
         figures.retain(|name| !is_deprecated(name));
-        assert_eq!(shown, figures);
+        // One pattern selects all buckets of a histogram. The last is also its count.
+        let selector = |name: &String| match name.split_once("_le_") {
+            Some((histogram, bound)) if bound != "inf" => format!("{histogram}_le_.*"),
+            _ => name.clone(),
+        };
+        assert_eq!(shown, figures.iter().map(selector).collect());
     }
 }

@@ -156,7 +156,7 @@ const RELEASED: &[&str] = &["lock.released k", "del k"];
 const INNER_RELEASED: &[&str] = &["lock.released k", "set k", "expire k"];
 
 /// Commands that change nothing, on the keys that [`fill`] makes.
-const IDLE: [&str; 23] = [
+const IDLE: [&str; 24] = [
     "LOCK.ACQUIRE held x 100000",
     "LOCK.ACQUIRE held o 100000",
     "LOCK.ACQUIRE held * 100000",
@@ -179,6 +179,7 @@ const IDLE: [&str; 23] = [
     "LOCK.QUEUE held",
     "LOCK.CONTENDED",
     "LOCK.WATCHED",
+    "LOCK.SLOWLOG",
     "LOCK.HELP",
 ];
 

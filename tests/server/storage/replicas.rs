@@ -305,6 +305,7 @@ on_every_server! {
                     assert_eq!(there.items().len(), 1, "{}", command.name);
                     assert_eq!(reply, Reply::Array(Vec::new()), "{}", command.name);
                 }
+                "LOCK.SLOWLOG" => assert_eq!(reply, Reply::Array(Vec::new())),
                 "LOCK.QINFO" => {
                     for field in ["state", "token", "reachable"] {
                         assert_eq!(reply.field(field), there.field(field), "{field}");
@@ -317,7 +318,7 @@ on_every_server! {
             }
             shown.insert(command.name);
         }
-        assert_eq!(shown.len(), 8);
+        assert_eq!(shown.len(), 9);
         drop(clients);
     }
 

@@ -115,7 +115,7 @@ fn fits(name: &[u8], reply: &Reply) -> bool {
             matches!(reply, Reply::Array(items) if items.iter().all(is_verdict))
         }
         b"LOCK.INFO" => matches!(reply, Reply::Array(_) | Reply::Map(_)),
-        b"LOCK.QUEUE" | b"LOCK.CONTENDED" | b"LOCK.WATCHED" | b"LOCK.HELP" => {
+        b"LOCK.QUEUE" | b"LOCK.CONTENDED" | b"LOCK.WATCHED" | b"LOCK.SLOWLOG" | b"LOCK.HELP" => {
             matches!(reply, Reply::Array(_))
         }
         _ => true,

@@ -19,7 +19,7 @@ pub(super) const KEYS: [&[u8]; 6] = [b"k0", b"k1", b"k2", b"{k}3", b"\0\xff\r\n%
 const OWNERS: [&[u8]; 6] = [b"o0", b"o1", b"o2", b"o3", b"\0\xff%n", b"*"];
 
 /// The commands of locks.
-const LOCK_COMMANDS: [&str; 54] = [
+const LOCK_COMMANDS: [&str; 56] = [
     "LOCK.ACQUIRE $key $owner $ttl",
     "LOCK.ACQUIRE $key $owner $ttl",
     "LOCK.ACQUIRE $key $owner $ttl BLOCK $timeout",
@@ -72,6 +72,8 @@ const LOCK_COMMANDS: [&str; 54] = [
     "LOCK.QUEUE $key",
     "LOCK.CONTENDED COUNT $small",
     "LOCK.WATCHED COUNT $small",
+    "LOCK.SLOWLOG COUNT $small",
+    "LOCK.SLOWLOG KEY $key",
     "LOCK.DOCTOR",
     "LOCK.HELP",
 ];

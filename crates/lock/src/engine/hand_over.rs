@@ -101,6 +101,7 @@ impl<C: Client> Engine<C> {
             self.steps -= 1;
             if head.patience.is_abandoned(now.steady.as_millis()) {
                 self.stats.timeouts += 1;
+                self.monitor.wait_ended(head, None, now);
                 self.waits.take_head(name);
                 continue;
             }
@@ -236,7 +237,8 @@ impl<C: Client> Engine<C> {
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;
-                if passed.after_expiry {
+                if let Some(holder) = &passed.expired {
+                    self.monitor.expired(lock, holder, now);
                     self.stats.expiries += 1;
                     keys.notify(lock, LockEvent::Expired);
                 }
@@ -255,6 +257,7 @@ impl<C: Client> Engine<C> {
         }
         let mut claims: SmallVec<[Claim; 1]> = SmallVec::new();
         for granted in hand_over.granted {
+            self.monitor.wait_ended(&granted.waiter, Some(token), now);
             let hold = granted.hold;
             let claim = || {
                 if claims.len() <= hold {

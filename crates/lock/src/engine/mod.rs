@@ -26,6 +26,7 @@ use crate::delivery::{InFlight, Undelivered};
 use crate::fence::{Fence, Token};
 use crate::keyspace::Keyspace;
 use crate::lease::Ttl;
+use crate::monitor::Monitor;
 use crate::name::Lock;
 use crate::queue::{Client, Limits, WaitTable};
 use crate::quiet::{MaxTtl, Quiet};
@@ -57,6 +58,7 @@ pub struct Engine<C: Client> {
     /// While it lasts nobody becomes a holder. Those who are renew and release as ever.
     pub quiet: Quiet,
     pub stats: Stats,
+    pub monitor: Monitor,
     users: Users,
     pub replays: Replays,
     pub announcements: Announcements,
@@ -79,6 +81,7 @@ impl<C: Client> Default for Engine<C> {
             max_ttl: MaxTtl::default(),
             quiet: Quiet::default(),
             stats: Stats::default(),
+            monitor: Monitor::default(),
             users: Users::default(),
             replays: Replays::default(),
             announcements: Announcements::default(),

@@ -32,7 +32,9 @@ impl<C: Client> Engine<C> {
                 }
                 Some(OrphanStep::Drop(ticket)) => {
                     self.stats.timeouts += 1;
-                    self.waits.leave(ticket);
+                    if let Some(waiter) = self.waits.leave(ticket) {
+                        self.monitor.wait_ended(&waiter, None, now);
+                    }
                 }
                 Some(OrphanStep::Advanced) => {}
                 None => return,

@@ -133,6 +133,7 @@ impl<C: Client> Engine<C> {
             }
             Err(refusal) => return refuse(keys, waiter, refusal),
         };
+        self.monitor.wait_ended(&waiter, Some(token), now);
         let granted = Granted {
             rank: ticket.rank(waiter.since),
             waiter,

@@ -68,6 +68,9 @@ impl<C: Client> Engine<C> {
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, steady);
                 }
+                if let Some(ended) = ended.filter(|_| remainder.is_last()) {
+                    self.monitor.released(lock, owner, ended, now);
+                }
                 keys.notify(lock, LockEvent::Released);
                 self.end_hold(keys, lock, owner, ended, remainder, now);
                 Done::Yes
@@ -82,6 +85,7 @@ impl<C: Client> Engine<C> {
                     return Ok(Done::Yes);
                 }
                 self.stats.stale_releases += 1;
+                self.count_loss(lock, owner, token);
                 if missed == Released::NoLock {
                     Done::NoLock
                 } else {
@@ -94,6 +98,12 @@ impl<C: Client> Engine<C> {
             self.replays.note(lock, owner, release, did, steady);
         }
         Ok(done)
+    }
+
+    /// Counts a stale request as a lost lease, unless it merely arrived after the release of its hold.
+    pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
+        let is_lost = token.is_some_and(|token| !self.replays.has_ended(lock, owner, token));
+        self.stats.lost_leases += u64::from(is_lost);
     }
 
     /// Ends a hold, which leaves `remainder` of the lock.

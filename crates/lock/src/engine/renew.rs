@@ -76,10 +76,12 @@ impl<C: Client> Engine<C> {
             }
             Renewed::NotYours => {
                 self.stats.stale_renewals += 1;
+                self.count_loss(lock, lease.owner, lease.token);
                 Ok(Done::NotYours)
             }
             Renewed::NoLock => {
                 self.stats.stale_renewals += 1;
+                self.count_loss(lock, lease.owner, lease.token);
                 Ok(Done::NoLock)
             }
         }

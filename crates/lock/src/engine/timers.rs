@@ -54,6 +54,7 @@ impl<C: Client> Engine<C> {
                 TimedOut::Waiter(waiter) => {
                     steps = steps.saturating_sub(waiter.places - 1);
                     self.stats.timeouts += 1;
+                    self.monitor.wait_ended(&waiter, None, now);
                     if let Some(client) = waiter.patience.into_client() {
                         client.answer(Answer::InVain);
                     }

@@ -8,7 +8,7 @@ use crate::holders::Holder;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, Locks};
-use crate::queue::{Client, Kept, Patience, Ticket, Waiter};
+use crate::queue::{Client, Kept, Obstacle, Patience, Ticket, Waiter};
 use crate::quiet::Quiet;
 use crate::record::{Owner, OwnerBuf, RequestIdBuf};
 use crate::refusal::Refusal;
@@ -39,6 +39,18 @@ impl Found {
             is_own: state.own(owner).is_some(),
         }
     }
+}
+
+/// The first of a request's locks that is held, or else its first. `None` if it names no lock.
+fn obstacle(locks: &[LockName], found: &[(Lock<'_>, Found)]) -> Option<Obstacle> {
+    let mut all = locks
+        .iter()
+        .zip(found.iter().map(|(_, found)| &found.holder));
+    let held = all.clone().find(|(_, holder)| **holder != Holder::Unknown);
+    held.or_else(|| all.next()).map(|(lock, holder)| Obstacle {
+        lock: lock.clone(),
+        holder: holder.owner().cloned(),
+    })
 }
 
 /// How a request enters the queue.
@@ -75,7 +87,7 @@ impl<C: Client> Engine<C> {
         let asked = &request.asked;
         let steady = now.steady.as_millis();
         if matches!(request.wait, Wait::GiveUp) {
-            self.give_up(found, asked, steady);
+            self.give_up(found, asked, now);
             return Ok(Outcome::Busy);
         }
         let is_kept = matches!(request.wait, Wait::Keep { .. });
@@ -92,8 +104,13 @@ impl<C: Client> Engine<C> {
                 return Ok(self.ask_again(ticket, request, steady, caller));
             }
             self.stats.timeouts += 1;
-            self.waits.leave(ticket);
+            if let Some(waiter) = self.waits.leave(ticket) {
+                self.monitor.wait_ended(&waiter, None, now);
+            }
         }
+        let Some(obstacle) = obstacle(&locks, found) else {
+            return Ok(Outcome::Busy);
+        };
         let user = caller.with_user(|name| self.users.named(name));
         let client_id = caller.client_id();
         // A place that kept its rank passed these checks when it arrived.
@@ -105,7 +122,8 @@ impl<C: Client> Engine<C> {
                     mode: asked.mode,
                     now: now.wall.as_millis(),
                 };
-                self.check_deadlock(keys, found, &asking, &locks)?;
+                self.check_deadlock(keys, found, &asking, &locks)
+                    .inspect_err(|_| self.monitor.deadlock(&owner, &obstacle, now))?;
             }
             let keeper = is_kept.then_some(client_id);
             let is_reentrant = asked.mode == Mode::Exclusive { reentrant: true };
@@ -132,6 +150,7 @@ impl<C: Client> Engine<C> {
                 user,
                 since: arrival.rank.map_or(steady, |rank| rank.since),
                 has_missed_grant: arrival.rank.is_some(),
+                obstacle,
                 patience,
             },
             arrival.rank,
@@ -244,23 +263,35 @@ impl<C: Client> Engine<C> {
     }
 
     /// A request gives up its place, and is over: an earlier question that arrives late gets none.
-    fn give_up(&mut self, found: &[(Lock<'_>, Found)], asked: &Acquire<'_>, now: SteadyMillis) {
+    fn give_up(&mut self, found: &[(Lock<'_>, Found)], asked: &Acquire<'_>, now: Now) {
         let ([(lock, _)], Some(id)) = (found, asked.request) else {
             return;
         };
         let owner = asked.owner;
-        self.replays
-            .note(*lock, owner, Subject::Acquire(id), Did::End, now);
+        self.replays.note(
+            *lock,
+            owner,
+            Subject::Acquire(id),
+            Did::End,
+            now.steady.as_millis(),
+        );
         if let Some(ticket) = self.place_of(*lock, asked)
             && let Some(waiter) = self.waits.leave(ticket)
-            && let Some(client) = waiter.patience.into_client()
         {
-            client.answer(Answer::InVain);
+            self.monitor.wait_ended(&waiter, None, now);
+            if let Some(client) = waiter.patience.into_client() {
+                client.answer(Answer::InVain);
+            }
         }
     }
 
     /// The client of a waiter is gone, or was sent away. With it comes whether the place of its request is kept.
     pub fn client_gone(&mut self, handle: C::Handle, now: Now) -> Option<(C, bool)> {
+        if let Some(waiter) = self.waits.blocked_waiter(handle)
+            && matches!(waiter.patience, Patience::Blocked(..))
+        {
+            self.monitor.wait_ended(waiter, None, now);
+        }
         self.waits.client_gone(handle, now.steady.as_millis())
     }
 

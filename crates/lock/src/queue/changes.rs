@@ -18,6 +18,7 @@ impl<C: Client> WaitTable<C> {
         self.next_ticket += 1;
         if rank.is_some() {
             locks.iter().for_each(|name| self.reset_head(name));
+            self.exempt_before.update(|start| start.min(ticket));
         }
         let is_alone = matches!(waiter.mode, Mode::Exclusive { .. });
         for name in &locks {

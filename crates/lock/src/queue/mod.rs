@@ -21,6 +21,7 @@
 mod changes;
 mod due;
 mod offer;
+mod oldest;
 mod orphans;
 mod waiter;
 
@@ -28,7 +29,7 @@ pub use due::TimedOut;
 pub use offer::{Granted, HandOver, Offer, Passed};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
-pub use waiter::{Client, Kept, Limits, Patience, Ticket, Waiter};
+pub use waiter::{Client, Kept, Limits, Obstacle, Patience, Ticket, Waiter};
 
 use crate::holders::{Holder, Holders};
 use crate::lease::Deadline;
@@ -40,6 +41,7 @@ use crate::time::{SteadyMillis, UnixMicros, UnixMillis};
 use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
@@ -143,6 +145,8 @@ pub struct WaitTable<C: Client> {
     pub(crate) held_back: BTreeSet<Ticket>,
     sweep: Option<Sweep>,
     next_ticket: u64,
+    /// Where the search for the [oldest](WaitTable::oldest) request starts.
+    exempt_before: Cell<Ticket>,
 }
 
 impl<C: Client> Default for WaitTable<C> {
@@ -164,6 +168,7 @@ impl<C: Client> Default for WaitTable<C> {
             held_back: BTreeSet::new(),
             sweep: None,
             next_ticket: 0,
+            exempt_before: Cell::new(Ticket::FIRST),
         }
     }
 }
@@ -286,6 +291,11 @@ impl<C: Client> WaitTable<C> {
     /// A request that waits.
     pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter<C>> {
         Some(&self.waiters.get(&ticket)?.waiter)
+    }
+
+    /// The request of a blocked client.
+    pub(super) fn blocked_waiter(&self, handle: C::Handle) -> Option<&Waiter<C>> {
+        self.waiter(*self.blocked.get(&handle)?)
     }
 
     /// Whether a kept place has expired but was not removed yet.

@@ -45,8 +45,8 @@ pub struct Passed {
     pub name: LockName,
     /// The write that makes the new owner the holder.
     pub write: Write,
-    /// Whether the lock became free because a lease expired.
-    pub after_expiry: bool,
+    /// The last holder, if the lock became free because its lease expired.
+    pub expired: Option<Holder>,
 }
 
 /// A request that was granted.
@@ -112,7 +112,7 @@ impl<C: Client> WaitTable<C> {
                 let passed = Passed {
                     name: name.clone(),
                     write,
-                    after_expiry,
+                    expired: after_expiry.then(|| queue.holder.clone()),
                 };
                 Ok(self.accept(
                     ticket,
@@ -153,9 +153,10 @@ impl<C: Client> WaitTable<C> {
             .map(|name| Passed {
                 name: name.clone(),
                 write: grant_under(token, &asked, now.wall),
-                after_expiry: self
+                expired: self
                     .queue(name.as_lock())
-                    .is_some_and(|queue| queue.has_expired(now.wall)),
+                    .filter(|queue| queue.has_expired(now.wall))
+                    .map(|queue| queue.holder.clone()),
             })
             .collect();
         Ok(self.accept(ticket, token, locks, now, max_ttl, fence))
@@ -189,7 +190,7 @@ impl<C: Client> WaitTable<C> {
             self.grant_same_owner(passed, &mut granted, now, max_ttl, fence);
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
-                    Write::Record(_) => Holder::One(owner.clone()),
+                    Write::Record(_) => Holder::One(owner.clone(), Some(token)),
                     Write::Share(_) => Holder::Shared,
                 };
                 self.note_holder(&passed.name, holder);

@@ -3,6 +3,7 @@
 use crate::announcements::CHANNEL_SUFFIX;
 use crate::delivery::Answer;
 use crate::lease::Ttl;
+use crate::name::LockName;
 use crate::quiet::MaxTtl;
 use crate::record::{OwnerBuf, RequestIdBuf};
 use crate::rules::{Acquire, Asker, Mode};
@@ -116,6 +117,14 @@ impl<C> Patience<C> {
     }
 }
 
+/// What a request found in its way when it arrived, for the [monitor](crate::monitor).
+#[derive(Debug)]
+pub struct Obstacle {
+    /// Of several locks, the first that was held.
+    pub lock: LockName,
+    pub holder: Option<OwnerBuf>,
+}
+
 /// A request that waits.
 #[derive(Debug)]
 pub struct Waiter<C> {
@@ -135,6 +144,7 @@ pub struct Waiter<C> {
     pub since: SteadyMillis,
     /// Whether an earlier grant expired before its client asked for it.
     pub has_missed_grant: bool,
+    pub obstacle: Obstacle,
     pub patience: Patience<C>,
 }
 

@@ -1,0 +1,95 @@
+//! What operators are told about holds and waits that have ended: the slow log, and histograms. No decision about a
+//! lock depends on it.
+
+mod histogram;
+mod patterns;
+mod slowlog;
+
+pub use histogram::{BOUNDS_MS, Histogram};
+pub use patterns::KeyPatterns;
+pub use slowlog::{Entry, Event, SlowLog};
+
+use crate::fence::Token;
+use crate::holders::Holder;
+use crate::name::Lock;
+use crate::queue::{Obstacle, Waiter};
+use crate::record::{Owner, OwnerBuf};
+use crate::time::Now;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub struct Monitor {
+    pub log: SlowLog,
+    /// The shortest hold that is logged.
+    pub slow_hold_ms: u64,
+    /// The shortest wait that is logged.
+    pub slow_wait_ms: u64,
+    /// Locks that are held and waited for at length on purpose. They would dominate every measure of time.
+    pub long_held: KeyPatterns,
+    pub hold_times: Histogram,
+    pub wait_times: Histogram,
+    /// Slow waits that ended without the lock.
+    pub slow_timeouts: u64,
+}
+
+impl Monitor {
+    /// Records that an owner released its last hold. The token tells when that began, so nothing is kept for a lock
+    /// while it is held.
+    pub(crate) fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
+        let held_ms = age_ms(token, now);
+        if !self.long_held.matches(lock.key) {
+            self.hold_times.record(held_ms);
+        }
+        if held_ms >= self.slow_hold_ms
+            && let Some(entry) = self.log.add(Event::Hold, lock, now)
+        {
+            entry.owner = Some(owner.into());
+            entry.token = Some(token);
+            entry.duration_ms = Some(held_ms);
+        }
+    }
+
+    /// Records the end of a wait, with the token if the request was granted.
+    pub(crate) fn wait_ended<C>(&mut self, waiter: &Waiter<C>, token: Option<Token>, now: Now) {
+        let lock = waiter.obstacle.lock.as_lock();
+        if self.long_held.matches(lock.key) {
+            return;
+        }
+        let waited_ms = now.steady.as_millis().0.saturating_sub(waiter.since.0);
+        self.wait_times.record(waited_ms);
+        if waited_ms < self.slow_wait_ms {
+            return;
+        }
+        self.slow_timeouts += u64::from(token.is_none());
+        let event = token.map_or(Event::Timeout, |_| Event::Wait);
+        if let Some(entry) = self.log.add(event, lock, now) {
+            entry.owner = Some(waiter.owner.clone());
+            entry.token = token;
+            entry.duration_ms = Some(waited_ms);
+            entry.holder.clone_from(&waiter.obstacle.holder);
+        }
+    }
+
+    /// Records that a lock passes to a waiter because the lease of its holder expired.
+    pub(crate) fn expired(&mut self, lock: Lock<'_>, holder: &Holder, now: Now) {
+        if let Some(entry) = self.log.add(Event::Expired, lock, now)
+            && let Holder::One(owner, token) = holder
+        {
+            entry.owner = Some(owner.clone());
+            entry.token = *token;
+            entry.duration_ms = token.map(|token| age_ms(token, now));
+        }
+    }
+
+    /// Records that a request was refused with `DEADLOCK`.
+    pub(crate) fn deadlock(&mut self, owner: &OwnerBuf, obstacle: &Obstacle, now: Now) {
+        if let Some(entry) = self.log.add(Event::Deadlock, obstacle.lock.as_lock(), now) {
+            entry.owner = Some(owner.clone());
+            entry.holder.clone_from(&obstacle.holder);
+        }
+    }
+}
+
+fn age_ms(token: Token, now: Now) -> u64 {
+    token.age(now.wall.as_millis()).unsigned_abs()
+}

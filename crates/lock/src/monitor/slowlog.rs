@@ -1,0 +1,97 @@
+//! The entries of `LOCK.SLOWLOG`.
+//!
+//! Each kind of event has its own ring. One long hold can cause thousands of long waits, which would otherwise push
+//! out the entry that explains them.
+
+use crate::fence::Token;
+use crate::name::{Lock, LockName};
+use crate::record::OwnerBuf;
+use crate::time::{Now, UnixMillis};
+use std::collections::{BTreeMap, VecDeque};
+use std::iter;
+
+/// Longer keys are not logged. Whole, they would make the log's memory unbounded; truncated, they could not be checked
+/// against a reader's key patterns.
+const MAX_KEY_LEN: usize = 1_024;
+
+/// What an entry is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Event {
+    /// A long hold was released.
+    Hold,
+    /// A long wait ended with the lock.
+    Wait,
+    /// A long wait ended without it.
+    Timeout,
+    /// A lease expired while a request waited.
+    Expired,
+    /// A request would have closed a cycle of waits.
+    Deadlock,
+}
+
+/// One event. Fields that do not apply to it, or are unknown, are `None`.
+#[derive(Debug)]
+pub struct Entry {
+    pub id: u64,
+    pub time: UnixMillis,
+    pub event: Event,
+    pub lock: LockName,
+    pub owner: Option<OwnerBuf>,
+    pub token: Option<Token>,
+    pub duration_ms: Option<u64>,
+    /// Who held the lock when the owner asked for it.
+    pub holder: Option<OwnerBuf>,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub struct SlowLog {
+    /// Newest first.
+    rings: BTreeMap<Event, VecDeque<Entry>>,
+    max_len: usize,
+    last_id: u64,
+}
+
+impl SlowLog {
+    /// Sets how many entries of each kind are kept, and drops older ones.
+    pub fn set_max_len(&mut self, max_len: usize) {
+        self.max_len = max_len;
+        for ring in self.rings.values_mut() {
+            ring.truncate(max_len);
+            ring.shrink_to(max_len);
+        }
+    }
+
+    /// Adds an entry for the caller to fill in. `None` if the log is off, or the key is too long.
+    #[cold]
+    pub(super) fn add(&mut self, event: Event, lock: Lock<'_>, now: Now) -> Option<&mut Entry> {
+        if self.max_len == 0 || lock.key.len() > MAX_KEY_LEN {
+            return None;
+        }
+        self.last_id += 1;
+        let ring = self.rings.entry(event).or_default();
+        ring.truncate(self.max_len - 1);
+        ring.push_front(Entry {
+            id: self.last_id,
+            time: now.wall.as_millis(),
+            event,
+            lock: lock.into(),
+            owner: None,
+            token: None,
+            duration_ms: None,
+            holder: None,
+        });
+        ring.front_mut()
+    }
+
+    /// All entries, newest first.
+    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+        let mut rings: Vec<_> = self.rings.values().map(VecDeque::iter).collect();
+        iter::from_fn(move || {
+            let newest = rings
+                .iter_mut()
+                .max_by_key(|ring| (*ring).clone().next().map(|entry| entry.id));
+            newest?.next()
+        })
+    }
+}

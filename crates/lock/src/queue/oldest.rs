@@ -1,0 +1,27 @@
+//! Finding the request that has waited longest.
+
+use super::{Client, Ticket, WaitTable};
+use crate::time::SteadyMillis;
+
+/// How many exempt requests one search skips. The next search continues behind them.
+const SKIPPED_AT_ONCE: usize = 5_000;
+
+impl<C: Client> WaitTable<C> {
+    /// When the oldest request for a key that is not exempt began to wait. `None` if there is none, or if it is still
+    /// hidden behind very many exempt ones.
+    pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<SteadyMillis> {
+        let candidates = self.waiters.range(self.exempt_before.get()..);
+        for (ticket, entry) in candidates.take(SKIPPED_AT_ONCE) {
+            self.exempt_before.set(*ticket);
+            if !is_exempt(&entry.waiter.obstacle.lock.key) {
+                return Some(entry.waiter.since);
+            }
+        }
+        None
+    }
+
+    /// Makes [`oldest`](Self::oldest) start over, because other keys are exempt now.
+    pub fn reset_exemptions(&mut self) {
+        self.exempt_before.set(Ticket::FIRST);
+    }
+}

@@ -1,0 +1,231 @@
+//! `LOCK.SLOWLOG`, and the lines of `INFO lock` on how long locks are held and waited for.
+
+use testkit::waiting::waiter;
+use testkit::{Flavour, Reply, Server, on_every_server, unix_micros, unix_millis, wait_until};
+
+/// A threshold that no test reaches.
+const NEVER: &str = "86400000";
+
+fn start(flavour: Flavour, hold_ms: &str, wait_ms: &str) -> Server {
+    let args = ["slowlog-hold-time", hold_ms, "slowlog-wait-time", wait_ms];
+    Server::build(flavour).module_args(&args).start()
+}
+
+/// Each entry as "event key owner holder".
+fn summary(log: &Reply) -> Vec<String> {
+    let line = |entry: &Reply| {
+        let fields = ["event", "key", "owner", "holder"].map(|name| entry.field(name));
+        let words = fields.map(|field| if field.is_nil() { "-" } else { field.as_text() });
+        words.join(" ")
+    };
+    log.items().iter().map(line).collect()
+}
+
+fn logged(server: &Server) -> Vec<String> {
+    summary(&server.call("LOCK.SLOWLOG COUNT 1000"))
+}
+
+fn metric(server: &Server, name: &str) -> i64 {
+    server
+        .info_number("lock", &format!("lock_{name}"))
+        .cast_signed()
+}
+
+/// How long the first request in a queue has waited.
+fn waited(server: &Server, key: &str) -> i64 {
+    server.call(("LOCK.QUEUE", key)).items()[0]
+        .field("waited")
+        .as_int()
+}
+
+fn hold_and_release(server: &Server, key: &str) {
+    assert!(
+        server
+            .call(("LOCK.ACQUIRE", key, "alice", 600_000))
+            .as_int()
+            > 0
+    );
+    assert_eq!(server.call(("LOCK.RELEASE", key, "alice")), 1);
+}
+
+on_every_server! {
+    fn the_log_tells_who_held_a_lock_and_who_had_to_wait(flavour) {
+        let server = start(flavour, "20", "20");
+        let before = unix_millis();
+        let first = server.call("LOCK.ACQUIRE k alice 600000");
+        let mut bob = waiter(&server, "LOCK.ACQUIRE k bob 600000 BLOCK 0");
+        wait_until("a long wait", || waited(&server, "k") > 30);
+        assert!(logged(&server).is_empty());
+        server.call("LOCK.RELEASE k alice");
+        let second = bob.read();
+        let after = unix_millis();
+
+        let log = server.raw_resp3().call("LOCK.SLOWLOG");
+        assert_eq!(summary(&log), ["wait k bob alice", "hold k alice -"]);
+        for (entry, (id, token)) in log.items().iter().zip([(2, second), (1, first)]) {
+            assert_eq!((entry.field("id").as_int(), entry.field("token")), (id, &token));
+            assert!((before..=after).contains(&entry.field("time").as_int()));
+            let duration = entry.field("duration").as_int();
+            assert!((26..=after - before + 2).contains(&duration), "{entry:?}");
+            let kind = entry.field("event").as_text();
+            let found = ["le_25", "le_600000", "le_inf", "sum"].map(|end| metric(&server, &format!("{kind}_ms_{end}")));
+            assert_eq!(found, [0, 1, 1, duration], "{kind}");
+        }
+    }
+
+    fn only_the_last_release_of_a_long_hold_is_logged(flavour) {
+        let server = start(flavour, "3600000", NEVER);
+        hold_and_release(&server, "short");
+        // Acquired twice, two hours ago, as a restart or a failover leaves it.
+        server.call(format!("SET long lk1:{}:2:alice", unix_micros() - 7_200_000_000));
+        assert_eq!(server.call("LOCK.RELEASE long alice"), 1);
+        assert!(logged(&server).is_empty());
+        assert_eq!(server.call("LOCK.RELEASE long alice"), 1);
+        assert_eq!(logged(&server), ["hold long alice -"]);
+        assert_eq!(["hold_ms_le_600000", "hold_ms_le_inf"].map(|name| metric(&server, name)), [1, 2]);
+    }
+
+    fn every_way_to_give_up_is_a_timeout(flavour) {
+        let server = start(flavour, NEVER, "0");
+        server.call("LOCK.ACQUIRE k alice 600000");
+        server.call("LOCK.ACQUIRE k blocked 1000 BLOCK 1");
+        server.call("LOCK.MACQUIRE 2 {k}free k several 1000 BLOCK 1");
+        // The end of a long poll is not the end of its wait.
+        server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 60000 BLOCK 1");
+        server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 0");
+        waiter(&server, "LOCK.ACQUIRE k closed 1000 BLOCK 0").close();
+        server.wait_for_blocked(0);
+        server.call("LOCK.ACQUIRE k silent 1000 REQID r QUEUE 1");
+        wait_until("the place to expire", || metric(&server, "waiters") == 0);
+        let owners = ["silent", "closed", "withdrawn", "several", "blocked"];
+        assert_eq!(logged(&server), owners.map(|owner| format!("timeout k {owner} alice")));
+
+        server.call(("CONFIG", "SET", "lock.slowlog-wait-time", NEVER));
+        server.call("LOCK.ACQUIRE k brief 1000 BLOCK 1");
+        assert_eq!(["slow_timeouts", "wait_ms_le_inf"].map(|name| metric(&server, name)), [5, 6]);
+    }
+
+    fn expired_leases_and_deadlocks_have_no_threshold(flavour) {
+        let server = start(flavour, NEVER, NEVER);
+        let first = server.call("LOCK.ACQUIRE k alice 600000");
+        let mut bob = waiter(&server, "LOCK.ACQUIRE k bob 600000 BLOCK 0");
+        let mut carol = waiter(&server, "LOCK.ACQUIRE k carol 600000 BLOCK 0");
+        let mut dave = waiter(&server, "LOCK.ACQUIRE k dave 600000 BLOCK 0 LIMIT 1");
+        let mut erin = waiter(&server, "LOCK.ACQUIRE k erin 600000 BLOCK 0");
+        server.call("LOCK.RENEW k alice 1");
+        let second = bob.read();
+        server.call("LOCK.RENEW k bob 1");
+        carol.read();
+        server.call("DEL k");
+        dave.read();
+        server.call("LOCK.RENEW k dave 1");
+        erin.read();
+        server.call("LOCK.ACQUIRE {k}2 frank 600000");
+        let _erin = waiter(&server, "LOCK.ACQUIRE {k}2 erin 1000 BLOCK 0");
+        assert_eq!(server.call("LOCK.ACQUIRE k frank 1000 BLOCK 0").error_code(), Some("DEADLOCK"));
+
+        let log = server.call("LOCK.SLOWLOG");
+        let expected = ["deadlock k frank erin", "expired k - -", "expired k bob -", "expired k alice -"];
+        assert_eq!(summary(&log), expected);
+        assert_eq!([3, 2].map(|index| log.items()[index].field("token")), [&first, &second]);
+    }
+
+    fn a_reader_sees_only_its_keys_and_its_database(flavour) needs(databases) {
+        let server = start(flavour, "0", "0");
+        for key in ["order:1", "order:2", "salary:1", "inbox:1"] {
+            hold_and_release(&server, key);
+        }
+        server.call("ACL SETUSER reader on nopass %R~order:* %W~inbox:* +lock.slowlog +eval +select");
+        let mut reader = server.raw();
+        assert_eq!(reader.call("AUTH reader any"), "OK");
+        let visible = ["hold order:2 alice -", "hold order:1 alice -"];
+        assert_eq!(summary(&reader.call("LOCK.SLOWLOG")), visible);
+        assert_eq!(summary(&reader.call(("EVAL", "return redis.call('LOCK.SLOWLOG')", 0))), visible);
+        assert_eq!(summary(&reader.call("LOCK.SLOWLOG COUNT 1")), visible[..1]);
+        assert_eq!(summary(&reader.call("LOCK.SLOWLOG COUNT 1 KEY order:1")), visible[1..]);
+        assert!(reader.call("LOCK.SLOWLOG KEY salary:1").items().is_empty());
+        reader.call("SELECT 1");
+        assert!(reader.call("LOCK.SLOWLOG").items().is_empty());
+    }
+
+    fn the_log_is_bounded_and_waits_push_out_no_holds(flavour) {
+        let server = start(flavour, "0", "0");
+        server.call("CONFIG SET lock.slowlog-max-len 2");
+        hold_and_release(&server, "k");
+        hold_and_release(&server, &"k".repeat(1_025));
+        server.call("LOCK.ACQUIRE k bob 600000");
+        for owner in ["a", "b", "c"] {
+            server.call(format!("LOCK.ACQUIRE k {owner} 1000 BLOCK 1"));
+        }
+        assert_eq!(logged(&server), ["timeout k c bob", "timeout k b bob", "hold k alice -"]);
+        server.call("CONFIG SET lock.slowlog-max-len 0");
+        server.call("LOCK.RELEASE k bob");
+        assert!(logged(&server).is_empty());
+    }
+
+    fn memory_stays_flat_while_everything_is_logged(flavour) needs(exact_memory) {
+        let server = start(flavour, "0", "0");
+        let owner = "o".repeat(500);
+        let mut client = server.raw();
+        let mut memory_after = |keys: std::ops::Range<u32>| {
+            for key in keys {
+                client.pipeline([format!("LOCK.ACQUIRE {key} {owner} 600000"), format!("LOCK.RELEASE {key} {owner}")]);
+            }
+            let memory = server.info("memory");
+            // Without the buffers of clients and replicas.
+            memory["used_memory_dataset"].parse::<i64>().unwrap()
+        };
+        let full = memory_after(0..300);
+        // Two thousand entries that were kept would take over a megabyte.
+        let growth = memory_after(300..2_300) - full;
+        assert!(growth < 500_000, "{growth}");
+        assert_eq!(logged(&server).len(), 256);
+    }
+
+    fn the_oldest_wait_leaves_out_locks_that_are_held_on_purpose(flavour) {
+        let server = start(flavour, "0", "0");
+        let exempt = |patterns: &str| server.call(("CONFIG", "SET", "lock.long-held-keys", patterns));
+        let assert_oldest = |key: &str| {
+            wait_until("a wait that shows", || waited(&server, key) > 20);
+            let (before, oldest) = (waited(&server, key), metric(&server, "oldest_wait_ms"));
+            assert!((before..=waited(&server, key)).contains(&oldest), "{key}: {oldest}");
+        };
+        server.call("LOCK.ACQUIRE leader:a alice 600000");
+        let mut standby = waiter(&server, "LOCK.ACQUIRE leader:a bob 600000 BLOCK 0");
+        assert_oldest("leader:a");
+        assert_eq!(exempt("cron leader:*"), "OK");
+        assert_eq!(exempt("*a*").error_code(), Some("ERR"));
+        assert_eq!(metric(&server, "oldest_wait_ms"), 0);
+        server.call("LOCK.ACQUIRE stuck alice 600000");
+        let _stuck = waiter(&server, "LOCK.ACQUIRE stuck bob 600000 BLOCK 0");
+        assert_oldest("stuck");
+        exempt("");
+        assert_oldest("leader:a");
+
+        exempt("leader:*");
+        server.call("LOCK.RELEASE leader:a alice");
+        standby.read();
+        assert_eq!(logged(&server), ["hold leader:a alice -"]);
+        assert_eq!(["hold_ms_le_inf", "wait_ms_le_inf"].map(|name| metric(&server, name)), [0, 0]);
+    }
+
+    fn a_stuck_request_is_found_behind_thousands_of_exempt_ones(flavour) {
+        let server = Server::start(flavour);
+        server.call("CONFIG SET lock.long-held-keys leader lock.max-keep 600000");
+        let mut client = server.raw();
+        client.pipeline(["LOCK.ACQUIRE leader alice 600000", "LOCK.ACQUIRE k alice 600000"]);
+        client.pipeline((0..5_100).map(|owner| format!("LOCK.ACQUIRE leader {owner} 1000 REQID r QUEUE 600000")));
+        client.call("LOCK.ACQUIRE k bob 1000 REQID r QUEUE 600000");
+        wait_until("the request to be found", || metric(&server, "oldest_wait_ms") > 0);
+        assert_eq!(metric(&server, "waiters"), 5_101);
+    }
+
+    /// With a connection pool, a release can overtake a renewal.
+    fn a_renewal_after_the_release_is_no_lost_lease(flavour) {
+        let server = Server::start(flavour);
+        let token = server.call("LOCK.ACQUIRE k alice 600000").as_int();
+        server.call(format!("LOCK.RELEASE k alice TOKEN {token}"));
+        assert_eq!(server.call(format!("LOCK.RENEW k alice 1000 TOKEN {token}")), -1);
+        assert_eq!(["stale_renewals", "lost_leases"].map(|name| metric(&server, name)), [1, 0]);
+    }
+}
