@@ -66,6 +66,12 @@ test-clients-long: servers ## Run every scenario on every version of the Redis c
 	$(MAKE) --no-print-directory build
 	python3 clients/conformance/run.py --long $(PACKAGES)
 
+.PHONY: test-monitoring
+test-monitoring: servers ## Check the alerts and the dashboard with a real Prometheus and redis_exporter
+	scripts/install-deps --monitoring
+	$(if $(REDIS_LOCK_MODULE),,$(MAKE) --no-print-directory build)
+	python3 tests/monitoring/run.py
+
 lint: ## Check format, code and types in every language, and the licences, with warnings as errors
 	scripts/install-deps --lint --fuzz
 	cargo fmt --all --check

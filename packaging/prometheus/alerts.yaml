@@ -9,6 +9,35 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs without the module, or the exporter without its script"
 
+      - alert: LockServerDown
+        expr: redis_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The exporter cannot reach {{ $labels.instance }}"
+
+      # The server sends most of these errors before the module sees the request. "for" exceeds the
+      # range, so that the few errors of a failover do not fire it.
+      - alert: LockGrantsRefused
+        expr: |
+          rate(redis_errors_total{err=~"QUIET|NOREPLICAS|MISCONF|OOM|READONLY|CLUSTERDOWN"}[2m]) > 0
+            and on (instance) (
+              rate(redis_commands_rejected_calls_total{cmd=~"(?i)lock..?acquire"}[2m])
+                + rate(redis_commands_failed_calls_total{cmd=~"(?i)lock..?acquire"}[2m]) > 0
+            )
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses locks with {{ $labels.err }}: see LOCK.DOCTOR"
+
+      # Clients that wait get no error in a quiet time.
+      - alert: LockServerQuiet
+        expr: redis_script_values{key="lock_quiet_ms"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is in its quiet time and grants no locks: see LOCK.DOCTOR"
+
       - alert: LockEvicted
         expr: increase(redis_script_values{key="lock_evicted_locks"}[10m]) > 0
         labels: {severity: critical}
@@ -27,6 +56,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of the nodes"
+
+      - alert: LockLeaseLost
+        expr: increase(redis_script_values{key="lock_lost_leases"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.instance }} lost its lock while it worked"
 
       - alert: LockLeaseTooShort
         expr: |
@@ -64,11 +99,18 @@ groups:
         annotations:
           summary: "Over 10 % of those who wait on {{ $labels.instance }} wait for a lease to run out"
 
+      # The next two leave out the locks in lock.long-held-keys.
       - alert: LockQueueStuck
-        expr: |
-          redis_script_values{key="lock_waiters"} > 0
-            and ignoring (key) increase(redis_script_values{key="lock_handovers"}[10m]) == 0
-        for: 10m
+        expr: redis_script_values{key="lock_oldest_wait_ms"} / 1000 > 60
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} clients wait for locks on {{ $labels.instance }}, and none gets one"
+          summary: "A client has waited {{ $value | humanizeDuration }} for a lock on {{ $labels.instance }}"
+          description: "See LOCK.CONTENDED. If it is a standby for a leader, add the key to lock.long-held-keys."
+
+      - alert: LockWaitsTimeOut
+        expr: increase(redis_script_values{key="lock_slow_timeouts"}[2m]) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} keep giving up after long waits: see LOCK.SLOWLOG"

@@ -11,7 +11,14 @@ tests:
       - {series: 'redis_script_values{instance="a", key="lock_stale_releases"}', values: "0+5x60"}
       - {series: 'redis_script_values{instance="a", key="lock_handovers"}', values: "0+300x60"}
       - {series: 'redis_script_values{instance="a", key="lock_expiries_with_waiters"}', values: "0+20x60"}
-      - {series: 'redis_script_values{instance="a", key="lock_waiters"}', values: "50x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_oldest_wait_ms"}', values: "900x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_lost_leases"}', values: "3x60"}
+      # A failover, shortly before the end.
+      - {series: 'redis_script_values{instance="a", key="lock_quiet_ms"}', values: "0x57 60000 1000 0"}
+      - {series: 'redis_script_values{instance="a", key="lock_slow_timeouts"}', values: "0x58 9 9"}
+      - {series: 'redis_errors_total{instance="a", err="NOREPLICAS"}', values: "0x58 9 9"}
+      - {series: 'redis_commands_rejected_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0x58 9 9"}
+      - {series: 'redis_commands_failed_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0x60"}
       - {series: 'redis_script_values{instance="a", key="lock_evicted_locks"}', values: "3x60"}
       - {series: 'redis_script_values{instance="a", key="lock_lost"}', values: "3x60"}
       - {series: 'redis_script_values{instance="a", key="lock_stale_guards"}', values: "3x60"}
@@ -37,8 +44,14 @@ tests:
       - {series: 'redis_script_values{instance="a", key="lock_deadlocks"}', values: "0+1x60"}
       - {series: 'redis_script_values{instance="a", key="lock_queue_full"}', values: "0+1x60"}
       - {series: 'redis_script_values{instance="a", key="quorum_unavailable"}', values: "0+1x60"}
-      - {series: 'redis_script_values{instance="c", key="lock_waiters"}', values: "50x60"}
-      - {series: 'redis_script_values{instance="c", key="lock_handovers"}', values: "300x60"}
+      - {series: 'redis_script_values{instance="c", key="lock_oldest_wait_ms"}', values: "0+60000x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_lost_leases"}', values: "0+1x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_slow_timeouts"}', values: "0+1x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_quiet_ms"}', values: "5000x60"}
+      - {series: 'redis_errors_total{instance="a", err="NOREPLICAS"}', values: "0+1x60"}
+      - {series: 'redis_commands_rejected_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0+1x60"}
+      - {series: 'redis_commands_failed_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0x60"}
+      - {series: 'redis_up{instance="d"}', values: "0x60"}
     promql_expr_test:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 1h
@@ -53,3 +66,8 @@ tests:
           - {labels: '{alertname="LockQueueFull", instance="a"}', value: 1}
           - {labels: '{alertname="LockHoldersGone", instance="a"}', value: 1}
           - {labels: '{alertname="LockQueueStuck", instance="c"}', value: 1}
+          - {labels: '{alertname="LockGrantsRefused", instance="a"}', value: 1}
+          - {labels: '{alertname="LockServerQuiet", instance="a"}', value: 1}
+          - {labels: '{alertname="LockLeaseLost", instance="a"}', value: 1}
+          - {labels: '{alertname="LockWaitsTimeOut", instance="a"}', value: 1}
+          - {labels: '{alertname="LockServerDown", instance="d"}', value: 1}

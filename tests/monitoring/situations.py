@@ -1,0 +1,111 @@
+"""Healthy and unhealthy servers. Each generator does a second's traffic between two yields."""
+
+import time
+
+from testkit import ReplyError
+
+HOUR_MS = 3_600_000
+
+
+def hand_over(server):
+    """Ordinary contention: a wait and a hold of at least 30 ms each."""
+    waiter = server.connect()
+    server.call("LOCK.ACQUIRE", "busy", "alice", 60_000)
+    waiter.send(["LOCK.ACQUIRE busy bob 60000 BLOCK 0"])
+    while not server.waited("busy"):
+        time.sleep(0.01)
+    time.sleep(0.03)
+    assert server.call("LOCK.RELEASE", "busy", "alice") == 1
+    assert waiter.read() > 0
+    time.sleep(0.03)
+    assert server.call("LOCK.RELEASE", "busy", "bob") == 1
+    waiter.close()
+
+
+def keep_waiting(server, key, count):
+    server.call("LOCK.ACQUIRE", key, "holder", HOUR_MS)
+    for owner in range(count):
+        assert server.call("LOCK.ACQUIRE", key, owner, 1000, "REQID", 1, "QUEUE", 60_000) == 0
+
+
+def refused(server, code):
+    while True:
+        try:
+            reply = server.call("LOCK.ACQUIRE", "order", "alice", 1000)
+        except ReplyError as error:
+            reply = error
+        assert str(reply).startswith(code), reply
+        yield
+
+
+def busy(server):
+    while True:
+        hand_over(server)
+        yield
+
+
+def healthy_leader(server):
+    server.call("CONFIG", "SET", "lock.long-held-keys", "leader:*")
+    while True:
+        keep_waiting(server, "leader:billing", 1)
+        assert server.call("LOCK.RENEW", "leader:billing", "holder", HOUR_MS) == 1
+        yield
+
+
+def stuck_among_busy(server):
+    for _ in healthy_leader(server):
+        keep_waiting(server, "stuck", 50)
+        hand_over(server)
+        yield
+
+
+def stuck_with_timeouts(server):
+    """No waiter grows old, because each gives up."""
+    server.call("LOCK.ACQUIRE", "stuck", "holder", HOUR_MS)
+    waiter = server.connect()
+    while True:
+        waiter.send(["LOCK.ACQUIRE stuck bob 1000 BLOCK 1100"])
+        yield
+        assert waiter.read() is None
+
+
+def one_lost_lease(server):
+    token = server.call("LOCK.ACQUIRE", "order", "alice", 1)
+    yield
+    assert server.call("LOCK.RENEW", "order", "alice", 1000, "TOKEN", token) == -1
+    yield from busy(server)
+
+
+def no_replicas(server):
+    server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    yield from refused(server, "NOREPLICAS")
+
+
+def out_of_memory(server):
+    server.call("CONFIG", "SET", "maxmemory", 1)
+    yield from refused(server, "OOM")
+
+
+def quiet(server):
+    yield from refused(server, "QUIET")
+
+
+def crashed(server):
+    server.crash()
+    while True:
+        yield
+
+
+SETTINGS = {quiet: ("--lock.max-ttl", HOUR_MS)}
+
+ALERTS = {
+    busy: [],
+    healthy_leader: [],
+    stuck_among_busy: ["LockQueueStuck"],
+    stuck_with_timeouts: ["LockWaitsTimeOut"],
+    one_lost_lease: ["LockLeaseLost"],
+    no_replicas: ["LockGrantsRefused"],
+    out_of_memory: ["LockGrantsRefused"],
+    quiet: ["LockGrantsRefused", "LockServerQuiet"],
+    crashed: ["LockServerDown"],
+}
