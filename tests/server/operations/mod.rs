@@ -8,4 +8,5 @@ mod lifecycle;
 mod limits;
 mod metrics;
 mod monitoring;
+mod roles;
 mod slowlog;
