@@ -95,7 +95,10 @@ def force_release_ends_only_the_inspected_grant(trial):
     assert force_release(driver, seen)
     waiter.token()
     assert lock.extend(30_000).error() == "lost"
+    stale = driver.send("inspect", key="k")
+    stale.answer()
     assert waiter.release()
+    assert not force_release(driver, stale), "its holder had released it"
 
     occupy(server, key)
     stale = driver.send("inspect", key="k")

@@ -11,8 +11,10 @@ from testkit import wait_until
 
 from .registry import Load, Reach, scenario
 from .steps import (
+    ATTEMPT_TIMEOUT_S,
     FOR_EVER_MS,
     GRACE_S,
+    SLACK_S,
     assert_cause,
     hold,
     pass_on,
@@ -23,6 +25,7 @@ from .steps import (
 
 GRANT = rb"^\*2\r\n:\d{16}\r\n:"
 
+PROBE_INTERVAL_S = 1
 CLIENTS_PER_PACKAGE = 20
 TTL_S = 4
 
@@ -69,6 +72,45 @@ def coordinator_without_nodes(trial):
     for node in quorum.nodes[:2]:
         node.crash()
     assert_cause(within(1 + GRACE_S, driver.acquire("k", wait=1000)), "NOQUORUM|nodes agreed")
+
+
+def wait_for_many_keys(quorum, driver):
+    keys = [f"k{number}" for number in range(30)]
+    for key in keys:
+        quorum.occupy(key)
+    requests = [driver.acquire(key) for key in keys]
+    wait_until("all wait", lambda: sum(map(blocked, quorum.coordinators)) == len(keys))
+    return keys, requests
+
+
+@scenario(load=Load.URGENT, reach=Reach.PACKAGES)
+def probes_of_many_keys_leave_a_silent_coordinator_together(trial):
+    quorum = Quorum(trial)
+    keys, _ = wait_for_many_keys(quorum, warm_driver(trial, quorum))
+    quorum.first.freeze()
+    limit = PROBE_INTERVAL_S + ATTEMPT_TIMEOUT_S + 2 * SLACK_S
+    wait_until("all have moved", lambda: blocked(quorum.second) == len(keys), limit)
+
+
+@scenario()
+def probes_of_a_silent_node_delay_nothing(trial):
+    """Each LOCK.QINFO holds up its connection for the node timeout."""
+    quorum = Quorum(trial, settings=("--quorum.node-timeout", 500))
+    del quorum.entries[1]
+    driver = warm_driver(trial, quorum)
+    keys, requests = wait_for_many_keys(quorum, driver)
+    lock = hold(driver, "held", ttl=6000)
+    quorum.nodes[0].freeze()
+    end = time.monotonic() + 6
+    while time.monotonic() < end:
+        within(0, driver.send("get", key="x")).ok()
+        pass_on([within(0, driver.acquire("other"))])
+        time.sleep(0.2)
+    assert lock.release()
+    quorum.nodes[0].thaw()
+    for key in keys:
+        quorum.vacate(key)
+    pass_on(requests)
 
 
 def behind_a_proxy(trial):
