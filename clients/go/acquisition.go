@@ -13,9 +13,10 @@ var errSlowLink = errors.New("redislock: the lease expired before the reply arri
 type acquisition struct {
 	settings
 	*session
-	id     string
-	wakeUp chan struct{}
-	pauses backoff
+	id        string
+	firstSent time.Time // No later than the id first left the process.
+	listener  *listener
+	pauses    backoff
 
 	joinsQueue bool   // Requests ask for a place.
 	isWaiter   bool   // The subscriber counts this acquisition.
@@ -29,13 +30,11 @@ func newAcquisition(s *session, settings settings) *acquisition {
 		settings:   settings,
 		session:    s,
 		id:         randomID(),
-		wakeUp:     make(chan struct{}, 1),
+		listener:   newListener(),
 		joinsQueue: s.subscriber.isRunning(),
 	}
 }
 
-// run sends requests until there is an outcome, ctx ends, or the wait and the grace are over. A caller that does not
-// take a grant from it must call withdraw.
 func (a *acquisition) run(ctx context.Context) (*grant, error) {
 	defer a.stopListening()
 	deadline := time.Now().Add(a.wait)
@@ -46,6 +45,9 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 		defer cancel()
 	}
 	for waiting.Err() == nil {
+		if g := a.takeNotice(); g != nil {
+			return g, nil
+		}
 		if g, err := a.attempt(waiting, false); g != nil || err != nil {
 			return g, err
 		}
@@ -55,7 +57,7 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 	defer cancel()
 	diagnosis := time.AfterFunc(grace/2, func() { a.transport.diagnose(a.key) })
 	defer diagnosis.Stop()
-	a.pauses = 0
+	a.pauses = backoff{}
 	for leaving.Err() == nil {
 		if g, err := a.attempt(leaving, true); g != nil || err != nil {
 			return g, err
@@ -65,6 +67,16 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 		return a.late, nil
 	}
 	return nil, cmp.Or(a.lastCause(), errNoReply)
+}
+
+// takeNotice returns the grant in a message, if that makes another request needless.
+func (a *acquisition) takeNotice() *grant {
+	n := a.listener.notice.Swap(nil)
+	// An unclaimed grant may end before the minimum hold.
+	if n == nil || a.minHold > 0 {
+		return nil
+	}
+	return announcedGrant(a.holder, a.keep, a.firstSent, *n, time.Now())
 }
 
 // attempt sends one request. Without an outcome, it returns two nils when the next request is due.
@@ -77,12 +89,12 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*grant, error) 
 		if err != errNoReply {
 			a.cause = err
 		}
-		sleep(ctx, a.pauses.next(), a.wakeUp)
+		sleep(ctx, a.pauses.next(), a.listener.wakeUp)
 	case err != nil:
 		return nil, err
 	case reply.kind == granted:
 		a.isPending = true
-		return a.accept(ctx, &grant{a.holder, reply.token, result.sent.Add(a.ttl)}, isLast)
+		return a.accept(ctx, confirmedGrant(a.holder, reply.token, result.sent, a.ttl), isLast)
 	case isLast:
 		a.isPending = false
 		if reply.kind == ended && a.cause == errSlowLink {
@@ -109,8 +121,11 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 		}
 	case a.joinsQueue || a.isPending:
 		a.joinsQueue = true
-		a.subscriber.listen(a.id, a.wakeUp)
-		queue = joinQueue(a.keep, a.subscriber.channel)
+		a.subscriber.listen(a.id, a.listener)
+		queue = joinQueue(a.keep, a.subscriber.notifyChannel())
+	}
+	if a.firstSent.IsZero() {
+		a.firstSent = time.Now()
 	}
 	return a.transport.send(ctx, priority, a.acquire(a.id, a.mode, queue))
 }
@@ -123,18 +138,25 @@ func (a *acquisition) awaitTurn(ctx context.Context, kind replyKind) {
 	}
 	switch {
 	case kind == queued:
-		a.pauses = 0
-		sleep(ctx, a.keep/3, a.wakeUp)
+		a.pauses = backoff{}
+		sleep(ctx, a.pollInterval(), a.listener.wakeUp)
 	case a.joinsQueue:
-		sleep(ctx, a.pauses.next(), a.wakeUp)
+		sleep(ctx, a.pauses.next(), a.listener.wakeUp)
 	}
 	a.joinsQueue = true
+}
+
+func (a *acquisition) pollInterval() time.Duration {
+	if a.subscriber.isPolling.Load() {
+		return max(min(a.keep, a.ttl)/3, minBackoff)
+	}
+	return a.keep / 3
 }
 
 // accept returns a grant if enough of its lease is left. The same request starts a lease anew, but on a slow link
 // every reply is late, so that is tried once.
 func (a *acquisition) accept(ctx context.Context, g *grant, isLast bool) (*grant, error) {
-	if time.Now().Before(g.renewalDue()) || a.late != nil && g.isRunning() {
+	if time.Until(g.end) > a.ttl/3*2 || a.late != nil && g.isRunning() {
 		return g, nil
 	}
 	a.cause = errSlowLink
@@ -153,6 +175,7 @@ func (a *acquisition) accept(ctx context.Context, g *grant, isLast bool) (*grant
 func (a *acquisition) startOver(ctx context.Context) {
 	a.subscriber.forget(a.id)
 	a.id, a.isPending, a.late = randomID(), false, nil
+	a.firstSent, a.listener = time.Time{}, newListener()
 	sleep(ctx, a.pauses.next(), nil)
 }
 

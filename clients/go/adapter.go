@@ -17,6 +17,8 @@ type adapter interface {
 	serverOf(key string) string
 	// execute sends commands over one connection. It may outlast ctx, which go-redis ignores while it reads.
 	execute(ctx context.Context, commands []command) []result
+	// mayRedirect reports false for a client that is known to follow no MOVED or ASK.
+	mayRedirect() bool
 	// lookUpPrimary starts to refresh the client's view of its servers.
 	lookUpPrimary()
 	// publishers returns the clients to subscribe on.
@@ -77,6 +79,14 @@ func (a *clientAdapter) limits() (connections, batchSize int) {
 }
 
 func (*clientAdapter) serverOf(string) string { return "" }
+
+func (a *clientAdapter) mayRedirect() bool {
+	switch a.client.(type) {
+	case singleClient, ringClient:
+		return false
+	}
+	return true
+}
 
 // go-redis itself follows Sentinel's announcements, and drops a connection after a timeout or READONLY.
 func (*clientAdapter) lookUpPrimary() {}

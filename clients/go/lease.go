@@ -11,47 +11,51 @@ import (
 )
 
 var (
-	errReleased = errors.New("redislock: lock was released")
-	errNotHeld  = errors.New("the server no longer has it")
+	errReleased  = errors.New("redislock: lock was released")
+	errReentered = errors.New("redislock: a re-entered lock cannot be exported")
+	errNotHeld   = errors.New("the server no longer has it")
+	errFixedEnd  = errors.New("its fixed lease expired")
 )
 
-// A grant is a hold that the server has confirmed.
-type grant struct {
-	holder
-	token int64
-	end   time.Time // By this process's clock, and no later than on the server.
-}
-
-func (g *grant) isRunning() bool       { return time.Now().Before(g.end) }
-func (g *grant) renewalDue() time.Time { return g.end.Add(g.ttl/3 - g.ttl) }
-
-// A lease keeps a grant until it is released or lost.
+// A lease keeps a grant until it is released, exported or lost.
 type lease struct {
-	session *session
-	ctx     context.Context // Has the caller's values, and never ends.
-	onEnd   func(outcome error)
-	ended   chan struct{}
-	job     job
+	session      *session
+	ctx          context.Context // Has the caller's values, and never ends.
+	work         context.Context // Ends with the caller's context, or with the outcome as its cause.
+	endWork      context.CancelCauseFunc
+	renewals     context.Context // Ends when no renewal is wanted any more.
+	stopRenewals context.CancelFunc
+	ended        chan struct{}
+	job          job
+	holdUntil    time.Time // The end of the minimum hold.
+	turn         semaphore // Taken for each renewal: it replaces the lease, so two must not cross.
 
-	mu       sync.Mutex
-	grant    grant
-	outcome  error         // Nil while held; then errReleased, ErrLost, or why the release was refused.
-	renewal  *request      // The renewal under way.
-	released chan struct{} // Made by the first release, and closed when that has finished.
-	pauses   backoff
-	cause    error  // Why the last renewal failed.
-	logLoss  func() // Set with ErrLost. Logs once.
+	mu         sync.Mutex
+	grant      grant
+	holds      int    // How many Locks have not been released.
+	outcome    error  // Nil while held; then errReleased, ErrLost, or why the release was refused.
+	isRenewing bool   // A goroutine works on the renewal that is due.
+	cause      error  // Why the last renewal failed.
+	logLoss    func() // Set with ErrLost. Logs once.
 }
 
-// newLease calls onEnd once, with its mutex held.
-func newLease(ctx context.Context, s *session, g grant, onEnd func(error)) *lease {
-	l := &lease{session: s, ctx: context.WithoutCancel(ctx), grant: g, onEnd: onEnd, ended: make(chan struct{})}
-	l.job.run = l.renew
+func newLease(ctx context.Context, s *session, g grant) *lease {
+	l := &lease{
+		session:   s,
+		ctx:       context.WithoutCancel(ctx),
+		ended:     make(chan struct{}),
+		holdUntil: time.Now().Add(g.minHold),
+		turn:      make(semaphore, 1),
+		grant:     g,
+		holds:     1,
+	}
+	l.work, l.endWork = context.WithCancelCause(ctx)
+	l.renewals, l.stopRenewals = context.WithCancel(l.ctx)
+	l.job.run = l.tick
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reschedule()
 	return l
-}
-
-func (l *lease) scheduleRenewal() {
-	l.session.scheduler.schedule(&l.job, l.grant.renewalDue(), l.grant.ttl/30)
 }
 
 // state returns nil while the lock is held, and the outcome afterwards.
@@ -64,76 +68,125 @@ func (l *lease) state() error {
 
 // isHeld reads the clock, and ends a lease that has expired. It needs l.mu.
 func (l *lease) isHeld() bool {
-	if l.outcome == nil && !l.grant.isRunning() {
+	switch {
+	case l.outcome != nil, l.grant.isRunning():
+	case l.grant.due.IsZero():
+		l.lose(errFixedEnd)
+	default:
 		l.lose(fmt.Errorf("the lease expired: %w", cmp.Or(l.cause, errNoReply)))
 	}
 	return l.outcome == nil
 }
 
-func (l *lease) renew() {
+// isKept is isHeld until the release begins. It needs l.mu.
+func (l *lease) isKept() bool { return l.isHeld() && l.holds > 0 }
+
+func (l *lease) holdLeft() time.Duration { return roundUp(time.Until(l.holdUntil)) }
+
+// enter adds a hold, and reports whether it could.
+func (l *lease) enter() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.isHeld() {
-		return
+	if !l.isKept() {
+		return false
 	}
-	// Unless a reply comes first, the next run finds the lease expired.
-	l.session.scheduler.schedule(&l.job, l.grant.end, 0)
-	if l.released == nil && l.renewal == nil {
-		l.renewal = &request{ctx: l.ctx, command: l.grant.renew(l.grant.token), priority: renewing, done: l.renewed}
-		l.session.transport.submit(l.renewal)
-	}
+	l.holds++
+	return true
 }
 
-func (l *lease) renewed(r result) {
+// leave ends a hold. The last one starts to release the lock, also a lost one, which the server may still have, and
+// gets a channel that closes when that has finished. The others get their outcome at once.
+func (l *lease) leave() (released <-chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.renewal = nil
-	switch held, err := decodeHeld(r); {
-	case !l.isHeld():
-	case held:
-		l.grant.end, l.pauses, l.cause = r.sent.Add(l.grant.ttl), 0, nil
-		l.scheduleRenewal()
-	case l.released != nil: // The release may have overtaken this renewal.
-	case err == nil:
-		l.lose(errNotHeld)
+	if l.outcome == errReleased { // By export.
+		return nil, nil
+	}
+	if l.holds--; l.holds > 0 {
+		l.isHeld()
+		return nil, l.outcome
+	}
+	done := make(chan struct{})
+	go func(g grant) {
+		defer close(done)
+		l.settle(l.release(g))
+	}(l.grant)
+	return done, nil
+}
+
+func (l *lease) release(g grant) (wasHeld bool, err error) {
+	switch rest := l.holdLeft(); {
+	case rest == 0:
+		l.stopRenewals()
+	case l.session.isQuorum(): // Its nodes never shorten a lease.
+		time.AfterFunc(rest, func() { l.sendRelease(g) })
+		return true, nil
 	default:
-		if err != errNoReply {
-			l.cause = err
+		l.turn.take(l.ctx)
+		defer l.turn.give()
+	}
+	return l.sendRelease(g)
+}
+
+// sendRelease releases the lock, or cuts its lease to the rest of the minimum hold.
+func (l *lease) sendRelease(g grant) (wasHeld bool, err error) {
+	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
+	last, isRepeat := l.session.retry(l.ctx, releasing, g.ttl, func() command {
+		if rest := l.holdLeft(); rest > 0 {
+			return g.renew(&countedToken{value: g.token}, rest)
 		}
-		pause := min(l.pauses.next(), max(l.grant.ttl/10, minBackoff), time.Until(l.grant.end))
-		l.session.scheduler.schedule(&l.job, time.Now().Add(pause), 0)
-	}
+		return g.release(g.token)
+	})
+	wasHeld, err = decodeHeld(last)
+	// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
+	return wasHeld || isRepeat && !isRemembered && l.holdLeft() == 0, err
 }
 
-// release starts to release the lock, also a lost one, which the server may still have. The channel closes when that
-// has finished.
-func (l *lease) release() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.released == nil {
-		l.released = make(chan struct{})
-		l.dropRenewal()
-		go l.sendRelease(l.grant)
-	}
-	return l.released
-}
-
-func (l *lease) sendRelease(g grant) {
-	defer close(l.released)
-	ctx, cancel := context.WithTimeout(l.ctx, g.ttl)
-	defer cancel()
-	held, err := decodeHeld(l.session.transport.retry(ctx, g.release(g.token)))
+// settle ends the lease by the server's last word on it.
+func (l *lease) settle(wasHeld bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case !l.isHeld():
 	case err != nil:
 		l.finish(err)
-	case held:
+	case wasHeld:
 		l.finish(errReleased)
 	default:
 		l.lose(errNotHeld)
 	}
+}
+
+// deny records that the server has refused the token, unless the release may have caused that.
+func (l *lease) deny() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.isKept() {
+		l.lose(errNotHeld)
+	}
+}
+
+// export ends this process's part in the lease, and leaves it on the server.
+func (l *lease) export(ctx context.Context) (grant, error) {
+	if err := l.renewFor(ctx, renewal{isClaim: true}); err != nil {
+		return grant{}, err
+	}
+	if !l.turn.take(ctx) {
+		return grant{}, ctx.Err()
+	}
+	defer l.turn.give()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case !l.isKept():
+		return grant{}, ErrLost
+	case l.holds > 1:
+		return grant{}, errReentered
+	}
+	l.finish(errReleased)
+	g := l.grant
+	g.minHold = min(l.holdLeft(), g.ttl)
+	return g, nil
 }
 
 // lose needs l.mu.
@@ -149,14 +202,7 @@ func (l *lease) lose(cause error) {
 func (l *lease) finish(outcome error) {
 	l.outcome = outcome
 	l.session.scheduler.cancel(&l.job)
-	l.dropRenewal()
-	l.onEnd(outcome)
+	l.stopRenewals()
+	l.endWork(outcome)
 	close(l.ended)
-}
-
-// dropRenewal needs l.mu.
-func (l *lease) dropRenewal() {
-	if l.renewal != nil {
-		l.session.transport.drop(l.renewal)
-	}
 }

@@ -3,42 +3,79 @@ package redislock
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
 )
 
-// A Lock is held until [Lock.Release], unless it is lost. It is safe for concurrent use.
+// A Lock is held until [Lock.Release], unless it is lost. It belongs to no goroutine, and is safe for concurrent use.
 type Lock struct {
 	locks   *Locks // Keeps the session shared.
 	lease   *lease
 	work    context.Context
 	endWork context.CancelCauseFunc
+	leave   func() (released <-chan struct{}, err error) // Ends this hold once.
+	hasLeft atomic.Bool                                  // This hold has ended, and others went on.
 }
 
 func newLock(ctx context.Context, locks *Locks, g grant) *Lock {
-	work, endWork := context.WithCancelCause(ctx)
-	lease := newLease(ctx, locks.session, g, endWork)
-	lease.scheduleRenewal()
-	return &Lock{locks: locks, lease: lease, work: workContext{work, lease}, endWork: endWork}
+	return newHold(locks, newLease(ctx, locks.session, g))
+}
+
+func newHold(locks *Locks, lease *lease) *Lock {
+	work, endWork := context.WithCancelCause(lease.work)
+	return &Lock{
+		locks:   locks,
+		lease:   lease,
+		work:    workContext{work, lease},
+		endWork: endWork,
+		leave:   sync.OnceValues(lease.leave),
+	}
 }
 
 // Token returns the fencing token: it is higher than that of every holder before.
 func (l *Lock) Token() int64 { return l.lease.grant.token }
 
 // Held reports whether the lock is neither released nor lost. It reads the clock, and sends nothing.
-func (l *Lock) Held() bool { return l.lease.state() == nil }
+func (l *Lock) Held() bool { return !l.hasLeft.Load() && l.lease.state() == nil }
 
 // Context returns the context for the work under the lock. It is cancelled when the lock is lost, with
 // [ErrLost] as its cause, when the lock is released, and with the context that Acquire got.
 func (l *Lock) Context() context.Context { return l.work }
 
-// Release gives the lock back. It returns nil if the lock was held until then, and [ErrLost] if not.
+// Reenter returns another hold of this lock, or [ErrLost]. It sends nothing. The lock is released with its last hold.
+func (l *Lock) Reenter() (*Lock, error) {
+	if l.hasLeft.Load() || !l.lease.enter() {
+		return nil, ErrLost
+	}
+	return newHold(l.locks, l.lease), nil
+}
+
+// Extend makes the lease end ttl from now, which may be sooner than before, but not within [HoldAtLeast]. A renewed
+// lock goes on with this TTL. Extend retries until the lease ends, and then returns [ErrLost].
+func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
+	if ttl < time.Millisecond {
+		return fmt.Errorf("redislock: TTL must be at least 1ms, not %v (a bare number is nanoseconds)", ttl)
+	}
+	if !l.Held() {
+		return ErrLost
+	}
+	return l.lease.renewFor(ctx, renewal{extension: ttl.Truncate(time.Millisecond)})
+}
+
+// Release ends this hold, and with the last one gives the lock back. It returns nil if the lock was held until then,
+// and [ErrLost] if not. A second call counts as the same release.
 //
 // Call it in any case, and with any context: the lock is released even if ctx is done already. If the server
 // cannot be reached, Release tries again until the lease or ctx ends, and in the background after that.
 func (l *Lock) Release(ctx context.Context) error {
 	defer l.endWork(errReleased) // A later loss is of no concern to the work.
 	wasHeld, wasCancelled := l.Held(), ctx.Err() != nil
-	released := l.lease.release()
+	released, err := l.leave()
 	switch {
+	case released == nil:
+		l.hasLeft.Store(true)
+		return err
 	case !wasHeld:
 		sleep(context.Background(), cancellationGrace, released)
 	case wasCancelled:
@@ -53,7 +90,7 @@ func (l *Lock) Release(ctx context.Context) error {
 	outcome := l.lease.state()
 	switch outcome {
 	case nil:
-		return withCause(ctx.Err(), l.locks.session.transport.cause(l.lease.grant.key))
+		return withCause(ctx.Err(), l.locks.session.outage(l.lease.grant.key))
 	case errReleased:
 		return nil
 	case ErrLost:

@@ -19,7 +19,7 @@ type settings struct {
 
 func newSettings(key string, options []Option) (settings, error) {
 	owner := fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID())
-	s := settings{holder: holder{key, owner, 30 * time.Second}, wait: forever, keep: 10 * time.Second}
+	s := settings{holder: holder{key: key, owner: owner, ttl: 30 * time.Second}, wait: forever, keep: 10 * time.Second}
 	for _, option := range options {
 		option(&s)
 	}
@@ -30,7 +30,10 @@ func newSettings(key string, options []Option) (settings, error) {
 		return s, fmt.Errorf("redislock: Keep must be at least 1ms, not %v (a bare number is nanoseconds)", s.keep)
 	case s.wait < 0:
 		return s, fmt.Errorf("redislock: Wait must not be negative, but is %v", s.wait)
+	case s.minHold != 0 && s.minHold < time.Millisecond, s.minHold > s.ttl:
+		return s, fmt.Errorf("redislock: HoldAtLeast must be from 1ms to the TTL of %v, not %v", s.ttl, s.minHold)
 	}
+	s.ttl, s.minHold = s.ttl.Truncate(time.Millisecond), s.minHold.Truncate(time.Millisecond)
 	return s, nil
 }
 
@@ -41,6 +44,17 @@ type Option func(*settings)
 // long only after a crash.
 func TTL(ttl time.Duration) Option {
 	return func(s *settings) { s.ttl = ttl }
+}
+
+// Fixed turns renewal off: the lock is lost after its TTL, unless [Lock.Extend] is called.
+func Fixed() Option {
+	return func(s *settings) { s.isFixed = true }
+}
+
+// HoldAtLeast keeps the lock taken for this long after the grant, even if it is released sooner or the process crashes.
+// It must not exceed the TTL.
+func HoldAtLeast(hold time.Duration) Option {
+	return func(s *settings) { s.minHold = hold }
 }
 
 // Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.

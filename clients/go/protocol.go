@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,7 +25,15 @@ const (
 	lookupInterval      = time.Second
 	subscriberIdleTime  = 10 * time.Second
 	refusedSubscription = 30 * time.Second
+	claimDelay          = 100 * time.Millisecond
+	minQuorumTimeout    = 100 * time.Millisecond
 )
+
+// grantSuffix asks the server to put the grant into the message, and to watch the waiter's connection.
+const grantSuffix = "+grant"
+
+// maxTime is over a century, and leaves room for sums.
+const maxTime = forever / 2
 
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
@@ -34,10 +43,25 @@ type command []any
 func (c command) key() string    { return c[1].(string) }
 func (c command) mayGrant() bool { return c[0] == "LOCK.ACQUIRE" }
 
+// isConfirmedBy reports whether a reply can only come from the server that had the hold.
+func (c command) isConfirmedBy(r result) bool {
+	if c[0] == "LOCK.GUARD" {
+		return r.err == nil || isNil(r.err)
+	}
+	held, _ := decodeHeld(r)
+	return held && !c.mayGrant()
+}
+
+// onQuorum returns the coordinator's command for that of a server.
+func (c command) onQuorum() command {
+	return append(command{strings.Replace(c[0].(string), "LOCK.", "LOCK.Q", 1)}, c[1:]...)
+}
+
 // A holder has what every command about one hold repeats.
 type holder struct {
-	key, owner string
-	ttl        time.Duration
+	key, owner   string
+	ttl, minHold time.Duration
+	isFixed      bool
 }
 
 func (h holder) acquire(id string, mode, queue []any) command {
@@ -45,11 +69,15 @@ func (h holder) acquire(id string, mode, queue []any) command {
 	return append(append(c, mode...), queue...)
 }
 
-func (h holder) renew(token int64) command {
-	return command{"LOCK.RENEW", h.key, h.owner, h.ttl.Milliseconds(), "TOKEN", token}
+func (h holder) renew(token *countedToken, length time.Duration) command {
+	return command{"LOCK.RENEW", h.key, h.owner, length.Milliseconds(), "TOKEN", token}
 }
 
+// release ends any grant of the owner if the token is 0.
 func (h holder) release(token int64) command {
+	if token == 0 {
+		return command{"LOCK.RELEASE", h.key, h.owner}
+	}
 	return command{"LOCK.RELEASE", h.key, h.owner, "TOKEN", token}
 }
 
@@ -64,6 +92,11 @@ type result struct {
 	value any
 	err   error
 	sent  time.Time // Zero if the command never left the process.
+}
+
+// isUnanswered reports whether the command may have taken effect, or still may, without a reply.
+func (r result) isUnanswered() bool {
+	return !r.sent.IsZero() && r.err != nil && !isNil(r.err) && errorCode(r.err) == ""
 }
 
 type replyKind int
@@ -96,6 +129,51 @@ func decodeAcquire(r result) (acquireReply, error) {
 		return acquireReply{kind: queued}, nil
 	}
 	return acquireReply{kind: granted, token: number}, nil
+}
+
+// decodeQuorumGrant decodes a reply to LOCK.QACQUIRE other than nil.
+func decodeQuorumGrant(r result) (token int64, validity time.Duration, err error) {
+	if r.err != nil {
+		return 0, 0, explain(r.err)
+	}
+	if pair, _ := r.value.([]any); len(pair) == 2 {
+		token, _ := pair[0].(int64)
+		if validity, ok := pair[1].(int64); ok && token > 0 && validity >= 0 {
+			return token, milliseconds(validity), nil
+		}
+	}
+	return 0, 0, fmt.Errorf("%w: %#v", errUnexpectedReply, r.value)
+}
+
+// A notice is a grant in a message.
+type notice struct {
+	token   int64
+	span    time.Duration // From the start of the place to the end of the unclaimed grant.
+	arrived time.Time
+}
+
+// decodeMessage returns a request id and a grant. No grant means "ask again".
+func decodeMessage(text string, arrived time.Time) (id string, n *notice) {
+	words := strings.SplitN(text, " ", 4)
+	if len(words) >= 3 {
+		if token, span := parseNumber(words[1]), parseNumber(words[2]); token > 0 && span >= 0 {
+			n = &notice{token, milliseconds(span), arrived}
+		}
+	}
+	return words[0], n
+}
+
+// parseNumber returns -1 for anything but a decimal number below 2^53.
+func parseNumber(text string) int64 {
+	number, err := strconv.ParseUint(text, 10, 53)
+	if err != nil {
+		return -1
+	}
+	return int64(number)
+}
+
+func milliseconds(count int64) time.Duration {
+	return time.Duration(min(count, maxTime.Milliseconds())) * time.Millisecond
 }
 
 // decodeHeld decodes a reply to LOCK.RENEW or LOCK.RELEASE.
@@ -141,6 +219,8 @@ func isTransient(err error) bool {
 	switch errorCode(err) {
 	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
 		return true
+	case "NOQUORUM":
+		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
 	}
 	return needsLookup(err)
 }
@@ -152,6 +232,8 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrDeadlock, err)
 	case code == "QUEUEFULL":
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
+	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
+		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
 	case code == "ERR" && strings.Contains(err.Error(), "unknown command"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
 	}
@@ -159,12 +241,20 @@ func explain(err error) error {
 }
 
 // A backoff yields growing pauses. Its zero value starts with the shortest.
-type backoff time.Duration
+type backoff struct {
+	pause        time.Duration
+	alternatives int // How many more servers are tried before each pause.
+	tried        int
+}
 
 func (b *backoff) next() time.Duration {
-	pause := min(max(2*time.Duration(*b), minBackoff), maxBackoff)
-	*b = backoff(pause)
-	return pause/2 + mathrand.N(pause/2)
+	if b.tried < b.alternatives {
+		b.tried++
+		return 0
+	}
+	b.tried = 0
+	b.pause = min(max(2*b.pause, minBackoff), maxBackoff)
+	return b.pause/2 + mathrand.N(b.pause/2)
 }
 
 // randomID returns 32 random hexadecimal digits.

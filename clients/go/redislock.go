@@ -27,7 +27,7 @@ var (
 	ErrClosed = errors.New("redislock: closed")
 )
 
-// Locks acquires locks over one client. It is safe for concurrent use.
+// Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {
 	session *session
 
@@ -71,7 +71,7 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 		return nil, ErrClosed
 	}
 
-	a := newAcquisition(l.session, settings)
+	a := l.session.newAcquirer(settings)
 	g, err := a.run(wanted)
 	isCancelled := wanted.Err() != nil
 	if err == nil && !isCancelled {
@@ -86,13 +86,41 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 		return nil, err
 	}
 
+	if !l.session.isQuorum() {
+		l.session.transport.diagnose(key)
+	}
 	// The program may end next, and the withdrawal with it.
-	l.session.transport.diagnose(key)
 	sleep(context.Background(), cancellationGrace, c.done)
 	if context.Cause(wanted) == ErrClosed {
 		return nil, ErrClosed
 	}
 	return nil, withCause(wanted.Err(), a.lastCause())
+}
+
+// TryAcquire is Acquire for callers to whom a busy lock is no error. It asks once, unless it is given [Wait].
+func (l *Locks) TryAcquire(ctx context.Context, key string, options ...Option) (lock *Lock, ok bool, err error) {
+	lock, err = l.Acquire(ctx, key, append([]Option{Wait(0)}, options...)...)
+	if errors.Is(err, ErrBusy) {
+		return nil, false, nil
+	}
+	return lock, err == nil, err
+}
+
+// Run acquires a lock, calls work with [Lock.Context], and releases the lock however that ends. It returns the errors
+// of all three, so [ErrLost] if the lock was lost meanwhile.
+func (l *Locks) Run(ctx context.Context, key string, work func(context.Context, *Lock) error, options ...Option) (err error) {
+	lock, err := l.Acquire(ctx, key, options...)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if failure := lock.Release(ctx); err == nil {
+			err = failure
+		} else if failure != nil && !errors.Is(err, failure) {
+			err = errors.Join(err, failure)
+		}
+	}()
+	return work(lock.Context(), lock)
 }
 
 // Close fails waiting and later calls of Acquire with [ErrClosed], and gives up their places. It returns an error if
@@ -109,7 +137,7 @@ func (l *Locks) Close() error {
 	}
 	l.mu.Unlock()
 
-	defer l.session.subscriber.stopIfIdle()
+	defer l.session.closeIdle()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	for _, c := range calls {

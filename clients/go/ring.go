@@ -61,11 +61,16 @@ func (a *ringAdapter) serverOf(key string) string {
 	if a.hash == nil {
 		return ""
 	}
+	return a.hash.Get(hashTag(key))
+}
+
+// hashTag returns the part of a key that decides its shard.
+func hashTag(key string) string {
 	_, rest, _ := strings.Cut(key, "{")
 	if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
-		key = tag
+		return tag
 	}
-	return a.hash.Get(key)
+	return key
 }
 
 // Shards do not pass messages on, so each needs a subscription.
@@ -100,7 +105,7 @@ func (a *ringAdapter) execute(ctx context.Context, commands []command) []result 
 	}
 	for i, reply := range replies {
 		// Only the right shard can confirm a hold. Any other reply may come from the wrong one.
-		if held, _ := decodeHeld(reply); down != nil && (allowed[i].mayGrant() || !held) {
+		if down != nil && !allowed[i].isConfirmedBy(reply) {
 			reply = result{err: down}
 		}
 		results[positions[i]] = reply

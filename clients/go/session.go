@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"context"
 	"reflect"
 	"runtime"
 	"sync"
@@ -8,10 +9,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A session has what all locks of one Redis client share.
+// A session has what all locks of one Redis client or quorum share.
 type session struct {
-	transport  *transport
-	subscriber *subscriber
+	route
+	subscriber *subscriber // Nil over a quorum.
 	scheduler  scheduler
 	users      int // Guarded by sessionsMu.
 }
@@ -24,7 +25,34 @@ var (
 func newSession(client redis.UniversalClient) *session {
 	adapter := newAdapter(client)
 	subscriber := newSubscriber(adapter)
-	return &session{transport: newTransport(adapter, subscriber.restart), subscriber: subscriber}
+	return &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
+}
+
+// An acquirer carries out one call of Acquire.
+type acquirer interface {
+	// run returns when there is an outcome, ctx ends, or the wait and the grace are over.
+	run(ctx context.Context) (*grant, error)
+	// withdraw must follow, unless the caller takes a grant.
+	withdraw(ctx context.Context)
+	lastCause() error
+}
+
+func (s *session) newAcquirer(settings settings) acquirer {
+	if s.isQuorum() {
+		return &quorumAcquisition{settings: settings, route: s.route}
+	}
+	return newAcquisition(s, settings)
+}
+
+// closeIdle closes the package's own connections that nobody needs now.
+func (s *session) closeIdle() {
+	if !s.isQuorum() {
+		s.subscriber.stopIfIdle()
+		return
+	}
+	for _, c := range s.quorum.coordinators {
+		c.closeIdle()
+	}
 }
 
 // sharedSession returns the session of a client, so that the bounds also hold for a program that calls New for each

@@ -8,34 +8,52 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
+// A listener gets the notifications for one id.
+type listener struct {
+	wakeUp chan struct{}
+	notice atomic.Pointer[notice] // The grant in the last message.
+}
+
+func newListener() *listener { return &listener{wakeUp: make(chan struct{}, 1)} }
+
 // A subscriber hands the notifications of one channel to the acquisitions that they name.
 type subscriber struct {
-	adapter adapter
-	channel string
+	adapter   adapter
+	channel   string
+	isPolling atomic.Bool // From a failure to subscribe until the next success.
 
 	mu           sync.Mutex
-	listeners    map[string]chan<- struct{}
+	listeners    map[string]*listener
 	waiters      int
 	cancel       context.CancelFunc // Ends the subscriptions. Nil if there are none.
 	idle         *time.Timer
-	hasWarned    bool
 	refusedUntil time.Time
 }
 
 func newSubscriber(adapter adapter) *subscriber {
-	return &subscriber{adapter: adapter, channel: "redis-lock:" + randomID(), listeners: map[string]chan<- struct{}{}}
+	return &subscriber{adapter: adapter, channel: "redis-lock:" + randomID() + grantSuffix, listeners: map[string]*listener{}}
+}
+
+// notifyChannel returns the channel for NOTIFY. A waiter that polls would not hear that its place was cut short, so it
+// does not opt in.
+func (s *subscriber) notifyChannel() string {
+	if s.isPolling.Load() {
+		return strings.TrimSuffix(s.channel, grantSuffix)
+	}
+	return s.channel
 }
 
 // listen must precede the request, because a notification can overtake the reply.
-func (s *subscriber) listen(id string, wakeUp chan<- struct{}) {
+func (s *subscriber) listen(id string, l *listener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.listeners[id] = wakeUp
+	s.listeners[id] = l
 }
 
 func (s *subscriber) forget(id string) {
@@ -115,7 +133,7 @@ func (s *subscriber) run(ctx context.Context, client redis.UniversalClient, paus
 		began := time.Now()
 		wasSubscribed, err := s.receive(ctx, client)
 		if wasSubscribed && time.Since(began) > maxBackoff {
-			pauses = 0
+			pauses = backoff{}
 		}
 		pause = pauses.next()
 		switch {
@@ -141,10 +159,10 @@ func (s *subscriber) fallBack(err error) time.Duration {
 	if !isTransient(err) {
 		s.refusedUntil = time.Now().Add(refusedSubscription)
 	}
-	pause, isFirst := time.Until(s.refusedUntil), !s.hasWarned
-	s.hasWarned = true
+	pause := time.Until(s.refusedUntil)
 	s.mu.Unlock()
-	if isFirst {
+	if !s.isPolling.Swap(true) {
+		s.wakeAll() // The waiters have to name the other channel.
 		slog.Warn(fmt.Sprintf("redislock: cannot subscribe, falling back to polling: %v", err))
 	}
 	return pause
@@ -173,18 +191,13 @@ func (s *subscriber) receive(ctx context.Context, client redis.UniversalClient) 
 		}
 		switch message := message.(type) {
 		case *redis.Message:
-			id, _, _ := strings.Cut(message.Payload, " ")
-			s.mu.Lock()
-			wake(s.listeners[id])
-			s.mu.Unlock()
+			s.deliver(decodeMessage(message.Payload, time.Now()))
 		case *redis.Subscription:
 			if !isSubscribed {
 				go s.followPrimary(ctx)
 			}
 			isSubscribed = true
-			s.mu.Lock()
-			s.hasWarned = false
-			s.mu.Unlock()
+			s.isPolling.Store(false)
 			s.wakeAll() // Earlier notifications may be lost.
 		}
 	}
@@ -198,17 +211,26 @@ func (s *subscriber) followPrimary(ctx context.Context) {
 	}
 }
 
+func (s *subscriber) deliver(id string, n *notice) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if listener := s.listeners[id]; listener != nil {
+		listener.notice.Store(n)
+		listener.wake()
+	}
+}
+
 func (s *subscriber) wakeAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, listener := range s.listeners {
-		wake(listener)
+		listener.wake()
 	}
 }
 
-func wake(listener chan<- struct{}) {
+func (l *listener) wake() {
 	select {
-	case listener <- struct{}{}:
+	case l.wakeUp <- struct{}{}:
 	default:
 	}
 }

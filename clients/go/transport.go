@@ -18,6 +18,7 @@ type priority int
 const (
 	renewing priority = iota
 	releasing
+	inspecting
 	acquiring
 	priorities
 )
@@ -155,8 +156,9 @@ func (t *transport) dispatch(s *server) {
 		renewals := len(batch)
 		// The last connection is kept for renewals, unless it is the only one.
 		if s.mixed < max(connections-1, 1) && (renewals == 0 || batchSize > 1) {
-			batch = s.take(batch, releasing, renewals+batchSize)
-			batch = s.take(batch, acquiring, renewals+batchSize)
+			for p := releasing; p < priorities; p++ {
+				batch = s.take(batch, p, renewals+batchSize)
+			}
 		}
 		if len(batch) == 0 {
 			return

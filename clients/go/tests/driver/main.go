@@ -40,15 +40,25 @@ type request struct {
 	Pool, Block, Workers, Rounds, Count, Locks int
 	Keys                                       []string
 	Prefix, Channel, Setting                   string
+
+	Try, Fail       bool
+	Renew           *bool
+	HoldAtLeast     int `json:"hold_at_least"`
+	Handle          any // A flag of acquire, and the string of resume.
+	Command         string
+	Args            []any
+	Inspected, Work int
+	Ports           []int
 }
 
 type answer map[string]any
 
 var (
-	client  redis.UniversalClient
-	locks   *redislock.Locks
-	cancels sync.Map // of acquires, by their id
-	held    sync.Map // locks, by the id of their acquire
+	client      redis.UniversalClient
+	locks       *redislock.Locks
+	cancels     sync.Map // of acquires, by their id
+	held        sync.Map // locks, by the id of their acquire
+	inspections sync.Map // by the id of their request
 )
 
 func main() {
@@ -88,8 +98,7 @@ func main() {
 func (r request) perform(ctx context.Context) answer {
 	switch r.Op {
 	case "connect":
-		client = r.client()
-		locks = redislock.New(client)
+		r.connect()
 		return answer{"ok": true}
 	case "acquire":
 		return r.acquire(ctx)
@@ -112,6 +121,26 @@ func (r request) perform(ctx context.Context) answer {
 	case "held":
 		time.Sleep(milliseconds(r.Block))
 		return answer{"held": r.lock().Context().Err() == nil || r.lock().Held()}
+	case "extend":
+		return outcome(r.lock().Extend(ctx, milliseconds(r.TTL)))
+	case "export":
+		handle, err := r.lock().Export(ctx)
+		return answer{"handle": handle}.unless(err)
+	case "resume":
+		return r.keep(locks.Resume(ctx, r.Handle.(string)))
+	case "reenter":
+		return r.keep(r.lock().Reenter())
+	case "guard":
+		reply, err := r.lock().Guard(ctx, r.Command, r.Keys, r.Args...).Int64()
+		return answer{"reply": reply}.unless(err)
+	case "inspect":
+		return r.inspect(ctx)
+	case "force_release":
+		info, _ := inspections.Load(r.Inspected)
+		released, err := locks.ForceRelease(ctx, info.(redislock.Info).Holders[0])
+		return answer{"released": released}.unless(err)
+	case "run":
+		return r.run(ctx)
 	case "contend":
 		return r.contend(ctx)
 	case "nest":
@@ -161,6 +190,12 @@ func (r request) options() (options []redislock.Option) {
 	if r.Keep != nil {
 		options = append(options, redislock.Keep(milliseconds(*r.Keep)))
 	}
+	if r.Renew != nil && !*r.Renew {
+		options = append(options, redislock.Fixed())
+	}
+	if r.HoldAtLeast != 0 {
+		options = append(options, redislock.HoldAtLeast(milliseconds(r.HoldAtLeast)))
+	}
 	if r.Shared {
 		options = append(options, redislock.Shared())
 	}
@@ -171,12 +206,51 @@ func (r request) options() (options []redislock.Option) {
 }
 
 func (r request) acquire(ctx context.Context) answer {
-	lock, err := locks.Acquire(ctx, r.Key, r.options()...)
+	if !r.Try {
+		return r.keep(locks.Acquire(ctx, r.Key, r.options()...))
+	}
+	lock, ok, err := locks.TryAcquire(ctx, r.Key, r.options()...)
+	if !ok {
+		return answer{"token": nil}.unless(err)
+	}
+	return r.keep(lock, err)
+}
+
+func (r request) keep(lock *redislock.Lock, err error) answer {
 	if err != nil {
 		return outcome(err)
 	}
 	held.Store(r.ID, lock)
 	return answer{"token": lock.Token()}
+}
+
+func (r request) run(ctx context.Context) answer {
+	result := answer{}
+	return result.unless(locks.Run(ctx, r.Key, func(context.Context, *redislock.Lock) error {
+		time.Sleep(milliseconds(r.Work))
+		if r.Fail {
+			return errors.New("work failed")
+		}
+		result["result"] = 42
+		return nil
+	}, r.options()...))
+}
+
+func (r request) inspect(ctx context.Context) answer {
+	info, err := locks.Inspect(ctx, r.Key)
+	inspections.Store(r.ID, info)
+	grants := []answer{}
+	for _, holder := range info.Holders {
+		grant := answer{"owner": holder.Owner, "token": nil, "ttl": nil}
+		if holder.Token != 0 {
+			grant["token"] = holder.Token
+		}
+		if holder.TTL >= 0 {
+			grant["ttl"] = holder.TTL.Milliseconds()
+		}
+		grants = append(grants, grant)
+	}
+	return answer{"locked": info.Locked, "waiters": info.Waiters, "grants": grants}.unless(err)
 }
 
 func (r request) contend(ctx context.Context) answer {
@@ -243,6 +317,13 @@ func (r request) releaseMany(ctx context.Context) answer {
 	return answer{"held": count}
 }
 
+func (a answer) unless(err error) answer {
+	if err != nil {
+		return outcome(err)
+	}
+	return a
+}
+
 func outcome(err error) answer {
 	switch {
 	case err == nil, err == redis.Nil:
@@ -251,6 +332,8 @@ func outcome(err error) answer {
 		return answer{"error": "closed"}
 	case errors.Is(err, context.Canceled):
 		return answer{"error": "cancelled"}
+	case errors.Is(err, redislock.ErrLost):
+		return answer{"error": "lost"}
 	case errors.Is(err, redislock.ErrBusy):
 		return answer{"error": "busy"}
 	case errors.Is(err, redislock.ErrDeadlock):
@@ -263,9 +346,27 @@ func outcome(err error) answer {
 
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
-func (r request) client() redis.UniversalClient {
+func (r request) connect() {
+	switch r.Kind {
+	case "quorum":
+		var coordinators []*redis.Options
+		for _, port := range r.Ports {
+			coordinators = append(coordinators, r.clientOptions(port).Simple())
+		}
+		client = redis.NewClient(coordinators[0])
+		locks = redislock.NewQuorum(coordinators...)
+		return
+	case "cluster":
+		client = redis.NewClusterClient(r.clientOptions(r.Port).Cluster())
+	default:
+		client = redis.NewUniversalClient(r.clientOptions(r.Port))
+	}
+	locks = redislock.New(client)
+}
+
+func (r request) clientOptions(port int) *redis.UniversalOptions {
 	options := &redis.UniversalOptions{
-		Addrs:    []string{fmt.Sprintf("%s:%d", r.Host, r.Port)},
+		Addrs:    []string{fmt.Sprintf("%s:%d", r.Host, port)},
 		Password: r.Password,
 		PoolSize: r.Pool,
 	}
@@ -281,8 +382,5 @@ func (r request) client() redis.UniversalClient {
 		authorities.AppendCertsFromPEM(certificate)
 		options.TLSConfig = &tls.Config{RootCAs: authorities}
 	}
-	if r.Kind == "cluster" {
-		return redis.NewClusterClient(options.Cluster())
-	}
-	return redis.NewUniversalClient(options)
+	return options
 }

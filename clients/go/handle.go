@@ -1,0 +1,86 @@
+package redislock
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"regexp"
+)
+
+// The format that all packages share: where, lease, key, owner, token, ttl, minimum hold and cap.
+var handleFormat = regexp.MustCompile(`^lock1\.([sq])\.([rf])\.([0-9a-f]*)\.([0-9a-f]+)\.(\d+)\.(\d+)\.(\d+)\.(\d+)$`)
+
+var errMalformedHandle = errors.New("redislock: the handle is malformed")
+
+// Export turns the lock into a handle for [Locks.Resume], in any process. Nothing renews the lease until then.
+//
+// This Lock then counts as released: its context ends, and Release does nothing. A re-entered lock cannot be exported.
+func (l *Lock) Export(ctx context.Context) (string, error) {
+	if !l.Held() {
+		return "", ErrLost
+	}
+	g, err := l.lease.export(ctx)
+	if err != nil {
+		return "", err
+	}
+	return formatHandle(g, l.lease.session.isQuorum()), nil
+}
+
+// Resume takes over a lock from [Lock.Export], and starts its lease anew. It returns [ErrLost] if the lock has expired
+// or was released. As with Acquire, the context of the lock ends with ctx.
+//
+// Resume a handle once: the server cannot tell two processes with the same handle apart.
+func (l *Locks) Resume(ctx context.Context, handle string) (*Lock, error) {
+	l.mu.Lock()
+	isClosed := l.isClosed
+	l.mu.Unlock()
+	g, isQuorum, err := parseHandle(handle)
+	switch {
+	case err != nil:
+		return nil, err
+	case isQuorum && !l.session.isQuorum():
+		return nil, errors.New("redislock: the handle is for a quorum")
+	case !isQuorum && l.session.isQuorum():
+		return nil, errors.New("redislock: the handle is not for a quorum")
+	case isClosed:
+		return nil, ErrClosed
+	}
+	if err := l.session.restart(ctx, &g, callTimeout); err != nil {
+		return nil, err
+	}
+	return newLock(ctx, l, g), nil
+}
+
+func formatHandle(g grant, isQuorum bool) string {
+	where, lease := "s", "r"
+	if isQuorum {
+		where = "q"
+	}
+	if g.isFixed {
+		lease = "f"
+	}
+	return fmt.Sprintf("lock1.%s.%s.%x.%x.%d.%d.%d.%d", where, lease, g.key, g.owner, g.token,
+		g.ttl.Milliseconds(), g.minHold.Milliseconds(), g.cap.Milliseconds())
+}
+
+func parseHandle(handle string) (g grant, isQuorum bool, err error) {
+	fields := handleFormat.FindStringSubmatch(handle)
+	if fields == nil {
+		return g, false, errMalformedHandle
+	}
+	key, keyErr := hex.DecodeString(fields[3])
+	owner, ownerErr := hex.DecodeString(fields[4])
+	token, ttl, hold, limit := parseNumber(fields[5]), parseNumber(fields[6]), parseNumber(fields[7]), parseNumber(fields[8])
+	if keyErr != nil || ownerErr != nil || token < 1 || ttl < 1 || hold < 0 || hold > ttl || limit < 0 {
+		return g, false, errMalformedHandle
+	}
+	h := holder{
+		key:     string(key),
+		owner:   string(owner),
+		ttl:     milliseconds(ttl),
+		isFixed: fields[2] == "f",
+		minHold: milliseconds(hold),
+	}
+	return grant{holder: h, token: token, cap: milliseconds(limit)}, fields[1] == "q", nil
+}

@@ -1,0 +1,104 @@
+package redislock
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// linksPerPriority bounds the requests in flight. A coordinator works on one request of a connection at a time, so
+// pipelines would gain little.
+const linksPerPriority = 2
+
+var errStateUnknown = errors.New("redislock: NOQUORUM too few nodes answered")
+
+// NewQuorum returns locks over a quorum (Redlock), given the options of each coordinator. Requests go to the first, and
+// move to the next when one fails. It panics if there is none.
+//
+// The locks open their own connections on demand, and ignore the options for pools, timeouts and retries.
+func NewQuorum(coordinators ...*redis.Options) *Locks {
+	if len(coordinators) == 0 {
+		panic("redislock: a quorum needs a coordinator")
+	}
+	q := &quorum{lines: map[string]*line{}}
+	for _, options := range coordinators {
+		q.coordinators = append(q.coordinators, newCoordinator(*options))
+	}
+	for i, c := range q.coordinators {
+		c.next = q.coordinators[(i+1)%len(coordinators)]
+	}
+	q.current.Store(q.coordinators[0])
+	for p := range q.room {
+		q.room[p] = make(semaphore, linksPerPriority)
+	}
+	return &Locks{session: &session{route: route{quorum: q}}, calls: map[*call]struct{}{}}
+}
+
+// A quorum knows which coordinator is in use, and who waits in this process.
+type quorum struct {
+	coordinators []*coordinator
+	current      atomic.Pointer[coordinator]
+	room         [priorities]semaphore
+
+	mu    sync.Mutex
+	lines map[string]*line
+}
+
+// A line has the callers that wait for one key. BLOCK takes a connection, so only the first of them asks.
+type line struct {
+	head        semaphore
+	length      int         // Guarded by the quorum's mutex.
+	isContended atomic.Bool // A coordinator has refused the lock, and none has failed since.
+}
+
+// send waits for room, and makes one attempt on a coordinator: the current one, if to is nil.
+func (q *quorum) send(ctx context.Context, to *coordinator, p priority, limit time.Duration, c command) result {
+	if !q.room[p].take(ctx) {
+		return result{err: errNoReply}
+	}
+	defer q.room[p].give()
+	if to == nil {
+		to = q.current.Load()
+	}
+	attempt, cancel := context.WithTimeout(ctx, min(max(limit, minQuorumTimeout), attemptTimeout))
+	defer cancel()
+	r := to.call(attempt, c)
+	if p == inspecting && decodeFields(r.value)["state"] == "unknown" {
+		r.err = errStateUnknown
+	}
+	q.observe(ctx, to, r)
+	return r
+}
+
+// observe moves on from a coordinator that has failed, unless another request has done so or the caller has left.
+func (q *quorum) observe(ctx context.Context, c *coordinator, r result) {
+	if ctx.Err() != nil || !isTransient(r.err) {
+		return
+	}
+	q.current.CompareAndSwap(c, c.next)
+	if r.isUnanswered() {
+		c.closeIdle() // Its other connections are probably dead too.
+	}
+}
+
+func (q *quorum) join(key string) *line {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.lines[key] == nil {
+		q.lines[key] = &line{head: make(semaphore, 1)}
+	}
+	q.lines[key].length++
+	return q.lines[key]
+}
+
+func (q *quorum) leave(key string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.lines[key].length--; q.lines[key].length == 0 {
+		delete(q.lines, key)
+	}
+}

@@ -1,0 +1,183 @@
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	probeInterval = time.Second
+	// After so many probes in a row that find no reason to wait, a blocked connection counts as dead.
+	suspiciousProbes = 3
+)
+
+// A quorumAcquisition is one call of Acquire over a quorum.
+type quorumAcquisition struct {
+	settings
+	route
+	deadline time.Time
+	granted  *grant
+	cause    error // The last real error since a coordinator last said that the lock is taken.
+	cleanUps sync.WaitGroup
+}
+
+func (a *quorumAcquisition) run(ctx context.Context) (*grant, error) {
+	if slices.Contains(a.mode, "LIMIT") {
+		return nil, fmt.Errorf("redislock: %w: a quorum cannot keep a Limit", errors.ErrUnsupported)
+	}
+	a.deadline = time.Now().Add(min(a.wait, maxTime))
+	if a.wait > 0 {
+		shared := a.quorum.join(a.key)
+		defer a.quorum.leave(a.key)
+		waiting, cancel := context.WithDeadline(ctx, a.deadline)
+		defer cancel()
+		if shared.head.take(waiting) {
+			defer shared.head.give()
+			return a.repeat(ctx, shared)
+		}
+		// Only a coordinator can say that the lock is busy.
+		if shared.isContended.Load() {
+			return nil, ErrBusy
+		}
+	}
+	return a.repeat(ctx, &line{})
+}
+
+func (a *quorumAcquisition) rest() time.Duration { return roundUp(time.Until(a.deadline)) }
+
+func (a *quorumAcquisition) repeat(ctx context.Context, l *line) (*grant, error) {
+	ctx, cancel := context.WithDeadline(ctx, a.deadline.Add(grace))
+	defer cancel()
+	for pauses := a.backoff(); ctx.Err() == nil; {
+		switch g, err := a.ask(ctx, l.isContended.Load() && a.rest() > 0); {
+		case g != nil:
+			a.granted = g
+			return g, nil
+		case err == nil && a.rest() == 0:
+			return nil, ErrBusy
+		case err == nil:
+			a.cause = nil
+			l.isContended.Store(true)
+		case !isTransient(err):
+			return nil, err
+		case ctx.Err() == nil:
+			l.isContended.Store(false)
+			if err != errNoReply {
+				a.cause = err
+			}
+			sleep(ctx, pauses.next(), nil)
+		}
+	}
+	return nil, cmp.Or(a.cause, errNoReply)
+}
+
+// ask sends one LOCK.QACQUIRE, and returns two nils if the lock is taken. The request cannot be sent again, but its
+// owner is unique, so whatever it was granted can be released.
+func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*grant, error) {
+	h := a.holder
+	h.owner += ":" + randomID()
+	c := append(command{"LOCK.ACQUIRE", h.key, h.owner, h.ttl.Milliseconds()}, a.mode...)
+	var r result
+	switch {
+	case blocks:
+		r = a.block(ctx, h.owner, c)
+	case len(a.quorum.coordinators) == 1:
+		r = a.quorum.send(ctx, nil, acquiring, attemptTimeout, c)
+	default: // A silent coordinator must leave time for the next.
+		r = a.quorum.send(ctx, nil, acquiring, (time.Until(a.deadline)+grace)/2, c)
+	}
+	if isNil(r.err) {
+		return nil, nil
+	}
+	g, err := a.accept(ctx, h, r, blocks)
+	if err != nil && (r.err == nil || r.isUnanswered()) {
+		// Otherwise the next attempt might find the lock taken by this one.
+		sleep(ctx, minQuorumTimeout, a.abandon(ctx, h))
+	}
+	return g, err
+}
+
+// accept counts the validity from the request, since a reply can be late. So a wait uses it up, and a renewal has to
+// start it anew.
+func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasWaited bool) (*grant, error) {
+	token, validity, err := decodeQuorumGrant(r)
+	if err != nil {
+		return nil, err
+	}
+	g := confirmedGrant(h, token, r.sent, min(validity, h.ttl))
+	if time.Since(r.sent) < h.ttl/3 && g.isRunning() && !(h.isFixed && hasWaited) {
+		return g, nil
+	}
+	switch err := a.restart(ctx, g, min(h.ttl, callTimeout)); err {
+	case nil:
+		return g, nil
+	case ErrLost:
+		return nil, errSlowLink
+	default:
+		return nil, err
+	}
+}
+
+func (a *quorumAcquisition) block(ctx context.Context, owner string, c command) result {
+	timeout := max(a.rest().Milliseconds(), 1)
+	if a.wait >= maxTime {
+		timeout = 0
+	}
+	to := a.quorum.current.Load()
+	blocked, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { cancel(a.probe(blocked, to, owner)) }()
+	r := to.call(blocked, append(c, "BLOCK", timeout))
+	if cause := context.Cause(blocked); cause != nil && cause != errNoReply && ctx.Err() == nil {
+		a.cause = cause
+	}
+	a.quorum.observe(ctx, to, r)
+	return r
+}
+
+// probe returns when no reply to BLOCK is to be expected. Silence alone is what waiting looks like.
+func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner string) error {
+	isOwn := func(h Holder) bool { return h.Owner == owner }
+	for suspicious := 0; suspicious < suspiciousProbes && sleep(ctx, probeInterval, nil); {
+		r := a.quorum.send(ctx, to, inspecting, attemptTimeout, command{"LOCK.INFO", a.key})
+		switch info, err := decodeInfo(a.key, r); {
+		case isTransient(err):
+			return err
+		case err == nil && (!info.Locked || slices.ContainsFunc(info.Holders, isOwn)):
+			suspicious++
+		default:
+			suspicious = 0
+		}
+	}
+	return errNoReply
+}
+
+// abandon releases in the background what an owner may have been granted. The channel closes when that is done.
+func (a *quorumAcquisition) abandon(ctx context.Context, h holder) <-chan struct{} {
+	release := func() {
+		a.retry(context.WithoutCancel(ctx), releasing, h.ttl, func() command { return h.release(0) })
+	}
+	done := make(chan struct{})
+	a.cleanUps.Add(1)
+	go func() {
+		defer a.cleanUps.Done()
+		defer close(done)
+		release()
+		time.AfterFunc(attemptTimeout, release) // The first release may have overtaken the request.
+	}()
+	return done
+}
+
+func (a *quorumAcquisition) withdraw(ctx context.Context) {
+	if a.granted != nil {
+		a.abandon(ctx, a.granted.holder)
+	}
+	a.cleanUps.Wait()
+}
+
+func (a *quorumAcquisition) lastCause() error { return a.cause }
