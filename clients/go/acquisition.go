@@ -165,7 +165,7 @@ func (a *acquisition) accept(ctx context.Context, g *grant, isLast bool) (*grant
 		a.late = g
 	case isLast:
 		return nil, errSlowLink
-	case a.transport.retry(ctx, g.release(g.token)).err == nil:
+	case a.giveUp(ctx, g.release(g.token)).err == nil:
 		a.startOver(ctx)
 	}
 	return nil, nil
@@ -188,6 +188,12 @@ func (a *acquisition) stopListening() {
 
 func (a *acquisition) lastCause() error { return cmp.Or(a.cause, a.transport.cause(a.key)) }
 
+// giveUp repeats a release or a withdrawal after transient errors, until ctx ends.
+func (a *acquisition) giveUp(ctx context.Context, c command) result {
+	last, _ := a.retry(ctx, releasing, maxTime, func() command { return c })
+	return last
+}
+
 // withdraw gives up the place or the grant. It retries for as long as the two can last.
 func (a *acquisition) withdraw(ctx context.Context) {
 	if !a.isPending {
@@ -195,8 +201,8 @@ func (a *acquisition) withdraw(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.keep+a.ttl)
 	defer cancel()
-	reply, _ := decodeAcquire(a.transport.retry(ctx, a.acquire(a.id, a.mode, leaveQueue)))
+	reply, _ := decodeAcquire(a.giveUp(ctx, a.acquire(a.id, a.mode, leaveQueue)))
 	if reply.kind == granted {
-		a.transport.retry(ctx, a.release(reply.token))
+		a.giveUp(ctx, a.release(reply.token))
 	}
 }

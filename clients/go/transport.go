@@ -75,17 +75,6 @@ func (t *transport) send(ctx context.Context, p priority, c command) result {
 	}
 }
 
-// retry repeats a release or a withdrawal after transient errors, until ctx ends.
-func (t *transport) retry(ctx context.Context, c command) result {
-	var pauses backoff
-	for {
-		r := t.send(ctx, releasing, c)
-		if !isTransient(r.err) || !sleep(ctx, pauses.next(), nil) {
-			return r
-		}
-	}
-}
-
 // submit starts an attempt without waiting for it.
 func (t *transport) submit(r *request) {
 	t.mu.Lock()

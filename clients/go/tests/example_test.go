@@ -15,20 +15,127 @@ func Example() {
 	ctx := context.Background()
 	client := redis.NewClient(&redis.Options{Addr: address})
 	defer client.Close()
-
 	locks := redislock.New(client)
+
 	lock, err := locks.Acquire(ctx, "order:17")
 	if err != nil {
 		panic(err)
 	}
 	defer lock.Release(ctx)
+	fmt.Println("held:", lock.Held())
+	// Output: held: true
+}
 
-	// Nobody else works on this order now. And if the lock is lost meanwhile, the server refuses the write,
-	// because it comes with the token of an earlier holder.
-	err = client.Do(lock.Context(), "LOCK.GUARD", "order:17", lock.Token(),
-		"SET", "order:17:state", "shipped").Err()
-	fmt.Println(err)
-	// Output: <nil>
+func ship(ctx context.Context, token int64) error {
+	fmt.Println("shipped with a token:", token > 0)
+	return ctx.Err()
+}
+
+func writeReport(ctx context.Context) error {
+	fmt.Println("report")
+	return ctx.Err()
+}
+
+func watchdog(ctx context.Context, locks *redislock.Locks) error {
+	return locks.Run(ctx, "order:17", func(ctx context.Context, lock *redislock.Lock) error {
+		return ship(ctx, lock.Token())
+	}, redislock.Wait(5*time.Second))
+}
+
+func fixedLease(ctx context.Context, locks *redislock.Locks) error {
+	lock, ok, err := locks.TryAcquire(ctx, "report", redislock.Fixed(), redislock.TTL(time.Minute))
+	if !ok {
+		return err // nil if the lock is busy
+	}
+	defer lock.Release(ctx)
+	if err := lock.Extend(ctx, 2*time.Minute); err != nil {
+		return err
+	}
+	return writeReport(lock.Context())
+}
+
+func reentrant(ctx context.Context, locks *redislock.Locks) error {
+	return locks.Run(ctx, "order:17", func(ctx context.Context, outer *redislock.Lock) error {
+		inner, err := outer.Reenter()
+		if err != nil {
+			return err
+		}
+		defer inner.Release(ctx)
+		return ship(inner.Context(), inner.Token())
+	})
+}
+
+func redlock(ctx context.Context, first, second string) error {
+	locks := redislock.NewQuorum(&redis.Options{Addr: first}, &redis.Options{Addr: second})
+	defer locks.Close()
+	lock, err := locks.Acquire(ctx, "order:17")
+	if err != nil {
+		return err
+	}
+	defer lock.Release(ctx)
+	return ship(lock.Context(), lock.Token())
+}
+
+func scheduledJob(ctx context.Context, locks *redislock.Locks) error {
+	lock, ok, err := locks.TryAcquire(ctx, "nightly", redislock.TTL(time.Minute), redislock.HoldAtLeast(time.Minute))
+	if !ok {
+		return err
+	}
+	defer lock.Release(ctx)
+	return writeReport(lock.Context())
+}
+
+func guardedWrite(ctx context.Context, locks *redislock.Locks) error {
+	return locks.Run(ctx, "{item:7}", func(ctx context.Context, lock *redislock.Lock) error {
+		return lock.Guard(ctx, "DECRBY", []string{"{item:7}:stock"}, 1).Err()
+	})
+}
+
+func passOn(ctx context.Context, locks *redislock.Locks, lock *redislock.Lock) error {
+	handle, err := lock.Export(ctx)
+	if err != nil {
+		return err
+	}
+	// In the worker:
+	resumed, err := locks.Resume(ctx, handle)
+	if err != nil {
+		return err
+	}
+	return resumed.Release(ctx)
+}
+
+func forceRelease(ctx context.Context, locks *redislock.Locks) error {
+	info, err := locks.Inspect(ctx, "nightly")
+	if err == nil && info.Locked {
+		_, err = locks.ForceRelease(ctx, info.Holders[0])
+	}
+	return err
+}
+
+func ExampleLocks() {
+	ctx := context.Background()
+	client := redis.NewClient(&redis.Options{Addr: address})
+	defer client.Close()
+	locks := redislock.New(client)
+	client.Set(ctx, "{item:7}:stock", 5, 0)
+	fmt.Println(errors.Join(
+		watchdog(ctx, locks),
+		fixedLease(ctx, locks),
+		reentrant(ctx, locks),
+		scheduledJob(ctx, locks),
+		scheduledJob(ctx, locks),
+		forceRelease(ctx, locks),
+		guardedWrite(ctx, locks),
+		locks.Run(ctx, "video:9", func(_ context.Context, lock *redislock.Lock) error { return passOn(ctx, locks, lock) }),
+	))
+	fmt.Println(client.Get(ctx, "{item:7}:stock").Val(), client.Exists(ctx, "order:17", "report", "nightly", "video:9").Val())
+	// Output:
+	// shipped with a token: true
+	// report
+	// shipped with a token: true
+	// report
+	// <nil>
+	// 4 0
 }
 
 func ExampleWait() {

@@ -104,10 +104,11 @@ func TestNothingIsLeftRunning(t *testing.T) {
 func TestBadInput(t *testing.T) {
 	locks := redislock.New(newClient(t))
 	for name, option := range map[string]redislock.Option{
-		"TTL":   redislock.TTL(time.Microsecond),
-		"Wait":  redislock.Wait(-1),
-		"Keep":  redislock.Keep(0),
-		"owner": redislock.Owner(""),
+		"TTL":         redislock.TTL(time.Microsecond),
+		"Wait":        redislock.Wait(-1),
+		"Keep":        redislock.Keep(0),
+		"HoldAtLeast": redislock.HoldAtLeast(5),
+		"owner":       redislock.Owner(""),
 	} {
 		_, err := locks.Acquire(t.Context(), "k", option)
 		if err == nil || !strings.Contains(err.Error(), name+" must ") {
@@ -139,7 +140,11 @@ func TestReadmeShowsTheExamples(t *testing.T) {
 	}
 	unindented := strings.ReplaceAll(string(examples), "\n\t", "\n")
 	for _, block := range blocks {
-		if !strings.Contains(unindented, string(block[1])) {
+		code := strings.ReplaceAll(string(block[1]), `"localhost:6379"`, "address")
+		if _, body, ok := strings.Cut(code, "func main() {"); ok {
+			code = strings.ReplaceAll(strings.TrimSuffix(body, "}\n"), "\n\t", "\n")
+		}
+		if !strings.Contains(unindented, code) {
 			t.Errorf("no example has this:\n%s", block[1])
 		}
 	}

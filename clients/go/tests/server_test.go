@@ -17,6 +17,8 @@ import (
 // address is that of a Redis server with the module, for all tests.
 var address string
 
+var module = cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so")
+
 func TestMain(m *testing.M) {
 	address = freeAddress()
 	server := startServer(address)
@@ -26,12 +28,12 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func startServer(address string) *exec.Cmd {
+func startServer(address string, settings ...string) *exec.Cmd {
 	_, port, _ := net.SplitHostPort(address)
 	servers := cmp.Or(os.Getenv("REDIS_LOCK_SERVERS"), "../../../.servers")
-	module := cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so")
 	server := exec.Command(servers+"/default/server",
 		"--port", port, "--bind", "127.0.0.1", "--save", "", "--loadmodule", module)
+	server.Args = append(server.Args, settings...)
 	output, err := server.StdoutPipe()
 	if err == nil {
 		err = server.Start()

@@ -217,7 +217,10 @@ impl<'a> Acquisition<'a> {
                 return Err(slow_link());
             }
             let release = self.holder.release(grant.token);
-            self.transport.retry(&self.holder.key, &release).await?;
+            self.session
+                .route()
+                .give_up(&self.holder.key, &release)
+                .await?;
             self.start_over().await;
         }
         Ok(None)
@@ -254,13 +257,13 @@ impl Drop for Acquisition<'_> {
         if !self.is_pending {
             return;
         }
-        let (transport, holder) = (self.transport.clone(), self.holder.clone());
+        let (route, holder) = (self.session.route(), self.holder.clone());
         let withdrawal = holder.acquire(&self.id, self.mode, Queue::Leave);
         let limit = self.keep.saturating_add(holder.policy.ttl);
         self.session.clean_up(&self.runtime, limit, async move {
-            let reply = transport.retry(&holder.key, &withdrawal).await;
+            let reply = route.give_up(&holder.key, &withdrawal).await;
             if let Ok(Reply::Granted(token)) = decode_acquire(reply) {
-                let _ = transport.retry(&holder.key, &holder.release(token)).await;
+                let _ = route.give_up(&holder.key, &holder.release(token)).await;
             }
         });
     }

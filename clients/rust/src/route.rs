@@ -7,8 +7,8 @@ use redis::{Cmd, RedisResult, Value, cmd};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, Backoff, GRACE, MIN_QUORUM_TIMEOUT, decode_held, is_transient, milliseconds,
-    no_reply,
+    ATTEMPT_TIMEOUT, Backoff, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, decode_held, is_transient,
+    milliseconds, no_reply,
 };
 use crate::quorum::{Coordinators, Reservation};
 use crate::transport::{Lane, Permit, Transport};
@@ -110,6 +110,14 @@ impl Route {
         };
         let outcome = timeout(limit, attempts).await;
         outcome.unwrap_or_else(|_| Err(cause.unwrap_or_else(no_reply)))
+    }
+
+    /// Repeats a release or a withdrawal for as long as the caller waits.
+    pub(crate) async fn give_up(&self, key: &str, command: &Cmd) -> RedisResult<Value> {
+        Ok(self
+            .retry(key, Lane::Release, MAX_TIME, || command.clone())
+            .await?
+            .reply)
     }
 
     pub(crate) fn renew(&self, key: &str, owner: &str, token: u64, length: Duration) -> Cmd {

@@ -8,12 +8,11 @@ use std::sync::{Arc, Mutex};
 use redis::{Cmd, RedisError, RedisResult, Value};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::connection::Adapter;
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, Backoff, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, is_transient,
-    needs_lookup,
+    ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, needs_lookup,
 };
 use crate::sync::{locked, within};
 
@@ -119,18 +118,6 @@ impl Transport {
                     self.moved.notify_waiters();
                 }
                 reply
-            }
-        }
-    }
-
-    /// Repeats a release or a withdrawal after transient errors.
-    pub(crate) async fn retry(self: &Arc<Self>, key: &str, command: &Cmd) -> RedisResult<Value> {
-        let mut backoff = Backoff::default();
-        loop {
-            let permit = self.admit(key, Lane::Release).await;
-            match self.send(permit, command).await {
-                Err(error) if is_transient(&error) => sleep(backoff.next()).await,
-                reply => return reply,
             }
         }
     }

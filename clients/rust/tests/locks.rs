@@ -11,9 +11,18 @@ use server::{Server, wait_until};
 
 type Outcome = Result<(), Box<dyn StdError>>;
 
+/// The timeouts of redis-rs are too short for a loaded machine.
+fn patient() -> redis::AsyncConnectionConfig {
+    redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None)
+}
+
 async fn connect(server: &Server) -> redis::RedisResult<Locks> {
     let client = redis::Client::open(server.url())?;
-    let connection = client.get_multiplexed_async_connection().await?;
+    let connection = client
+        .get_multiplexed_async_connection_with_config(&patient())
+        .await?;
     Ok(Locks::new(client, connection))
 }
 
@@ -113,7 +122,7 @@ async fn ship(order: u64, token: u64) {
 async fn write_report() {}
 
 #[tokio::test]
-async fn the_code_of_the_readme_works() -> Outcome {
+async fn readme_first_program() -> Outcome {
     let server = Server::start();
 
     let client = redis::Client::open(server.url())?;
@@ -121,31 +130,166 @@ async fn the_code_of_the_readme_works() -> Outcome {
     let locks = Locks::new(client, connection);
 
     let lock = Lock::new("order:17").acquire(&locks).await?;
-    ship(17, lock.token()).await;
+    println!("held with token {}", lock.token());
     lock.release().await?;
+    Ok(())
+}
 
-    let report = Lock::new("report")
-        .ttl(Duration::from_secs(10))
-        .wait(Duration::from_secs(5));
-    match report.acquire(&locks).await {
-        Ok(_lock) => write_report().await,
-        Err(Error::Busy) => println!("somebody else writes it"),
-        Err(error) => return Err(error.into()),
-    }
+#[tokio::test]
+async fn readme_locks_on_a_server() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
 
     let lock = Lock::new("order:17").acquire(&locks).await?;
     tokio::select! {
         () = ship(17, lock.token()) => lock.release().await?,
         () = lock.lost() => println!("stopped"),
     }
+
+    let report = Lock::new("report").ttl(Duration::from_secs(60)).fixed();
+    if let Some(lock) = report.try_acquire(&locks).await? {
+        lock.extend(Duration::from_secs(120)).await?;
+        write_report().await;
+        lock.release().await?;
+    }
+
+    let outer = Lock::new("account:4").acquire(&locks).await?;
+    let inner = outer.reenter()?;
+    inner.release().await?;
+    assert!(outer.is_held());
+    outer.release().await?;
+
+    let lock = Lock::new("video:9").acquire(&locks).await?;
+    let handle: String = lock.export().await?;
+    // In the worker:
+    locks.resume(&handle).await?.release().await?;
+
+    assert!(
+        server
+            .call::<String>(&["INFO", "lock"])
+            .contains("lock_grants:4\r")
+    );
+    assert_eq!(server.call::<u64>(&["DBSIZE"]), 0);
     Ok(())
 }
 
-/// Each piece of its code is above, line by line, but for what it imports.
+#[tokio::test]
+async fn readme_redlock() -> Outcome {
+    let server = Server::quorum();
+    // The first is down.
+    let (first_coordinator, second_coordinator) = (server.missing_socket(), server.url());
+
+    let locks = Locks::quorum([
+        redis::Client::open(first_coordinator)?,
+        redis::Client::open(second_coordinator)?,
+    ]);
+    let lock = Lock::new("order:17").acquire(&locks).await?;
+    ship(17, lock.token()).await;
+    lock.release().await?;
+
+    assert!(!locks.inspect("order:17").await?.is_locked());
+    Ok(())
+}
+
+#[tokio::test]
+async fn readme_job_and_force_release() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+
+    let minute = Duration::from_secs(60);
+    let job = Lock::new("nightly").ttl(minute).hold_at_least(minute);
+    if let Some(lock) = job.try_acquire(&locks).await? {
+        write_report().await;
+        lock.release().await?;
+    }
+    assert!(job.try_acquire(&locks).await?.is_none());
+
+    for holder in locks.inspect("nightly").await?.holders {
+        println!("{:?} holds it for {:?}", holder.owner, holder.ttl);
+        locks.force_release(&holder).await?;
+    }
+
+    assert!(
+        server
+            .call::<String>(&["INFO", "lock"])
+            .contains("lock_grants:1\r")
+    );
+    assert_eq!(server.call::<u64>(&["DBSIZE"]), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn readme_guarded_write() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+
+    server.call::<()>(&["SET", "{item:7}:stock", "5"]);
+    let sell = redis::Cmd::decr("{item:7}:stock", 1);
+    let left: i64 = Lock::new("{item:7}")
+        .run(&locks, async |lock| lock.guarded(&sell).await)
+        .await?;
+    assert_eq!(left, 4);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_guard_releases_in_any_order() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+
+    let lock = Lock::new("k");
+    let outer = lock.acquire(&locks).await?;
+    let inner = outer.reenter()?;
+    drop(outer);
+    assert!(matches!(
+        inner.extend(Duration::MAX).await,
+        Err(Error::Invalid(_))
+    ));
+    let end = inner.expires_at();
+    inner.extend(Duration::from_secs(600)).await?;
+    assert!(inner.expires_at() > end);
+    assert!(lock.try_acquire(&locks).await?.is_none());
+    inner.release().await?;
+
+    assert!(
+        server
+            .call::<String>(&["INFO", "lock"])
+            .contains("lock_grants:1\r")
+    );
+    assert_eq!(server.call::<u64>(&["DBSIZE"]), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn inspection_reads_resp3_and_any_owner() -> Outcome {
+    let server = Server::start();
+    let client = redis::Client::open(server.url() + "?protocol=resp3")?;
+    let mut connection = client
+        .get_multiplexed_async_connection_with_config(&patient())
+        .await?;
+    let locks = Locks::new(client, connection.clone());
+
+    let owner = &b"\xff"[..];
+    redis::Cmd::set("k", owner)
+        .exec_async(&mut connection)
+        .await?;
+    let holder = &locks.inspect("k").await?.holders[0];
+    assert_eq!((holder.token, holder.ttl), (None, None));
+    assert!(locks.force_release(holder).await?);
+    assert!(!locks.inspect("k").await?.is_locked());
+    Ok(())
+}
+
+/// Each piece of its code is above, line by line, but for its imports and the head of `main`.
 #[test]
 fn the_code_of_the_readme_is_tested() {
     let lines = |code: &str| -> String {
-        let is_relevant = |line: &&str| !line.is_empty() && !line.starts_with("use ");
+        let is_relevant = |line: &&str| {
+            !line.is_empty()
+                && !["use ", "#[tokio::main", "async fn main"]
+                    .iter()
+                    .any(|start| line.starts_with(start))
+        };
         code.lines()
             .map(str::trim)
             .filter(is_relevant)
@@ -158,7 +302,7 @@ fn the_code_of_the_readme_is_tested() {
         .skip(1)
         .filter_map(|rest| rest.split("```").next())
         .collect();
-    assert_eq!(pieces.len(), 3);
+    assert_eq!(pieces.len(), 9);
     for piece in pieces {
         assert!(
             lines(include_str!("locks.rs")).contains(&lines(piece)),

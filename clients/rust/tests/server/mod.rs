@@ -25,6 +25,10 @@ fn path(variable: &str, default: &str) -> PathBuf {
     path.canonicalize().expect(variable)
 }
 
+fn module() -> PathBuf {
+    path("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so")
+}
+
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0")
         .and_then(|probe| probe.local_addr())
@@ -49,6 +53,24 @@ impl Server {
         server
     }
 
+    /// A coordinator that is its own only node.
+    pub(crate) fn quorum() -> Self {
+        let coordinator = module().with_file_name("libredis_quorum.so");
+        let server = Self::with_module(&format!(
+            "loadmodule \"{}\"\nlock.quorum-max-ttl 60000\nquorum.node-timeout 1500",
+            coordinator.display()
+        ));
+        server.call::<()>(&["LOCK.QUIET", "END"]);
+        let address = format!("127.0.0.1:{}", server.port);
+        server.call::<()>(&["CONFIG", "SET", "quorum.nodes", &address]);
+        server
+    }
+
+    /// A URL at which nothing listens.
+    pub(crate) fn missing_socket(&self) -> String {
+        format!("unix://{}/missing", self.folder.display())
+    }
+
     /// A sentinel that knows this server as "main".
     pub(crate) fn sentinel(&self) -> Self {
         let settings = format!("sentinel monitor main 127.0.0.1 {} 1", self.port);
@@ -56,7 +78,7 @@ impl Server {
     }
 
     fn with_module(settings: &str) -> Self {
-        let module = path("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so");
+        let module = module();
         let module = module.to_str().expect("a path in UTF-8");
         Self::launch(settings, &["--save", "", "--loadmodule", module])
     }
