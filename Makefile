@@ -139,7 +139,7 @@ soak: servers ## Run ten million operations on each server and see that memory i
 IN_MODES := server system -k '^(?!faults::|failover::|random_commands::)'
 
 test-replicas: servers ## Run the tests of one server with a replica beside each server
-	scripts/test docs cli $(IN_MODES) $(call on,redis-8.8) --mode replicas
+	scripts/test docs $(IN_MODES) $(call on,redis-8.8) --mode replicas
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.

@@ -17,7 +17,8 @@ description: |-
   The module is installed in /usr/lib/redis/modules and no server loads it by
   itself: a loadmodule line in the configuration of the server does.
   .
-  The package also has redis-lock-top, a terminal view of the locks of a server.
+  The package also has the redis-lock command, which runs jobs under a lock,
+  shows and frees locks, and carries out planned failovers.
 contents:
   - src: ${TREE}
     dst: /

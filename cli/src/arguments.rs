@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::{connect, doctor, failover, list, release, show, top};
+use crate::{connect, doctor, failover, list, release, run, show, top};
 use clap::{Parser, Subcommand};
 
 const ENVIRONMENT: &str = "Without a URL, the server is REDIS_URL, or redis://127.0.0.1:6379.
@@ -18,6 +18,8 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    /// Run a command while holding a lock
+    Run(run::Options),
     /// List the locks that are held
     List(list::Options),
     /// Show who holds a lock, who waits for it, and its slow log

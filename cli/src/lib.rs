@@ -12,6 +12,7 @@ mod list;
 mod output;
 mod release;
 mod reply;
+mod run;
 mod show;
 mod text;
 mod top;
@@ -31,6 +32,9 @@ pub fn main() -> ExitCode {
     let program = PathBuf::from(env::args_os().next().unwrap_or_default());
     if program.ends_with("redis-lock-top") {
         return top_main();
+    }
+    if program.ends_with(run::guard::NAME) {
+        return run::guard::main();
     }
     ExitCode::from(match Arguments::try_parse() {
         Ok(arguments) => {
@@ -68,6 +72,7 @@ fn execute(command: Command, mut connection: connect::Options) -> Result<u8> {
     }
     let target = connection.target()?;
     match command {
+        Command::Run(options) => run::run(&target, &options),
         Command::List(options) => list::run(target, &options),
         Command::Show(options) => show::run(&target, &options),
         Command::Release(options) => release::run(&target, &options),

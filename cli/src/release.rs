@@ -9,6 +9,7 @@ use clap::Args;
 use redis::cmd;
 use serde_json::json;
 use std::ffi::OsString;
+use std::hash::{BuildHasher, RandomState};
 use std::os::unix::ffi::OsStrExt;
 
 #[derive(Args)]
@@ -52,10 +53,15 @@ fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<Str
     let Some((owner, holds)) = find_grant(server, key, token)? else {
         return Ok(None);
     };
-    let mut request = cmd("LOCK.RELEASE");
-    request.arg(key).arg(&owner).arg("TOKEN").arg(token);
     let mut is_released = false;
-    for _ in 0..holds {
+    let random = RandomState::new();
+    for hold in 0..holds {
+        // The id keeps the server from taking this release and the holder's own for copies.
+        let mut request = cmd("LOCK.RELEASE");
+        request
+            .arg(key)
+            .arg(&owner)
+            .arg(("TOKEN", token, "REQID", random.hash_one(hold)));
         is_released |= number(&cluster::route(server, &request)?) == Some(1);
     }
     let owner = escape(&owner);

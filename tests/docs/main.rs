@@ -29,7 +29,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use testkit::cli::runs_once;
+use testkit::cli::{self, runs_once};
 use testkit::commands::COMMANDS;
 use testkit::{
     Flavour, Raw, Reply, Server, Words, address, is_deprecated, module_path, on_every_server, root,
@@ -495,6 +495,14 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let rule = format!("{target}: ");
             let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
             exists(makefile.lines().any(is_rule), target)
+        }
+        // `cli/tests/cli/page.rs` runs those of docs/cli.md.
+        ["redis-lock", subcommand, ..] => {
+            let help = cli::command("redis-lock")
+                .args([subcommand, "--help"])
+                .output()
+                .unwrap();
+            exists(help.status.success(), subcommand)
         }
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),

@@ -7,10 +7,12 @@ use crate::failure::{Failure, Result};
 use crate::reply::{error, text_field};
 use std::time::Duration;
 
+const COORDINATED: &str = "COORDINATED";
 const PING_PERIOD: &str = "repl-ping-replica-period";
 
 pub(super) fn promote(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
-    // Sentinel may choose any of them.
+    // There must be a candidate before writes are paused, and Sentinel may choose any of them.
+    shard.choose(None)?;
     shard
         .replicas
         .iter()
@@ -20,6 +22,7 @@ pub(super) fn promote(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<
         return promote_while_paused(shard, sentinel);
     }
     wait_for("Sentinel to demote the primary", shard.timeout, || {
+        sentinel.ensure_started(Some(COORDINATED))?;
         let info = shard.old.info()?;
         Ok(info.primary().filter(|_| !info.is_failing_over()))
     })
@@ -61,7 +64,6 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Ad
         timeout,
         ..
     } = shard;
-    let before = sentinel.primary()?;
     // The pause outlasts both waits, and ends by itself if this program is killed.
     old.call((
         "CLIENT",
@@ -78,11 +80,13 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Ad
         }
         Ok(Some(()))
     })?;
-    sentinel.start()?;
     let new = wait_for(
         "Sentinel to promote a replica, which it may still do",
         *timeout,
-        || Ok(Some(sentinel.primary()?).filter(|primary| *primary != before)),
+        || {
+            sentinel.ensure_started(None)?;
+            sentinel.successor()
+        },
     )?;
     // A second REPLICAOF would discard the proof.
     if old.info()?.is_primary() {
@@ -95,47 +99,69 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Ad
 pub(super) struct Sentinel<'a> {
     server: Server,
     service: &'a str,
+    /// The primary that is to be replaced.
+    old: Address,
 }
 
 impl<'a> Sentinel<'a> {
     pub(super) fn connect(target: &Target, service: &'a str) -> Result<Self> {
-        let server = Server::new(target.connect_to_sentinel()?.node);
-        Ok(Self { server, service })
+        let mut server = Server::new(target.connect_to_sentinel()?.node);
+        let old = primary(&mut server, service)?;
+        let mut sentinel = Self {
+            server,
+            service,
+            old,
+        };
+        if sentinel.is_failing_over()? {
+            return Err(Failure::failed(
+                "Sentinel is already carrying out a failover",
+            ));
+        }
+        Ok(sentinel)
     }
 
     /// Returns false if the Sentinel does not know the option, which Valkey has from 9.0 on.
     fn start_coordinated(&mut self) -> Result<bool> {
         let reply = self
             .server
-            .send(("SENTINEL", "FAILOVER", self.service, "COORDINATED"))?;
+            .send(("SENTINEL", "FAILOVER", self.service, COORDINATED))?;
         match error(&reply) {
             None => Ok(true),
+            Some(refusal) if refusal.starts_with("NOGOOD") => Ok(true),
             Some(refusal) if refusal.starts_with("ERR") => Ok(false),
             Some(refusal) => Err(Failure::failed(refusal).context(&self.server.node)),
         }
     }
 
-    fn start(&mut self) -> Result<()> {
-        self.server
-            .call(("SENTINEL", "FAILOVER", self.service))
-            .map(drop)
-            .map_err(Failure::failed)
+    /// Sentinel refuses a failover, or gives it up, while its news of the replicas is a little stale.
+    fn ensure_started(&mut self, option: Option<&str>) -> Result<()> {
+        // In this order, a failover that ends between the two requests is not repeated.
+        if !self.is_failing_over()? && self.successor()?.is_none() {
+            self.server
+                .call(("SENTINEL", "FAILOVER", self.service, option))?;
+        }
+        Ok(())
     }
 
-    fn primary(&mut self) -> Result<Address> {
-        let reply = self
-            .server
-            .call(("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.service))?;
-        Address::from_reply(&reply).ok_or_else(|| Failure::failed("the Sentinel names no primary"))
+    fn is_failing_over(&mut self) -> Result<bool> {
+        let state = self.server.call(("SENTINEL", "MASTER", self.service))?;
+        Ok(text_field(&state, "flags").is_some_and(|flags| flags.contains("failover_in_progress")))
+    }
+
+    fn successor(&mut self) -> Result<Option<Address>> {
+        Ok(Some(primary(&mut self.server, self.service)?).filter(|primary| *primary != self.old))
     }
 
     /// Waits until the Sentinel has reconfigured the replicas, and would accept another failover.
     pub(super) fn await_end(&mut self, new: &Address, timeout: Duration) -> Result<()> {
         wait_for("Sentinel to finish the failover", timeout, || {
-            let state = self.server.call(("SENTINEL", "MASTER", self.service))?;
-            let flags = text_field(&state, "flags").unwrap_or_default();
-            let has_ended = !flags.contains("failover_in_progress");
-            Ok((has_ended && is_same(&self.primary()?, new)).then_some(()))
+            let agrees = self.successor()?.is_some_and(|named| is_same(&named, new));
+            Ok((agrees && !self.is_failing_over()?).then_some(()))
         })
     }
+}
+
+fn primary(sentinel: &mut Server, service: &str) -> Result<Address> {
+    let reply = sentinel.call(("SENTINEL", "GET-MASTER-ADDR-BY-NAME", service))?;
+    Address::from_reply(&reply).ok_or_else(|| Failure::failed("the Sentinel names no primary"))
 }

@@ -163,10 +163,10 @@ impl View {
         .areas(frame.area());
         match (&self.page, &self.snapshot) {
             (Page::Details(key), Some(snapshot)) => {
-                self.draw_text(frame, middle, &describe(snapshot, key))
+                self.draw_text(frame, middle, &describe(snapshot, key));
             }
             (Page::SlowLog, Some(snapshot)) => {
-                self.draw_text(frame, middle, &snapshot.slowlog.lines())
+                self.draw_text(frame, middle, &snapshot.slowlog.lines());
             }
             _ => self.draw_table(frame, middle),
         }

@@ -1,16 +1,65 @@
-//! `redis-lock failover`. The tests of the runbooks run it under load, in every layout.
+//! `redis-lock failover`, and its refusals. The tests of the runbooks run it under load, in every layout.
 
-use crate::support::{Expect, redis_lock};
-use testkit::{Server, address, on_every_server, wait_until};
+use crate::support::{Expect, add_documented_user, login, redis_lock};
+use std::fs;
+use testkit::{Flavour, Server, address, on_servers, wait_until};
 
-on_every_server! {
-    fn it_moves_the_primary(flavour) needs(replicaof, own_config) {
-        let old = Server::start(flavour);
-        let [new, other] = [(); 2].map(|()| Server::build(flavour).replica_of(&old).start());
-        redis_lock(&old, "failover --to").arg(address(&new)).succeeds();
-        for replica in [&old, &other] {
-            assert_eq!(replica.info_number("replication", "master_port"), u64::from(new.port()));
-            wait_until("the link", || replica.is_linked());
-        }
+/// A primary and two replicas, whose quiet time would outlast the test.
+fn protected(flavour: Flavour) -> [Server; 3] {
+    let build = || {
+        Server::build(flavour)
+            .config("lock.max-ttl", "600000")
+            .config("min-replicas-to-write", "1")
+    };
+    let primary = build().start();
+    let [one, other] = [(); 2].map(|()| build().replica_of(&primary).start());
+    wait_until("good replicas", || {
+        primary.info_number("replication", "min_slaves_good_slaves") == 2
+    });
+    assert_eq!(primary.call("LOCK.QUIET END"), "OK");
+    let servers = [primary, one, other];
+    for server in &servers {
+        add_documented_user(server, "maintainer");
+    }
+    servers
+}
+
+/// The `replicaof` line in the configuration file.
+fn saved_primary(server: &Server) -> Option<u16> {
+    let file = fs::read_to_string(server.dir().join("server.conf")).unwrap();
+    file.lines()
+        .find_map(|line| line.strip_prefix("replicaof 127.0.0.1 ")?.parse().ok())
+}
+
+on_servers! {
+    [redis_7_0, valkey_9_1]
+
+    fn without_a_proof_the_quiet_time_stays_and_the_roles_are_saved(flavour) needs(replicaof, own_config) {
+        let [old, new, _other] = protected(flavour);
+        old.call("ACL SETUSER maintainer -lock.quiet");
+        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).fails(75, "stays quiet");
+        assert_eq!(saved_primary(&old), Some(new.port()));
+        redis_lock(&new, "failover").fails(1, "is quiet for another");
+    }
+
+    fn it_changes_nothing_without_a_fit_replica(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        redis_lock(&primary, "failover").fails(1, "has no replica");
+        let bare = Server::build(flavour).without_module().replica_of(&primary).start();
+        redis_lock(&primary, "failover").fails(1, "has not loaded");
+        redis_lock(&primary, "failover --to").arg(address(&primary)).fails(1, "is not a replica");
+        redis_lock(&bare, "failover").fails(1, &format!("its primary is {}", address(&primary)));
+        let mut sentinel = primary.raw();
+        sentinel.call("SUBSCRIBE __sentinel__:hello");
+        redis_lock(&primary, "failover").fails(64, "--sentinel");
+        assert_eq!(primary.call("SET a 1"), "OK");
+    }
+
+    fn a_failover_that_hangs_does_not_leave_writes_paused(flavour) needs(replicaof, own_config) {
+        let [old, new, _other] = protected(flavour);
+        old.call("CONFIG SET masteruser maintainer masterauth wrong");
+        redis_lock(&old, "failover --timeout 2s --to").arg(address(&new)).fails(1, "its log");
+        wait_until("writes on the old primary", || old.call("SET a 1") == "OK");
+        assert_eq!(new.info("replication")["role"], "slave");
     }
 }

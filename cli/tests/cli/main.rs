@@ -8,6 +8,14 @@
     clippy::indexing_slicing
 )]
 
+mod connecting;
 mod failover;
+mod inspecting;
+mod manual;
+#[cfg(target_os = "linux")]
+mod overlap;
+mod page;
+#[cfg(target_os = "linux")]
+mod run;
 mod support;
 mod top;

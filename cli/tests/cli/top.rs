@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::support::{EVIL, EVIL_SHOWN, Terminal, has_line};
 use testkit::cli::{command, url};
-use testkit::{Raw, Reply, Server, on_every_server};
+use testkit::{Raw, Reply, Server, on_every_server, on_servers};
 #[cfg(target_os = "linux")]
 use testkit::{certify, free_port, path};
 
@@ -294,6 +294,39 @@ on_every_server! {
         let server = Server::build(flavour).without_module().start();
         let text = printed(&server, &["--once"]);
         assert!(has_line(&text, &["unknown command", "LOCK.CONTENDED"]), "{text}");
+    }
+}
+
+on_servers! {
+    [redis_8_8]
+
+    fn once_scans_to_the_end(flavour) {
+        let server = Server::start(flavour);
+        let mut client = server.raw();
+        client.call(("EVAL", "for i = 1, 50000 do redis.call('SET', 'cache:' .. i, 1) end", 0));
+        client.pipeline((0..10).map(|number| format!("LOCK.ACQUIRE order:{number} alice 600000")));
+        let text = printed(&server, &["--once", "--match", "order:*"]);
+        assert_eq!(text.matches("alice").count(), 10, "{text}");
+        assert!(has_line(&text, &["held 10 ", "keys 50010"]), "{text}");
+    }
+
+    fn the_screen_shows_long_names_in_full_and_the_slow_log(flavour) {
+        let server = Server::build(flavour).config("lock.slowlog-hold-time", "0").start();
+        let (key, owner) = ("key:".repeat(100), "owner:".repeat(80));
+        server.call(("LOCK.ACQUIRE", key.as_str(), owner.as_str(), 600_000));
+        server.call(("LOCK.ACQUIRE", EVIL, "earlier", 600_000));
+        server.call(("LOCK.RELEASE", EVIL, "earlier"));
+        let terminal = Terminal::start(&["redis-lock", "top", "--url", &url(&server)]);
+        terminal.wait_for_line(&["key:key:", "exclusive"]);
+        terminal.press("Enter");
+        terminal.wait_until("the whole key and owner", |screen| {
+            let unwrapped = screen.replace('\n', "");
+            unwrapped.contains(&key) && unwrapped.contains(&owner)
+        });
+        terminal.press("s");
+        let entry = ["hold", EVIL_SHOWN, "earlier"];
+        terminal.wait_for_line(&entry);
+        assert!(has_line(&printed(&server, &["--once", "--slowlog"]), &entry));
     }
 }
 

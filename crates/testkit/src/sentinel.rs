@@ -77,7 +77,7 @@ impl Sentinels {
         self.0.iter().map(|sentinel| sentinel.port).collect()
     }
 
-    fn set(&self, setting: &str, ms: u32) {
+    pub fn set(&self, setting: &str, ms: u32) {
         for sentinel in &self.0 {
             let set = format!("SENTINEL SET locks {setting} {ms}");
             assert_eq!(sentinel.call(&set), "OK");

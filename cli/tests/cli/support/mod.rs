@@ -1,7 +1,9 @@
 //! What the tests of the subcommands share.
 
+mod job;
 mod terminal;
 
+pub(crate) use job::{Wrapper, wait_for_waiters};
 pub(crate) use terminal::{Terminal, has_line};
 
 use std::process::Command;

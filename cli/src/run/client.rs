@@ -1,0 +1,81 @@
+//! Connects the client package to the servers that the user named.
+
+use crate::connect::{Mode, Node, TIMEOUT, Target, cluster};
+use crate::failure::Result;
+use redis::aio::{MultiplexedConnection, PubSub};
+use redis::cluster::ClusterClient;
+use redis::{AsyncConnectionConfig, Client, RedisResult, cmd};
+use redis_lock_client::{Locks, Source};
+use std::io;
+use tokio::task::spawn_blocking;
+
+/// Blocks the runtime while it looks for the server. Nothing else runs yet.
+pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
+    if is_quorum {
+        // The package connects lazily, and would retry a wrong address for the whole wait.
+        target.connect_to_coordinator()?;
+        let coordinators: RedisResult<Vec<Client>> =
+            target.seeds.iter().map(Node::client).collect();
+        return Ok(Locks::quorum(coordinators?));
+    }
+    let server = target.connect()?;
+    let client = server.node.client()?;
+    if server.mode == Mode::Cluster {
+        let mut cluster = ClusterClient::builder([server.node.0]).connection_timeout(TIMEOUT);
+        if let Some(certificates) = &target.certificates {
+            cluster = cluster.certs(certificates.clone());
+        }
+        let locks = tokio::time::timeout(TIMEOUT * 2, Locks::cluster(cluster.build()?, client));
+        return Ok(locks
+            .await
+            .unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into()))?);
+    }
+    // The package limits the time of each request.
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(TIMEOUT))
+        .set_response_timeout(None);
+    let connection = client
+        .get_multiplexed_async_connection_with_config(&config)
+        .await?;
+    Ok(match target.service {
+        Some(_) => Locks::new(Sentinels(target.clone()), connection),
+        None => Locks::new(client, connection),
+    })
+}
+
+/// Fails if the server refuses to grant at all. The package's last request gives up its place, and
+/// gets nil also from a server that is quiet or out of memory; a plain request gets the reason.
+pub(super) fn ensure_granting(target: &Target, key: &str) -> Result<()> {
+    // If the lock has just been released, this holds it for a millisecond.
+    cluster::route(
+        &mut target.connect()?,
+        cmd("LOCK.ACQUIRE").arg((key, "redis-lock:probe", 1)),
+    )
+    .map(drop)
+}
+
+/// Asks the Sentinels again for each new connection, in the same way as for the first.
+struct Sentinels(Target);
+
+impl Sentinels {
+    async fn primary(&self) -> RedisResult<Client> {
+        let target = self.0.clone();
+        let found = spawn_blocking(move || target.connect())
+            .await
+            .map_err(io::Error::from)?;
+        found
+            .map_err(|failure| io::Error::other(failure.to_string()))?
+            .node
+            .client()
+    }
+}
+
+impl Source<MultiplexedConnection> for Sentinels {
+    async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
+        self.primary().await?.reconnect(broken).await
+    }
+
+    async fn pubsub(&self) -> RedisResult<PubSub> {
+        self.primary().await?.get_async_pubsub().await
+    }
+}

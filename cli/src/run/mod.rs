@@ -1,0 +1,176 @@
+//! `redis-lock run`: acquires a lock, runs a job under it, and releases it.
+
+mod client;
+pub(crate) mod guard;
+mod job;
+mod options;
+mod signals;
+mod supervisor;
+mod terminal;
+mod timing;
+
+pub(crate) use options::Options;
+
+use crate::connect::{TIMEOUT, Target};
+use crate::failure::{Failure, Result, report, status};
+use job::Job;
+use nix::sys::signal::Signal;
+use redis_lock_client::{Error, Lock, LockGuard, Locks};
+use signals::Signals;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use supervisor::Supervisor;
+use timing::Timing;
+use tokio::runtime;
+use tokio::time::{sleep, timeout_at};
+
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
+    let timing = options.timing()?;
+    let runtime = runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let outcome = runtime.block_on(async {
+        let start = Instant::now();
+        let locks = connect(target, options).await?;
+        let outcome = run_locked(target, &locks, options, timing, start).await;
+        // Gives up the place in the queue, or the lock, after an early return.
+        locks.close().await;
+        outcome
+    });
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    outcome.map_err(|failure| failure.context(&options.key))
+}
+
+/// Retries only within `--wait`. Without a limit, a wrong address would hang for ever.
+async fn connect(target: &Target, options: &Options) -> Result<Locks> {
+    let deadline = Instant::now() + options.wait().unwrap_or_default();
+    loop {
+        match client::connect(target, options.quorum).await {
+            Err(failure) if failure.status == status::UNREACHABLE && Instant::now() < deadline => {
+                sleep(RECONNECT_INTERVAL).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn run_locked(
+    target: &Target,
+    locks: &Locks,
+    options: &Options,
+    timing: Timing,
+    start: Instant,
+) -> Result<u8> {
+    let mut signals = Signals::default();
+    signals.listen(&signals::TERMINATING)?;
+    signals.listen(&signals::USER)?;
+    let outcome = tokio::select! {
+        biased;
+        signal = signals.next() => return Ok(signals::exit_status(signal as i32)),
+        outcome = acquire(locks, options.lock(start.elapsed()), timing) => outcome,
+    };
+    let (lock, lease_end) = match outcome {
+        Ok(grant) => grant,
+        Err(Error::Busy) => return busy(target, options),
+        Err(error) => return Err(failure(error, options)),
+    };
+    if options.verbose {
+        let (key, token) = (&options.key, lock.token());
+        report(format!(
+            "{key}: acquired after {:.1?}, with token {token}",
+            start.elapsed()
+        ));
+    }
+
+    signals.listen(&[Signal::SIGCHLD, Signal::SIGWINCH])?;
+    let job = Job::start(command(options, &lock)?, timing.kill_at(lease_end))?;
+    let status = Supervisor::new(job, &lock, timing)
+        .run(&mut signals)
+        .await?;
+    release(lock, options, timing).await?;
+    Ok(status)
+}
+
+/// Returns the lock and the end of its lease, once that leaves time to stop a job. A grant from the
+/// queue is shorter than the ttl until the package has claimed it.
+async fn acquire(
+    locks: &Locks,
+    lock: Lock,
+    timing: Timing,
+) -> std::result::Result<(LockGuard, Instant), Error> {
+    let lock = lock.acquire(locks).await?;
+    loop {
+        let end = lock.expires_at().ok_or(Error::Lost)?;
+        if Instant::now() + timing.margin * 2 < timing.term_at(end) {
+            return Ok((lock, end));
+        }
+        sleep(CLAIM_POLL_INTERVAL).await;
+    }
+}
+
+/// "Busy" tells cron that another machine runs the job, so an outage must not pass for it.
+fn busy(target: &Target, options: &Options) -> Result<u8> {
+    if !options.quorum {
+        client::ensure_granting(target, &options.key)?;
+    }
+    // Silent by default, since cron mails all output.
+    if options.verbose {
+        report(format!("{}: the lock is busy", options.key));
+    }
+    Ok(options.conflict_exit_code)
+}
+
+fn failure(error: Error, options: &Options) -> Failure {
+    match error {
+        Error::QueueFull(_) => Failure::new(options.conflict_exit_code, error),
+        Error::Lost => Failure::new(
+            status::UNREACHABLE,
+            "the grant expired before the job could start",
+        ),
+        Error::Redis(error) => error.into(),
+        _ => Failure::new(status::REFUSED, error),
+    }
+}
+
+fn command(options: &Options, lock: &LockGuard) -> Result<Command> {
+    let (program, arguments) = options
+        .command
+        .split_first()
+        .ok_or_else(|| Failure::usage("no command"))?;
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env("LOCK_KEY", &options.key)
+        .env("LOCK_OWNER", lock.owner())
+        .env("LOCK_TOKEN", lock.token().to_string());
+    Ok(command)
+}
+
+/// The job has ended within its lease, so only the server's word makes this a loss, not its silence.
+async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<()> {
+    let lost = || Failure::new(status::LOST, "the lock was lost while the job ran");
+    let end = lock.expires_at().ok_or_else(lost)?;
+    let deadline = timing.kill_at(end).min(Instant::now() + TIMEOUT);
+    let release = async {
+        // After an operator's release, a server takes ours for a copy and confirms it. A renewal tells.
+        if !options.quorum && matches!(lock.extend(options.lease()).await, Err(Error::Lost)) {
+            return Err(Error::Lost);
+        }
+        lock.release().await
+    };
+    let cause = match timeout_at(deadline.into(), release).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(Error::Lost)) => return Err(lost()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no reply in time".to_owned(),
+    };
+    let key = &options.key;
+    report(format!(
+        "{key}: the lock could not be released, and will expire: {cause}"
+    ));
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! The signals that the wrapper receives.
+
+use crate::failure::Result;
+use nix::sys::signal::{self, SigHandler, Signal};
+use std::future::poll_fn;
+use std::task::Poll;
+use tokio::signal::unix::{self, SignalKind};
+
+/// The signals that ask a job to end.
+pub(super) const TERMINATING: [Signal; 4] = [
+    Signal::SIGTERM,
+    Signal::SIGINT,
+    Signal::SIGHUP,
+    Signal::SIGQUIT,
+];
+
+/// The signals whose meaning is up to the job.
+pub(super) const USER: [Signal; 2] = [Signal::SIGUSR1, Signal::SIGUSR2];
+
+#[derive(Default)]
+pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    pub(super) fn listen(&mut self, signals: &[Signal]) -> Result<()> {
+        for &signal in signals {
+            // Under nohup, HUP stays ignored, and the job inherits that.
+            if signal == Signal::SIGHUP && ignore(signal)? {
+                continue;
+            }
+            self.0
+                .push((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            self.0
+                .iter_mut()
+                .find_map(|(signal, stream)| {
+                    stream.poll_recv(context).is_ready().then_some(*signal)
+                })
+                .map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+/// Ignores a signal, and returns whether it was ignored before.
+pub(super) fn ignore(signal: Signal) -> nix::Result<bool> {
+    // SAFETY: no handler is installed, and the previous one is never called.
+    let previous = unsafe { signal::signal(signal, SigHandler::SigIgn) }?;
+    Ok(matches!(previous, SigHandler::SigIgn))
+}
+
+pub(super) fn restore_default(signal: Signal) -> nix::Result<()> {
+    // SAFETY: no handler is installed, and the previous one is never called.
+    unsafe { signal::signal(signal, SigHandler::SigDfl) }.map(drop)
+}
+
+/// The exit status by which shells report a signal.
+pub(super) fn exit_status(signal: i32) -> u8 {
+    u8::try_from(128 + signal).unwrap_or(u8::MAX)
+}

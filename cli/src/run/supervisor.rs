@@ -1,0 +1,119 @@
+//! Keeps a job within its lease.
+
+use super::job::Job;
+use super::signals::{Signals, TERMINATING};
+use super::timing::Timing;
+use crate::failure::{Failure, Result, report, status};
+use nix::sys::signal::Signal;
+use redis_lock_client::LockGuard;
+use std::time::{Duration, Instant};
+use tokio::time::sleep_until;
+
+/// Nothing announces a renewal, or the end of a process that is not a child.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long after KILL the wrapper says that the job is still there.
+const SURVIVAL_WARNING: Duration = Duration::from_secs(5);
+
+pub(super) struct Supervisor<'a> {
+    job: Job,
+    lock: &'a LockGuard,
+    timing: Timing,
+    /// Whether a terminating signal was forwarded.
+    is_interrupted: bool,
+}
+
+impl<'a> Supervisor<'a> {
+    pub(super) fn new(job: Job, lock: &'a LockGuard, timing: Timing) -> Self {
+        Self {
+            job,
+            lock,
+            timing,
+            is_interrupted: false,
+        }
+    }
+
+    /// Returns the job's exit status, or why the lock was lost. The job has ended in either case.
+    pub(super) async fn run(mut self, signals: &mut Signals) -> Result<u8> {
+        loop {
+            let status = self.job.poll();
+            let term_at = match self.follow_lease() {
+                Ok(term_at) => term_at,
+                Err(cause) => {
+                    if status.is_none() {
+                        self.stop(signals).await;
+                    }
+                    return Err(Failure::new(
+                        status::LOST,
+                        format!("the lock was lost, and the job stopped: {cause}"),
+                    ));
+                }
+            };
+            if let Some(status) = status {
+                return Ok(status);
+            }
+            // The background processes of a shell ignore INT, and would keep the lock for ever.
+            if self.is_interrupted && self.job.has_command_ended() {
+                return Ok(self.stop(signals).await);
+            }
+            let lock = self.lock;
+            tokio::select! {
+                () = lock.lost() => {}
+                () = self.wait(signals, Some(term_at)) => {}
+            }
+        }
+    }
+
+    /// Moves the job's deadline along with the lease, and returns when TERM is due.
+    fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
+        const NOT_RENEWED: &str = "the lease could not be renewed in time";
+        let now = Instant::now();
+        // The guard has killed the job, even if a renewal has succeeded since.
+        if now >= self.job.deadline() {
+            return Err(NOT_RENEWED);
+        }
+        let end = self
+            .lock
+            .expires_at()
+            .ok_or("the server no longer has it")?;
+        self.job.set_deadline(self.timing.kill_at(end));
+        Some(self.timing.term_at(end))
+            .filter(|term_at| now < *term_at)
+            .ok_or(NOT_RENEWED)
+    }
+
+    /// Sends TERM, and KILL after the grace or at the job's deadline.
+    async fn stop(&mut self, signals: &mut Signals) -> u8 {
+        let kill_at = self.job.deadline().min(Instant::now() + self.timing.grace);
+        self.job.set_deadline(kill_at);
+        self.job.signal(Signal::SIGTERM);
+        let mut warn_at = Some(kill_at.max(Instant::now()) + SURVIVAL_WARNING);
+        loop {
+            if let Some(status) = self.job.poll() {
+                return status;
+            }
+            let now = Instant::now();
+            if now >= kill_at {
+                self.job.signal(Signal::SIGKILL);
+            }
+            if warn_at.take_if(|warn_at| now >= *warn_at).is_some() {
+                report("the job has survived KILL, and may be running without its lock");
+            }
+            self.wait(signals, (now < kill_at).then_some(kill_at)).await;
+        }
+    }
+
+    /// Waits until something may have changed, and forwards a signal.
+    async fn wait(&mut self, signals: &mut Signals, until: Option<Instant>) {
+        let next_poll = Instant::now() + POLL_INTERVAL.min(self.timing.margin);
+        let until = until.map_or(next_poll, |until| until.min(next_poll));
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            () = sleep_until(until.into()) => return,
+        };
+        if signal != Signal::SIGCHLD {
+            self.is_interrupted |= TERMINATING.contains(&signal);
+            self.job.signal(signal);
+        }
+    }
+}

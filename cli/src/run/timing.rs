@@ -1,0 +1,64 @@
+//! When a job whose lease is not renewed gets TERM and KILL.
+
+use crate::failure::{Failure, Result};
+use std::time::{Duration, Instant};
+
+const MIN_TTL: Duration = Duration::from_millis(100);
+const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+pub(super) struct Timing {
+    /// From TERM to KILL.
+    pub(super) grace: Duration,
+    /// From KILL to the end of the lease: for late timers, clock drift, and the job's exit.
+    pub(super) margin: Duration,
+}
+
+impl Timing {
+    pub(super) fn new(ttl: Duration, grace: Option<Duration>) -> Result<Self> {
+        if ttl < MIN_TTL {
+            return Err(Failure::usage("--ttl must be at least 100ms"));
+        }
+        let grace = grace.unwrap_or(MAX_DEFAULT_GRACE.min(ttl / 5));
+        // A renewal starts with two thirds of the lease left, and needs time before TERM is due.
+        if grace > ttl / 3 {
+            return Err(Failure::usage("--grace must be at most a third of --ttl"));
+        }
+        Ok(Self {
+            grace,
+            margin: ttl / 10,
+        })
+    }
+
+    pub(super) fn kill_at(self, lease_end: Instant) -> Instant {
+        before(lease_end, self.margin)
+    }
+
+    pub(super) fn term_at(self, lease_end: Instant) -> Instant {
+        before(lease_end, self.margin + self.grace)
+    }
+}
+
+fn before(end: Instant, duration: Duration) -> Instant {
+    end.checked_sub(duration).unwrap_or_else(Instant::now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn term_and_kill_fall_between_the_renewal_and_the_end_of_the_lease() {
+        let start = Instant::now();
+        for (ttl, grace, term, kill) in [
+            (30, None, 21, 27),
+            (30, Some(10), 17, 27),
+            (600, None, 530, 540),
+        ] {
+            let [ttl, term, kill] = [ttl, term, kill].map(Duration::from_secs);
+            let timing = Timing::new(ttl, grace.map(Duration::from_secs)).unwrap();
+            assert_eq!(timing.term_at(start + ttl), start + term);
+            assert_eq!(timing.kill_at(start + ttl), start + kill);
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! `list`, `show`, `release` and `doctor` on one server.
+
+use crate::support::{EVIL, EVIL_SHOWN, Expect, add_documented_user, has_line, login, redis_lock};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use testkit::{Server, address, on_servers};
+
+on_servers! {
+    [redis_7_0, redis_8_8]
+
+    fn show_names_the_holder_the_queue_and_who_made_them_wait(flavour) {
+        let server = Server::build(flavour).config("lock.slowlog-wait-time", "0").start();
+        add_documented_user(&server, "viewer");
+        let token = server.call(("LOCK.ACQUIRE", EVIL, EVIL, 600_000)).as_int();
+        server.call(("LOCK.ACQUIRE", EVIL, "bob", 600_000, "BLOCK", 1));
+        server.call("LOCK.ACQUIRE other alice 600000");
+        server.call("LOCK.ACQUIRE other dave 600000 BLOCK 1");
+        let mut waiter = server.raw();
+        waiter.send(("LOCK.ACQUIRE", EVIL, "carol", 600_000, "BLOCK", 0));
+        server.wait_for_blocked(1);
+
+        let mut show = redis_lock(&server, "show");
+        let text = show.arg(OsStr::from_bytes(EVIL)).envs(login("viewer")).succeeds();
+        assert!(has_line(&text, &[&token.to_string(), EVIL_SHOWN]), "{text}");
+        assert!(has_line(&text, &["exclusive", "carol"]), "{text}");
+        assert!(has_line(&text, &["timeout", EVIL_SHOWN, "bob", EVIL_SHOWN]), "{text}");
+        assert!(!text.contains("dave"), "{text}");
+        let json = show.arg("--json").json(0);
+        assert_eq!(json["holders"][0]["token"], token);
+        assert_eq!(json["queue"][0]["owner"], "carol");
+        assert_eq!(json["slowlog"]["entries"][0]["holder"], EVIL_SHOWN);
+
+        let text = redis_lock(&server, "list").envs(login("viewer")).succeeds();
+        assert!(has_line(&text, &[EVIL_SHOWN, EVIL_SHOWN, "1: carol"]), "{text}");
+        let json = redis_lock(&server, "list --match o* --json").json(0);
+        assert_eq!(json["locks"].as_array().unwrap().len(), 1);
+        assert!(has_line(&redis_lock(&server, "show none").succeeds(), &["mode", "free"]));
+        redis_lock(&server, "release --token 1").arg(OsStr::from_bytes(EVIL)).fails(1, EVIL_SHOWN);
+    }
+
+    fn release_frees_one_grant_and_no_other(flavour) {
+        let server = Server::start(flavour);
+        let release = |key: &str, token: i64| redis_lock(&server, &format!("release {key} --token {token} --json"));
+        let [token, ..] = [(); 3].map(|()| server.call(("LOCK.RACQUIRE", "a", EVIL, 600_000)).as_int());
+        assert_eq!(release("a", token).json(0)["owner"], EVIL_SHOWN);
+        assert_eq!(server.dbsize(), 0);
+        server.call(("LOCK.ACQUIRE", "a", EVIL, 600_000));
+        assert_eq!(release("a", token).json(1)["released"], false);
+        assert_eq!(server.dbsize(), 1);
+
+        // LOCK.INFO shows only the first 100 by default.
+        let shares = (100..250).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
+        let tokens = server.raw().pipeline(shares);
+        assert_eq!(release("b", tokens[149].as_int()).json(0)["owner"], "r249");
+        assert_eq!(*server.call("LOCK.INFO b").field("holders"), 149);
+    }
+
+    fn doctor_fails_when_it_finds_something(flavour) {
+        let server = Server::build(flavour).aof().config("tcp-keepalive", "5").start();
+        assert!(redis_lock(&server, "doctor").succeeds().contains("Nothing is wrong"));
+        server.call("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");
+        let (text, _) = redis_lock(&server, "doctor").exits(1);
+        assert!(has_line(&text, &[&address(&server), "noeviction"]), "{text}");
+        assert_eq!(redis_lock(&server, "doctor --json").json(1)["healthy"], false);
+    }
+
+    fn a_missing_right_does_not_pass_for_no_locks(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE order:17 alice 600000");
+        for missing in ["resetkeys", "-scan", "-lock.info"] {
+            add_documented_user(&server, "viewer");
+            server.call(("ACL", "SETUSER", "viewer", missing));
+            let text = redis_lock(&server, "top --once").envs(login("viewer")).succeeds();
+            assert!(text.contains("held ?") && text.contains("NOPERM"), "{text}");
+            redis_lock(&server, "list").envs(login("viewer")).fails(1, "NOPERM");
+            server.call("ACL DELUSER viewer");
+        }
+        add_documented_user(&server, "viewer");
+        server.call("ACL SETUSER viewer -lock.slowlog");
+        let text = redis_lock(&server, "show order:17").envs(login("viewer")).succeeds();
+        assert!(has_line(&text, &["slow log", "NOPERM"]), "{text}");
+        redis_lock(&server, "list --user viewer").fails(77, "authentication");
+    }
+}

@@ -1,0 +1,82 @@
+//! The manual page and the completions match the command line.
+
+use crate::support::Expect;
+use clap::CommandFactory;
+use clap_complete::{Generator, Shell};
+use redis_lock_cli::Arguments;
+use std::collections::BTreeSet;
+use std::{env, fs};
+use testkit::{cli, root};
+
+/// The long options that the section with this heading explains.
+fn explained<'p>(page: &'p str, heading: &str) -> BTreeSet<&'p str> {
+    let (_, rest) = page.split_once(&format!("\n{heading}\n")).expect(heading);
+    let section = rest.split("\n.S").next().unwrap();
+    let tags = section
+        .split(".TP\n")
+        .skip(1)
+        .filter_map(|item| item.lines().next());
+    tags.flat_map(|tag| tag.split([' ', '"']))
+        .filter_map(|word| word.strip_prefix("--"))
+        .collect()
+}
+
+fn options(command: &clap::Command) -> BTreeSet<&str> {
+    command
+        .get_arguments()
+        .filter_map(clap::Arg::get_long)
+        .collect()
+}
+
+#[test]
+fn the_manual_has_every_option_and_no_other() {
+    let page = fs::read_to_string(root().join("packaging/redis-lock.1"))
+        .unwrap()
+        .replace("\\-", "-");
+    let program = Arguments::command();
+    assert_eq!(explained(&page, ".SH OPTIONS"), options(&program));
+    for command in program.get_subcommands() {
+        assert_eq!(
+            explained(&page, &format!(".SS {command}")),
+            options(command)
+        );
+    }
+}
+
+/// They are on file because a build for another machine cannot run the program.
+#[test]
+fn the_completions_are_current() {
+    for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
+        let mut script = Vec::new();
+        clap_complete::generate(shell, &mut Arguments::command(), "redis-lock", &mut script);
+        // For bash, clap_complete spells a name with a hyphen in two ways, and no subcommand would match.
+        let script = String::from_utf8(script)
+            .unwrap()
+            .replace("redis__subcmd__lock", "redis__lock");
+        let file = root()
+            .join("packaging/completions")
+            .join(shell.file_name("redis-lock"));
+        if env::var_os("UPDATE").is_some() {
+            fs::write(&file, &script).unwrap();
+        }
+        assert!(
+            fs::read_to_string(&file).unwrap() == script,
+            "run UPDATE=1 scripts/test cli -k completions"
+        );
+    }
+}
+
+#[test]
+fn bash_completes_the_options_of_a_subcommand() {
+    let script = "source packaging/completions/redis-lock.bash
+        COMP_WORDS=(redis-lock run --at) COMP_CWORD=2
+        _redis__lock redis-lock --at run
+        echo $COMPREPLY";
+    assert_eq!(
+        cli::command("bash")
+            .args(["-c", script])
+            .current_dir(root())
+            .succeeds(),
+        "--at-least\n"
+    );
+}

@@ -1,0 +1,38 @@
+//! Runs the command lines of docs/cli.md.
+
+use crate::support::{Expect, Terminal};
+use std::fs;
+use std::os::unix::fs::symlink;
+use testkit::{Server, address, cli, on_servers, root};
+
+on_servers! {
+    [redis_8_8]
+
+    fn every_command_line_works(flavour) needs(replicaof, own_config) {
+        let server = Server::start(flavour);
+        let replica = Server::build(flavour).replica_of(&server).start();
+        let token = server.call("LOCK.ACQUIRE order:17 alice 600000").as_int();
+        for job in ["backup", "report", "encode"] {
+            symlink("/bin/echo", server.dir().join(job)).unwrap();
+        }
+        let page = fs::read_to_string(root().join("docs/cli.md")).unwrap();
+        for line in page.lines().filter(|line| line.starts_with("redis-lock")) {
+            if line == "redis-lock top" {
+                let url = format!("REDIS_URL={}", cli::url(&server));
+                Terminal::start(&["env", &url, "sh", "-c", line]).wait_for_line(&["KEY", "HOLDERS"]);
+                continue;
+            }
+            let line = line.replace("127.0.0.1:6379", &address(&server)).replace("127.0.0.1:6380", &address(&replica));
+            // This server is not set up for production, and the doctor says so.
+            let status = i32::from(line.contains("doctor"));
+            let (output, _) = cli::command("sh")
+                .args(["-c", &line])
+                .current_dir(server.dir())
+                .env("REDIS_URL", cli::url(&server))
+                .env("TOKEN", token.to_string())
+                .exits(status);
+            assert_ne!(output, "", "{line}");
+        }
+        assert_eq!(replica.info("replication")["role"], "master");
+    }
+}

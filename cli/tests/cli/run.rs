@@ -1,0 +1,165 @@
+//! `redis-lock run`: its options, what the job gets, and the exit status.
+
+use crate::support::{
+    Expect, Terminal, Wrapper, add_documented_user, login, redis_lock, redis_lock_at, urls,
+    wait_for_waiters,
+};
+use nix::sys::signal::Signal::{SIGHUP, SIGUSR1};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use testkit::{Proxy, Server, cli, on_servers, wait_until};
+
+on_servers! {
+    [redis_8_8]
+
+    fn the_job_gets_its_arguments_as_they_are(flavour) {
+        let server = Server::start(flavour);
+        let arguments = [&b"a  b"[..], b"", b"$HOME;*'\"", b"--ttl", b"--", b"\xff\n"];
+        let mut command = redis_lock(&server, "run job -- printf %s|");
+        let output = command.args(arguments.map(OsStr::from_bytes)).output().unwrap();
+        assert_eq!(output.stdout, b"a  b||$HOME;*'\"|--ttl|--|\xff\n|");
+    }
+
+    fn the_job_gets_its_grant_in_the_environment(flavour) {
+        let server = Server::start(flavour);
+        let script = "echo started; echo $LOCK_KEY $LOCK_OWNER $LOCK_TOKEN; cat";
+        let wrapper = Wrapper::start(&mut redis_lock(&server, "run job --"), script);
+        wrapper.prints("started");
+        let info = server.call("LOCK.INFO job");
+        let owner = info.field("owners").items()[0].as_text();
+        wrapper.prints(&format!("job {owner} {}", info.field("token").as_int()));
+    }
+
+    fn it_exits_with_the_status_of_the_job(flavour) {
+        let server = Server::start(flavour);
+        for (script, status) in [("true", 0), ("exit 42", 42), ("kill -9 $$", 137), ("kill -40 $$", 168)] {
+            redis_lock(&server, "run job -- sh -c").arg(script).exits(status);
+            assert_eq!(server.dbsize(), 0);
+        }
+        redis_lock(&server, "run -w 20 job -- ./missing").fails(127, "./missing");
+        redis_lock(&server, "run -w 20 job -- /").fails(126, "denied");
+        wait_until("the release", || server.dbsize() == 0);
+    }
+
+    fn busy_lost_refused_and_unreachable_differ(flavour) {
+        let server = Server::build(flavour).without_follower().start();
+        let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
+        for (options, status) in [("-n", 75), ("-w 0.1", 75), ("-n -E 0", 0), ("-sn -E 9", 9)] {
+            let output = redis_lock(&server, &format!("run {options} job -- echo ran")).exits(status);
+            assert_eq!(output, (String::new(), String::new()));
+        }
+        redis_lock(&server, "run -n --verbose job -- true").fails(75, "busy");
+        let token = server.call("LOCK.INFO job").field("token").as_int();
+        redis_lock(&server, &format!("release job --token {token}")).succeeds();
+        assert_eq!(holder.finish(), Some(76));
+
+        server.call("RPUSH list a");
+        redis_lock(&server, "run list -- true").fails(77, "WRONGTYPE");
+        let bare = Server::build(flavour).without_module().start();
+        redis_lock(&bare, "run job -- true").fails(77, "module is not loaded");
+        // With -E 0, an outage that passed for "busy" would skip the job everywhere, unnoticed.
+        let quiet = Server::build(flavour).config("lock.max-ttl", "600000").start();
+        add_documented_user(&quiet, "jobs");
+        redis_lock(&quiet, "run -n -E 0 job:1 -- true").envs(login("jobs")).fails(69, "QUIET");
+        for (settings, cause) in [("min-replicas-to-write 1", "NOREPLICAS"), ("min-replicas-to-write 0 maxmemory 1", "OOM")] {
+            server.call(format!("CONFIG SET {settings}"));
+            redis_lock(&server, "run -n -E 0 job -- true").fails(69, cause);
+        }
+        let mut command = redis_lock(&server, "run job -- true");
+        let _paused = server.pause();
+        command.fails(69, "no reply in time");
+    }
+
+    fn wrong_options_are_named(flavour) {
+        let server = Server::start(flavour);
+        for (options, cause) in [
+            ("--ttl 30000", "unit"),
+            ("--ttl 0s", "at least 100ms"),
+            ("--grace 11s", "a third"),
+            ("--limit 0", "--limit"),
+            ("--limit 2 -s", "cannot be used with"),
+            ("--limit 2 --quorum", "cannot be used with"),
+            ("-E 256", "256"),
+            ("--cert cert.pem", "--key"),
+            ("--cacert missing.pem", "missing.pem"),
+            ("--url nonsense", "expected a URL"),
+            ("--sentinel locks", "not a Sentinel"),
+        ] {
+            redis_lock(&server, &format!("run {options} job -- true")).fails(64, cause);
+        }
+        redis_lock_at(&urls([server.port(); 2]), "run job -- true").fails(64, "several URLs");
+        assert_eq!(server.info_number("lock", "lock_grants"), 0);
+    }
+
+    fn three_starts_some_seconds_apart_run_the_job_once(flavour) {
+        let server = Server::start(flavour);
+        let start = || redis_lock(&server, "run -n --ttl 1s --at-least 10m job -- echo ran");
+        assert_eq!(start().succeeds(), "ran\n");
+        for left in [598_000, 596_000] {
+            wait_until("two seconds to pass", || server.call("PTTL job").as_int() < left);
+            assert_eq!(start().exits(75).0, "");
+        }
+        // The lock ends with the minimum hold, not with the lease.
+        redis_lock(&server, "run --ttl 1h --at-least 10m other -- true").succeeds();
+        assert!((500_000..700_000).contains(&server.call("PTTL other").as_int()));
+    }
+
+    fn jobs_share_a_lock_up_to_the_limit(flavour) {
+        let server = Server::start(flavour);
+        let _holders = [(); 2].map(|()| Wrapper::holding(&mut redis_lock(&server, "run --limit 2 job --")));
+        for (mode, status) in [("--limit 2", 75), ("-x", 75), ("--limit 3", 0), ("-s", 0)] {
+            redis_lock(&server, &format!("run -n {mode} job -- true")).exits(status);
+        }
+    }
+
+    /// Such a grant is at first much shorter than the margin of this lease.
+    fn a_long_lease_can_be_granted_from_the_queue(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE job other 600000");
+        let mut waiter = Wrapper::start(&mut redis_lock(&server, "run --ttl 1h job --"), "exit 3");
+        wait_for_waiters(&server, "job", 1);
+        server.call("LOCK.RELEASE job other");
+        assert_eq!(waiter.status(), Some(3));
+    }
+
+    fn background_processes_keep_the_lock(flavour) {
+        let server = Server::start(flavour);
+        let script = "exec 3<&0; (while kill -0 $$ 2>&-; do sleep 0.05; done; echo orphan; cat <&3) & exit 3";
+        let mut wrapper = Wrapper::start(&mut redis_lock(&server, "run job --"), script);
+        wrapper.prints("orphan");
+        redis_lock(&server, "run -w 0.3 job -- true").exits(75);
+        assert_eq!(wrapper.finish(), Some(3));
+    }
+
+    fn a_failed_release_keeps_the_status_of_the_job(flavour) {
+        let server = Server::start(flavour);
+        let network = Proxy::start();
+        network.lead_to(server.port());
+        let mut wrapper = Wrapper::holding(&mut redis_lock_at(&urls([network.port()]), "run job --"));
+        network.cut_off_from_all_but(&[]);
+        assert_eq!(wrapper.finish(), Some(0));
+    }
+
+    fn nohup_holds_and_user_signals_are_forwarded(flavour) {
+        let server = Server::start(flavour);
+        let mut command = cli::command("nohup");
+        command.args(["redis-lock", "-u", &cli::url(&server), "run", "job", "--"]);
+        let script = "trap 'exit 3' USR1; (echo started; exec sleep 90) & wait";
+        let mut wrapper = Wrapper::start(&mut command, script);
+        wrapper.prints("started");
+        wrapper.signal(SIGHUP);
+        wrapper.signal(SIGUSR1);
+        assert_eq!(wrapper.status(), Some(3));
+    }
+
+    fn the_job_borrows_the_terminal(flavour) {
+        let server = Server::start(flavour);
+        let script = "redis-lock -u $0 run job -- sh -c 'read a; echo job $a; read a; echo job $a'
+            read b; echo shell $b";
+        let terminal = Terminal::start(&["sh", "-c", script, &cli::url(&server)]);
+        for (keys, line) in [("x Enter", "job x"), ("C-z y Enter", "job y"), ("z Enter", "shell z")] {
+            keys.split(' ').for_each(|key| terminal.press(key));
+            terminal.wait_for_line(&[line]);
+        }
+    }
+}
