@@ -76,7 +76,7 @@ def force_release(driver, inspection):
     return driver.send("force_release", inspected=inspection.id).field("released")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, new_module=True)
 def force_release_ends_only_the_inspected_grant(trial):
     server = trial.server()
     prefix = prefix_of(trial)
@@ -94,7 +94,7 @@ def force_release_ends_only_the_inspected_grant(trial):
     assert seen.field("waiters") == 1
     assert force_release(driver, seen)
     waiter.token()
-    assert lock.extend(30_000).error() == "lost"
+    assert not lock.release(), "the holder believes that it held the lock to the end"
     stale = driver.send("inspect", key="k")
     stale.answer()
     assert waiter.release()

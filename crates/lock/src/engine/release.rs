@@ -67,6 +67,11 @@ impl<C: Client> Engine<C> {
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, steady);
+                    if request.is_some() && token.is_some() {
+                        let (release, did) =
+                            (Subject::ReleaseWithId(ended), Did::Release(Done::Yes));
+                        self.replays.note(lock, owner, release, did, steady);
+                    }
                 }
                 if let Some(ended) = ended.filter(|_| remainder.is_last()) {
                     self.monitor.released(lock, owner, ended, now);
@@ -79,7 +84,7 @@ impl<C: Client> Engine<C> {
                 // A release of this very grant that arrives twice has been done.
                 let is_done = token
                     .filter(|_| request.is_none())
-                    .is_some_and(|token| self.replays.has_ended(lock, owner, token));
+                    .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
                 if is_done {
                     self.stats.repetitions += 1;
                     return Ok(Done::Yes);
@@ -102,7 +107,8 @@ impl<C: Client> Engine<C> {
 
     /// Counts a stale request as a lost lease, unless it merely arrived after the release of its hold.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
-        let is_lost = token.is_some_and(|token| !self.replays.has_ended(lock, owner, token));
+        let is_lost =
+            token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));
         self.stats.lost_leases += u64::from(is_lost);
     }
 

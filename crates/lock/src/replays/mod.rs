@@ -53,6 +53,8 @@ pub(crate) enum Did {
 pub(crate) enum Subject<'a> {
     Acquire(RequestId<'a>),
     Release(RequestId<'a>),
+    /// The release that ended the hold under this token, if it named both the token and an id.
+    ReleaseWithId(Token),
 }
 
 /// See the [module](self).
@@ -96,6 +98,20 @@ impl Replays {
     pub(crate) fn has_ended(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
         self.by_hold(self.salt(lock, owner) ^ token.get())
             .is_some_and(|entry| entry.kind() == Kind::Released)
+    }
+
+    /// Whether a release without an id can be a copy of the one that ended this hold. A forced release has an id, so
+    /// that the holder learns of its loss.
+    pub(crate) fn was_released_without_id(
+        &self,
+        lock: Lock<'_>,
+        owner: Owner<'_>,
+        token: Token,
+    ) -> bool {
+        self.has_ended(lock, owner, token)
+            && self
+                .find(lock, owner, Subject::ReleaseWithId(token))
+                .is_none()
     }
 
     /// What is remembered of a request.
