@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -19,8 +20,9 @@ const (
 // A coordinator keeps the package's own connections to one server. A pool of go-redis would not do: it sends
 // LOCK.QACQUIRE again after an error, and cannot close the connection of a cancelled BLOCK.
 type coordinator struct {
-	options redis.Options
-	next    *coordinator
+	options      redis.Options
+	next         *coordinator
+	failedProbes atomic.Int64
 
 	mu    sync.Mutex
 	idle  []link

@@ -35,9 +35,13 @@ func (l *Locks) Inspect(ctx context.Context, key string) (Info, error) {
 //
 // The holder goes on working until its next renewal, or to the end of a fixed lease.
 func (l *Locks) ForceRelease(ctx context.Context, h Holder) (bool, error) {
-	release := func() command { return holder{key: h.Key, owner: h.Owner}.release(h.Token) }
 	for released := range max(h.holds, 1) {
-		last, _ := l.session.retry(ctx, releasing, callTimeout, release)
+		release := holder{key: h.Key, owner: h.Owner}.release(h.Token)
+		if !l.session.isQuorum() {
+			// Otherwise the server takes this and the holder's own release for copies.
+			release = append(release, "REQID", randomID())
+		}
+		last, _ := l.session.retry(ctx, releasing, callTimeout, func() command { return release })
 		if held, err := decodeHeld(last); !held {
 			return released > 0 && err == nil, err
 		}

@@ -55,19 +55,38 @@ type line struct {
 	isContended atomic.Bool // A coordinator has refused the lock, and none has failed since.
 }
 
-// send waits for room, and makes one attempt on a coordinator: the current one, if to is nil.
-func (q *quorum) send(ctx context.Context, to *coordinator, p priority, limit time.Duration, c command) result {
+// send waits for room, and makes one attempt on the current coordinator.
+func (q *quorum) send(ctx context.Context, p priority, limit time.Duration, c command) result {
 	if !q.room[p].take(ctx) {
 		return result{err: errNoReply}
 	}
 	defer q.room[p].give()
-	if to == nil {
-		to = q.current.Load()
+	return q.sendTo(ctx, q.current.Load(), limit, c)
+}
+
+// probe inspects a lock through one coordinator. A failure also fails the probes that wait behind it, which would
+// otherwise time out one after the other.
+func (q *quorum) probe(ctx context.Context, to *coordinator, key string) (Info, error) {
+	failures := to.failedProbes.Load()
+	if !q.room[inspecting].take(ctx) {
+		return Info{}, errNoReply
 	}
+	defer q.room[inspecting].give()
+	if to.failedProbes.Load() != failures {
+		return Info{}, errNoReply
+	}
+	r := q.sendTo(ctx, to, attemptTimeout, command{"LOCK.INFO", key})
+	if isTransient(r.err) && ctx.Err() == nil {
+		to.failedProbes.Add(1)
+	}
+	return decodeInfo(key, r)
+}
+
+func (q *quorum) sendTo(ctx context.Context, to *coordinator, limit time.Duration, c command) result {
 	attempt, cancel := context.WithTimeout(ctx, min(max(limit, minQuorumTimeout), attemptTimeout))
 	defer cancel()
 	r := to.call(attempt, c)
-	if p == inspecting && decodeFields(r.value)["state"] == "unknown" {
+	if c[0] == "LOCK.INFO" && decodeFields(r.value)["state"] == "unknown" {
 		r.err = errStateUnknown
 	}
 	q.observe(ctx, to, r)

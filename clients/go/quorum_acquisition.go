@@ -87,9 +87,9 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*grant, error
 	case blocks:
 		r = a.block(ctx, h.owner, c)
 	case len(a.quorum.coordinators) == 1:
-		r = a.quorum.send(ctx, nil, acquiring, attemptTimeout, c)
+		r = a.quorum.send(ctx, acquiring, attemptTimeout, c)
 	default: // A silent coordinator must leave time for the next.
-		r = a.quorum.send(ctx, nil, acquiring, (time.Until(a.deadline)+grace)/2, c)
+		r = a.quorum.send(ctx, acquiring, (time.Until(a.deadline)+grace)/2, c)
 	}
 	if isNil(r.err) {
 		return nil, nil
@@ -144,8 +144,7 @@ func (a *quorumAcquisition) block(ctx context.Context, owner string, c command) 
 func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner string) error {
 	isOwn := func(h Holder) bool { return h.Owner == owner }
 	for suspicious := 0; suspicious < suspiciousProbes && sleep(ctx, probeInterval, nil); {
-		r := a.quorum.send(ctx, to, inspecting, attemptTimeout, command{"LOCK.INFO", a.key})
-		switch info, err := decodeInfo(a.key, r); {
+		switch info, err := a.quorum.probe(ctx, to, a.key); {
 		case isTransient(err):
 			return err
 		case err == nil && (!info.Locked || slices.ContainsFunc(info.Holders, isOwn)):

@@ -27,7 +27,7 @@ func (r route) backoff() backoff {
 // attempt sends a command once. A coordinator gets a part of the available time, to leave some for the next one.
 func (r route) attempt(ctx context.Context, p priority, available time.Duration, c command) result {
 	if r.isQuorum() {
-		return r.quorum.send(ctx, nil, p, available/4, c)
+		return r.quorum.send(ctx, p, available/4, c)
 	}
 	return r.transport.send(ctx, p, c)
 }

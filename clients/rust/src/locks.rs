@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::guard::LockGuard;
 use crate::handle::Handle;
 use crate::info::{HolderInfo, LockInfo};
-use crate::protocol::decode_held;
+use crate::protocol::{decode_held, random_id};
 use crate::quorum::Coordinators;
 use crate::route::{CALL_TIMEOUT, Route};
 use crate::session::Session;
@@ -115,10 +115,14 @@ impl Locks {
     /// [`Error::Redis`].
     pub async fn force_release(&self, holder: &HolderInfo) -> Result<bool, Error> {
         let (route, key) = (self.0.route(), &holder.key);
-        let release = || route.release(key, &holder.owner_bytes, holder.token);
         for released in 0..holder.holds {
+            let mut release = route.release(key, &holder.owner_bytes, holder.token);
+            if !route.is_quorum() {
+                // Otherwise the server takes this and the holder's own release for copies.
+                release.arg(("REQID", random_id()));
+            }
             let last = route
-                .retry(key, Lane::Release, CALL_TIMEOUT, release)
+                .retry(key, Lane::Release, CALL_TIMEOUT, || release.clone())
                 .await?;
             if !decode_held(&last.reply)? {
                 return Ok(released > 0);

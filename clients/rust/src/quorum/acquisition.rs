@@ -179,14 +179,8 @@ impl<'a> QuorumAcquisition<'a> {
         while suspicious < SUSPICIOUS_PROBES {
             sleep(PROBE_INTERVAL).await;
             let info = async {
-                let reservation = self
-                    .coordinators
-                    .reserve(Some(index), Lane::Inspection, ATTEMPT_TIMEOUT)
-                    .await?;
-                LockInfo::of_quorum(
-                    key,
-                    &reservation.send(&self.session.route().info(key)).await?,
-                )
+                let command = self.session.route().info(key);
+                LockInfo::of_quorum(key, &self.coordinators.probe(index, &command).await?)
             };
             suspicious = match info.await {
                 Err(error) if is_transient(&error) => return error,

@@ -9,11 +9,11 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use redis::aio::MultiplexedConnection;
 use redis::{Client, Cmd, RedisError, RedisResult, Value, make_extension_error};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::connection::connect;
 use crate::info::Fields;
-use crate::protocol::{ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, is_transient};
+use crate::protocol::{ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, is_transient, no_reply};
 use crate::sync::{locked, within};
 use crate::transport::Lane;
 
@@ -51,6 +51,7 @@ struct Links {
     inspections: Link,
     /// Shared, so that the release of an abandoned acquisition arrives after it.
     others: Link,
+    failed_probe: Notify,
 }
 
 pub(crate) struct Coordinators {
@@ -79,7 +80,11 @@ impl Coordinators {
                 .map(|client| (client, Links::default()))
                 .collect(),
             current: AtomicUsize::new(0),
-            room: std::array::from_fn(|_| Semaphore::new(PIPELINE_DEPTH)),
+            room: std::array::from_fn(|lane| {
+                // With a silent node, each inspection takes the coordinator's whole node timeout.
+                let is_slow = lane == Lane::Inspection as usize;
+                Semaphore::new(if is_slow { 1 } else { PIPELINE_DEPTH })
+            }),
         }
     }
 
@@ -135,6 +140,25 @@ impl Coordinators {
             connection,
             _room: room.expect("lanes are never closed"),
         })
+    }
+
+    /// Sends an inspection to one coordinator. A failure also fails the probes that wait behind
+    /// it, which would otherwise time out one after the other.
+    pub(crate) async fn probe(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
+        let (_, links) = &self.all[index];
+        let attempt = async {
+            let reservation = self.reserve(Some(index), Lane::Inspection, ATTEMPT_TIMEOUT);
+            reservation.await?.send(command).await
+        };
+        let reply = tokio::select! {
+            biased;
+            () = links.failed_probe.notified() => return Err(no_reply()),
+            reply = attempt => reply,
+        };
+        if reply.as_ref().is_err_and(is_transient) {
+            links.failed_probe.notify_waiters();
+        }
+        reply
     }
 
     fn link(&self, index: usize, lane: Lane) -> &Link {
