@@ -1,6 +1,7 @@
 //! The errors that a command answers with.
 
 use arguments::Printable;
+use lock::failover::Rejection;
 use lock::refusal::Refusal;
 use module_api::Failure;
 
@@ -41,6 +42,10 @@ pub(crate) enum Error {
     RequestOfGeneratedOwner,
     #[error("ERR WATCHDOG needs a connection to watch, and a script has none")]
     WatchWithoutConnection,
+    #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
+    MalformedProof(Printable),
+    #[error("{code} {0}", code = .0.code())]
+    NoProof(#[from] Rejection),
     /// What came of a request for a lock.
     #[error(transparent)]
     Refused(#[from] Refusal),

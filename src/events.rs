@@ -53,8 +53,9 @@ impl Default for Listening {
 }
 
 /// What the module listens to for as long as it is loaded.
-const ALWAYS: [Topic; 5] = [
+const ALWAYS: [Topic; 6] = [
     Topic::Role,
+    Topic::PrimaryLink,
     Topic::Replicas,
     Topic::Settings,
     Topic::Modules,

@@ -7,7 +7,7 @@
 //! * `deprecated/`: names of earlier releases.
 //! * `keys/`: how locks are written in keys.
 //! * `module.rs`: what the module does when the server calls it.
-//! * `events.rs`, `eviction.rs`, `quiet.rs`: what the server tells, and what follows.
+//! * `events.rs`, `eviction.rs`, `quiet/`: what the server tells, and what follows.
 
 #![forbid(unsafe_code)]
 

@@ -47,6 +47,10 @@ impl Module for Locks {
         Ok(())
     }
 
+    fn can_unload(&self) -> bool {
+        !self.quiet.listens_to_cluster
+    }
+
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
         let needs = self.needs();
         self.listening.start::<Self>(ctx, needs);
@@ -94,10 +98,13 @@ impl Module for Locks {
             }
             // The server itself unblocks those who wait with the same error.
             Event::BecameReplica => {
+                self.keep_proof(ctx);
                 self.engine.demote();
                 self.write_markers(ctx);
             }
-            Event::BecamePrimary => self.begin_quiet(ctx, 0),
+            Event::BecamePrimary => self.on_promotion(ctx),
+            Event::PrimaryLinkUp => self.on_primary_link_up(ctx),
+            Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
                 let orphans = &mut self.engine.waits.orphans;

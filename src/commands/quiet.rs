@@ -1,10 +1,19 @@
-//! `LOCK.QUIET END`
+//! `LOCK.QUIET END [PROOF proof] | PROOF`
 
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::quiet::end_quiet;
-use arguments::{Printable, required};
-use module_api::{ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
+use arguments::{Printable, end, required};
+use lock::failover::Proof;
+use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
+
+const END: ArgSpec = ArgSpec::block(
+    c"ending",
+    &[
+        ArgSpec::word(c"END", c"end").choice(),
+        ArgSpec::option(c"PROOF", c"proof", ArgKind::Text),
+    ],
+);
 
 /// Ends the time in which a server that was started or promoted grants nothing.
 pub(crate) struct Quiet;
@@ -14,19 +23,42 @@ impl Command<Locks> for Quiet {
         name: c"LOCK.QUIET",
         summary: c"Lets a server grant locks at once that was started or promoted",
         complexity: c"O(1)",
-        arity: 2,
+        arity: -2,
         flags: c"admin fast",
         tips: None,
         keys: KeySpec::None,
-        args: &[ArgSpec::word(c"END", c"end").choice()],
+        args: &[ArgSpec::one_of(
+            c"action",
+            &[END, ArgSpec::word(c"PROOF", c"get-proof").choice()],
+        )
+        .choice()],
     };
 
     fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         let subcommand = required(&mut args)?.bytes();
-        if !subcommand.eq_ignore_ascii_case(b"END") {
-            return Err(arguments::Error::UnknownOption(Printable::new(subcommand)).into());
+        if subcommand.eq_ignore_ascii_case(b"PROOF") {
+            end(&mut args)?;
+            return Ok(Reply::Bulk(module.proof(ctx)?.to_string().into_bytes()));
         }
-        end_quiet(ctx, module);
+        expect_word(subcommand, b"END")?;
+        let Some(option) = args.next() else {
+            end_quiet(ctx, module);
+            return Ok(Reply::OK);
+        };
+        let text = required(&mut args)?.bytes();
+        end(&mut args)?;
+        expect_word(option.bytes(), b"PROOF")?;
+        let proof =
+            Proof::parse(text).ok_or_else(|| Error::MalformedProof(Printable::new(text)))?;
+        module.end_quiet_on_proof(ctx, &proof)?;
         Ok(Reply::OK)
+    }
+}
+
+fn expect_word(given: &[u8], word: &[u8]) -> Result<(), arguments::Error> {
+    if given.eq_ignore_ascii_case(word) {
+        Ok(())
+    } else {
+        Err(arguments::Error::UnknownOption(Printable::new(given)))
     }
 }

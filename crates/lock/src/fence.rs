@@ -99,6 +99,11 @@ impl ByLock {
 }
 
 impl Fence {
+    /// The highest token that was minted or seen, or 0.
+    pub fn highest(&self) -> u64 {
+        self.highest
+    }
+
     /// A token above all that were minted or seen. `None` once they are used up, which takes the
     /// clock to stand beyond the year 2255.
     pub fn mint(&mut self, now: UnixMicros) -> Option<Token> {

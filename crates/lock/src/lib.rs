@@ -11,6 +11,7 @@ pub mod announcements;
 mod deadlock;
 pub mod delivery;
 pub mod engine;
+pub mod failover;
 pub mod fence;
 pub mod holders;
 pub mod keyspace;

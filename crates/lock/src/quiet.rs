@@ -27,6 +27,8 @@ pub struct Quiet {
     suspended_ms: u64,
     /// When the server last said that it works, on the clock that ends leases.
     worked_at: Option<UnixMicros>,
+    /// The end of the part that is due to standing still.
+    looks_around_until: Option<SteadyMillis>,
 }
 
 impl Quiet {
@@ -35,9 +37,15 @@ impl Quiet {
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
         if self.stood_still(now) {
             let end = now.steady.as_millis().0.saturating_add(LOOK_AROUND_MS);
-            self.until = self.until.max(Some(SteadyMillis(end)));
+            self.looks_around_until = Some(SteadyMillis(end));
+            self.until = self.until.max(self.looks_around_until);
         }
         self.worked_at = is_replaceable.then_some(now.wall);
+    }
+
+    /// Whether the server stood still a moment ago, so that what it knows of its replicas may be stale.
+    pub fn is_looking_around(self, now: Now) -> bool {
+        self.stood_still(now) || Some(now.steady.as_millis()) < self.looks_around_until
     }
 
     fn stood_still(self, now: Now) -> bool {

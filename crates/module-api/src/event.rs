@@ -37,6 +37,8 @@ pub enum Topic {
     Loading,
     /// Modules that are loaded.
     Modules,
+    /// This replica's link to its primary.
+    PrimaryLink,
     /// Replicas that are in sync.
     Replicas,
     /// Whether the server is a replica.
@@ -67,6 +69,7 @@ impl Topic {
             Self::Keys => raw::REDISMODULE_EVENT_KEY,
             Self::Loading => raw::REDISMODULE_EVENT_LOADING,
             Self::Modules => raw::REDISMODULE_EVENT_MODULE_CHANGE,
+            Self::PrimaryLink => raw::REDISMODULE_EVENT_MASTER_LINK_CHANGE,
             Self::Replicas => raw::REDISMODULE_EVENT_REPLICA_CHANGE,
             Self::Role => raw::REDISMODULE_EVENT_REPLICATION_ROLE_CHANGED,
             Self::Settings => raw::REDISMODULE_EVENT_CONFIG,
@@ -218,6 +221,11 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
         }
         raw::REDISMODULE_EVENT_MODULE_CHANGE if step == raw::REDISMODULE_SUBEVENT_MODULE_LOADED => {
             Event::ModuleLoaded
+        }
+        raw::REDISMODULE_EVENT_MASTER_LINK_CHANGE
+            if step == raw::REDISMODULE_SUBEVENT_MASTER_LINK_UP =>
+        {
+            Event::PrimaryLinkUp
         }
         raw::REDISMODULE_EVENT_CONFIG => Event::SettingsChanged,
         raw::REDISMODULE_EVENT_REPLICA_CHANGE

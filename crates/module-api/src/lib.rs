@@ -20,6 +20,7 @@ mod blocked;
 mod call;
 mod client_call;
 mod clock;
+mod cluster;
 mod command;
 mod context;
 mod event;

@@ -181,6 +181,8 @@ impl<M> Setting<M> {
 pub enum Event<'e> {
     /// The connection with this number has ended.
     ClientGone(u64),
+    /// See [`Context::listen_to_cluster`].
+    ClusterMessage(&'e [u8]),
     Cron,
     /// The event loop is about to wait for something to happen.
     BeforeSleep,
@@ -195,6 +197,8 @@ pub enum Event<'e> {
     },
     /// Another module was loaded.
     ModuleLoaded,
+    /// This replica is in sync with its primary.
+    PrimaryLinkUp,
     ReplicaInSync,
     BecameReplica,
     BecamePrimary,

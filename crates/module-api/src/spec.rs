@@ -86,7 +86,7 @@ pub struct ArgSpec {
     pub optional: bool,
     /// Whether there may be several.
     pub multiple: bool,
-    /// What a [`ArgKind::OneOf`] is one of.
+    /// What a [`ArgKind::OneOf`] is one of, or the parts of a [`ArgKind::Block`].
     pub choices: &'static [ArgSpec],
 }
 
@@ -100,6 +100,8 @@ pub enum ArgKind {
     Word,
     /// One of several others.
     OneOf,
+    /// Several others in a row.
+    Block,
 }
 
 impl ArgSpec {
@@ -154,6 +156,14 @@ impl ArgSpec {
         }
     }
 
+    /// Arguments that belong together.
+    pub const fn block(name: &'static CStr, parts: &'static [ArgSpec]) -> Self {
+        Self {
+            choices: parts,
+            ..Self::new(name, ArgKind::Block)
+        }
+    }
+
     /// One of several options, or none. What it is one of is not optional in itself.
     pub const fn one_of(name: &'static CStr, choices: &'static [ArgSpec]) -> Self {
         Self {
@@ -189,6 +199,10 @@ impl ArgSpec {
         if self.kind == ArgKind::OneOf {
             let choices: Vec<String> = self.choices.iter().map(Self::bare).collect();
             return choices.join(" | ");
+        }
+        if self.kind == ArgKind::Block {
+            let parts: Vec<String> = self.choices.iter().map(Self::to_string).collect();
+            return parts.join(" ");
         }
         let words = [
             self.token,
@@ -266,13 +280,8 @@ fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) ->
     // SAFETY: these are structs of integers and pointers. Zeroes are valid in all of them, and an
     // element of zeroes is how the server knows the end of a list.
     keys.push(unsafe { std::mem::zeroed() });
-    let mut choices: Vec<_> = spec.args.iter().map(|arg| arg_specs(arg.choices)).collect();
-    let mut args = arg_specs(spec.args);
-    for (arg, choices) in args.iter_mut().zip(&mut choices) {
-        if choices.len() > 1 {
-            arg.subargs = choices.as_mut_ptr();
-        }
-    }
+    let mut nested = Vec::new();
+    let mut args = arg_tree(spec.args, &mut nested);
     let info = raw::RedisModuleCommandInfo {
         version: &raw const version,
         summary: spec.summary.as_ptr(),
@@ -369,6 +378,7 @@ fn arg_spec(arg: &ArgSpec) -> raw::RedisModuleCommandArg {
         ArgKind::Word => raw::RedisModuleCommandArgType_REDISMODULE_ARG_TYPE_PURE_TOKEN,
         ArgKind::Integer => raw::RedisModuleCommandArgType_REDISMODULE_ARG_TYPE_INTEGER,
         ArgKind::OneOf => raw::RedisModuleCommandArgType_REDISMODULE_ARG_TYPE_ONEOF,
+        ArgKind::Block => raw::RedisModuleCommandArgType_REDISMODULE_ARG_TYPE_BLOCK,
     };
     let mut flags = raw::REDISMODULE_CMD_ARG_NONE;
     if arg.optional {
@@ -393,4 +403,20 @@ fn arg_spec(arg: &ArgSpec) -> raw::RedisModuleCommandArg {
 
 fn pointer(text: Option<&'static CStr>) -> *const c_char {
     text.map_or(ptr::null(), CStr::as_ptr)
+}
+
+/// Describes arguments with all that they contain. The result points into `nested`.
+fn arg_tree(
+    specs: &[ArgSpec],
+    nested: &mut Vec<Vec<raw::RedisModuleCommandArg>>,
+) -> Vec<raw::RedisModuleCommandArg> {
+    let mut args = arg_specs(specs);
+    for (arg, spec) in args.iter_mut().zip(specs) {
+        if !spec.choices.is_empty() {
+            let mut inner = arg_tree(spec.choices, nested);
+            arg.subargs = inner.as_mut_ptr();
+            nested.push(inner);
+        }
+    }
+    args
 }

@@ -208,9 +208,9 @@ pub const COMMANDS: &[Described] = &[
         name: "LOCK.QUIET",
         summary: "Lets a server grant locks at once that was started or promoted",
         complexity: "O(1)",
-        syntax: "END",
-        args: &[("end", "pure-token", "END!")],
-        arity: 2,
+        syntax: "END [PROOF proof] | PROOF",
+        args: &[("action", "oneof", "")],
+        arity: -2,
         flags: "module admin fast",
         categories: "@admin @fast @dangerous @lock",
         tips: "",
@@ -385,6 +385,15 @@ impl Described {
                 }
             };
             match (*kind, *word) {
+                ("oneof", "") => {
+                    let [end, proof, get] = ["end", "proof", "get-proof"].map(display);
+                    format!(
+                        "(name action type oneof arguments ((name ending type block arguments \
+                         ((name end type pure-token{end} token END) \
+                         (name proof type string{proof} token PROOF flags (optional)))) \
+                         (name get-proof type pure-token{get} token PROOF)))"
+                    )
+                }
                 ("oneof", _) => {
                     let shared = display("shared");
                     let limit = display("n");
@@ -400,7 +409,6 @@ impl Described {
                 ("key", _) => format!("(name {name} type key{shown} key_spec_index 0)"),
                 (_, "") => format!("(name {name} type {kind}{shown})"),
                 (_, "...") => format!("(name {name} type {kind}{shown} flags (optional multiple))"),
-                (_, "END!") => format!("(name {name} type {kind}{shown} token END)"),
                 _ => format!("(name {name} type {kind}{shown} token {word} flags (optional))"),
             }
         };
@@ -426,14 +434,11 @@ impl Described {
             (_, "key" | "keys") => key.to_owned(),
             ("numkeys", _) => "1".to_owned(),
             ("command", _) => "LOCK.HELP".to_owned(),
-            ("end" | "message", _) => "END".to_owned(),
+            ("action" | "message", _) => "END".to_owned(),
             (_, "integer") => "100000".to_owned(),
             _ => "o".to_owned(),
         };
-        let mandatory = self
-            .args
-            .iter()
-            .filter(|(_, _, word)| ["", "END!"].contains(word));
+        let mandatory = self.args.iter().filter(|(_, _, word)| word.is_empty());
         [self.name.to_owned()]
             .into_iter()
             .chain(mandatory.map(value))

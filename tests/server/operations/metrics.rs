@@ -10,7 +10,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without the buckets of histograms.
-const FIELDS: [&str; 39] = [
+const FIELDS: [&str; 40] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -25,6 +25,7 @@ const FIELDS: [&str; 39] = [
     "oldest_wait_ms",
     "queue_full",
     "quiet_ms",
+    "quiet_reason",
     "reentries",
     "refusals",
     "refused_votes",
@@ -763,7 +764,7 @@ on_every_server! {
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // Their tests need a server that evicts, one that is promoted, and one that is short of memory.
-        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "request_window_ms"]);
+        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "request_window_ms"]);
     }
 
     fn the_section_is_shown_wherever_modules_are(flavour) {

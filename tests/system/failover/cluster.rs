@@ -20,26 +20,40 @@ fn is_quiet(server: &Server) -> bool {
     server.call(OTHER).error_code() == Some("QUIET")
 }
 
+/// Sends the replica away, and grants a lock that it does not get.
+fn lose_a_grant(master: &Server, replica: &Server) {
+    replica.wait_in_sync_with(master);
+    assert_eq!(master.call("CONFIG SET requirepass secret"), "OK");
+    assert_eq!(master.call("CLIENT KILL TYPE replica"), 1);
+    assert!(master.call("LOCK.ACQUIRE {k}lost a 100000").as_int() > 0);
+}
+
 on_every_server! {
-    /// The master waits until its replica has everything, so the quiet time may be ended.
+    /// The master waits until its replica has everything, and sends its proof over the bus.
     fn a_replica_takes_over_as_planned(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         cluster.fail_over(master);
         let next = &cluster.nodes[master];
         assert_eq!(next.call("LOCK.RENEW k a 100000"), 1);
-        assert!(is_quiet(next));
-        assert_eq!(next.call("LOCK.QUIET END"), "OK");
-        assert!(next.call(OTHER).as_int() > 0);
+        assert!(next.call(format!("{OTHER} BLOCK 0")).as_int() > 0);
+        assert!(next.log().contains("accepted the old primary's proof"));
+        // The server would deliver the next message to code that is gone.
+        assert_eq!(next.call("MODULE UNLOAD lock").error_code(), Some("ERR"));
+    }
+
+    fn a_takeover_that_lost_a_grant_is_refused_over_the_bus(flavour) needs(replicaof, plaintext) {
+        let (cluster, master) = start(flavour);
+        let (old, next) = (&cluster.nodes[master], &cluster.nodes[MASTERS + master]);
+        lose_a_grant(old, next);
+        assert_eq!(next.call("CLUSTER FAILOVER TAKEOVER"), "OK");
+        wait_until("the refusal", || next.log().contains("refused a proof: this server lacks the last"));
+        wait_until("the cluster to go on", || is_quiet(next));
     }
 
     fn a_replica_takes_over_from_a_master_that_dies(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         let (old, replica) = (&cluster.nodes[master], &cluster.nodes[MASTERS + master]);
-        replica.wait_in_sync_with(old);
-        // The replica is sent away, and gets nothing more.
-        assert_eq!(old.call("CONFIG SET requirepass secret"), "OK");
-        assert_eq!(old.call("CLIENT KILL TYPE replica"), 1);
-        assert!(old.call("LOCK.ACQUIRE {k}lost a 100000").as_int() > 0);
+        lose_a_grant(old, replica);
         assert_eq!(replica.call("CONFIG SET cluster-replica-no-failover no"), "OK");
         let next = cluster.nodes.remove(MASTERS + master);
         cluster.nodes.remove(master).kill();
@@ -55,6 +69,8 @@ on_every_server! {
     /// So slots are not to be moved before the quiet time is over.
     fn a_slot_is_not_quiet_at_its_new_owner(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
+        // A master without the setting has no proof.
+        assert_eq!(cluster.nodes[master].call("CONFIG SET lock.max-ttl 0"), "OK");
         cluster.fail_over(master);
         assert!(is_quiet(&cluster.nodes[master]));
         assert_eq!(cluster.nodes[master].call("LOCK.RELEASE k a"), 1);

@@ -6,6 +6,7 @@
 //!   stands still.
 //! - `cluster`: replicas that take over in a cluster, and slots that leave a server in its quiet time.
 //! - `quiet`: what is answered meanwhile.
+//! - `proof`: which failovers end it early. `make test-failover` repeats those that must not.
 //! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
 //!
 //! After how many seconds a sentinel tells the old primary, and what `WAIT` did before Redis 7.0.12, is the servers'
@@ -15,5 +16,6 @@ mod cluster;
 mod cut;
 mod failures;
 mod inherited;
+mod proof;
 mod quiet;
 mod site;

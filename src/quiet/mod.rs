@@ -9,16 +9,23 @@
 //! granting for a while.
 //!
 //! So plain locks are granted again when all that were granted under `lock.max-ttl` have run out, and votes in a
-//! quorum when those under `lock.quorum-max-ttl` have.
+//! quorum when those under `lock.quorum-max-ttl` have. After a planned failover a [proof] ends the wait sooner.
+
+mod proof;
+mod report;
+mod settings;
 
 use super::clock::{clocks, steady_clock};
 use super::error::Error;
 use super::locks::Locks;
 use super::marker::Marker;
+use lock::failover::Failover;
 use lock::lease::Ttl;
 use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
 use module_api::Context;
+use report::Report;
+use settings::{forgets_nothing, has_needed_replicas, has_replicas, timing};
 
 /// What is known of quiet times besides that of plain locks, which the engine keeps.
 #[derive(Default)]
@@ -31,8 +38,13 @@ pub(crate) struct QuietTimes {
     locks_marker: Marker,
     /// On disk while this server is a replica or does not vote.
     votes_marker: Marker,
-    /// Whether the last line in the log says that no locks are granted.
-    is_logged: bool,
+    failover: Failover,
+    send_proof_until: Option<SteadyMillis>,
+    /// Once set, the module cannot be unloaded.
+    pub(crate) listens_to_cluster: bool,
+    report: Report,
+    /// The setting `min-replicas-to-write`.
+    needed_replicas: u64,
     pub(crate) replicas: Replicas,
 }
 
@@ -64,6 +76,9 @@ impl Locks {
             has_all_locks: !self.quiet.locks_marker.is_on_disk(),
             has_all_votes: !self.quiet.votes_marker.is_on_disk(),
         });
+        if proof::is_linked(ctx) {
+            self.quiet.failover.synced();
+        }
         // The server counts from the beginning of one second to that of another, and so can be
         // nearly one second ahead.
         let uptime = ctx.info(c"server", c"uptime_in_seconds");
@@ -72,13 +87,13 @@ impl Locks {
     }
 
     /// Begins the quiet times, of which so much has passed.
-    pub(crate) fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
+    fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = steady_clock().as_millis();
         let votes = &mut self.quiet.votes;
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest(now);
         if longest > 0 && !ctx.is_replica() {
-            let ms = longest.saturating_add(others_grant_ms(ctx));
+            let ms = timing(ctx, longest).quiet_ms;
             if has_needed_replicas(ctx) {
                 self.engine.quiet.begin(ms, passed_ms, now);
             } else {
@@ -108,6 +123,10 @@ impl Locks {
         if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
             self.engine.quiet.resume(steady_clock().as_millis());
         }
+        if self.quiet.replicas != Replicas::Irrelevant {
+            self.note_majority(ctx);
+        }
+        self.send_proof(ctx);
         self.remove_markers(ctx);
         self.log_quiet(ctx);
     }
@@ -149,41 +168,13 @@ impl Locks {
         }
     }
 
-    /// Writes to the log when a quiet time has begun or ended.
-    fn log_quiet(&mut self, ctx: Context<'_>) {
-        let left = self.engine.quiet.left(clocks());
-        if self.quiet.is_logged == (left > 0) {
-            return;
-        }
-        self.quiet.is_logged = left > 0;
-        let text = if self.engine.quiet.is_suspended() {
-            format!(
-                "redis-lock: grants no locks for {left} ms from when it has the replicas of min-replicas-to-write, \
-                 since this server was started or promoted, and may not know all that are held"
-            )
-        } else if left > 0 {
-            format!(
-                "redis-lock: grants no locks for {left} ms, since this server was started, was promoted or stood \
-                 still, and may not know all that are held"
-            )
-        } else if ctx.is_replica() {
-            return;
-        } else {
-            "redis-lock: grants locks again".to_owned()
-        };
-        ctx.log(&text);
-    }
-
     /// Warns when a quiet time could not protect anybody: a primary that is cut off from its replicas would go on
     /// granting.
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
-        let has_replicas = || {
-            let replicas = ctx.info(c"replication", c"connected_slaves");
-            replicas.is_some_and(|count| count != "0")
-        };
-        let replicas = if !has_setting(ctx, "min-replicas-to-write", "0") {
+        self.quiet.needed_replicas = ctx.setting("min-replicas-to-write").parse().unwrap_or(1);
+        let replicas = if self.quiet.needed_replicas > 0 {
             Replicas::Needed
-        } else if self.engine.max_ttl.millis() > 0 && has_replicas() {
+        } else if self.engine.max_ttl.millis() > 0 && has_replicas(ctx) {
             Replicas::Unneeded
         } else {
             Replicas::Irrelevant
@@ -195,6 +186,7 @@ impl Locks {
             );
         }
         self.quiet.replicas = replicas;
+        self.note_majority(ctx);
     }
 }
 
@@ -225,41 +217,7 @@ pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
     Ok(())
 }
 
-/// For how many milliseconds the primary of before may go on granting: until it refuses writes because its replicas
-/// have left it, which it looks at once a second, or because it has lost its cluster.
-fn others_grant_ms(ctx: Context<'_>) -> u64 {
-    let number = |name| ctx.setting(name).parse().unwrap_or(0_u64);
-    let lag = number("min-replicas-max-lag").saturating_add(2);
-    let lag_ms = lag.saturating_mul(1_000);
-    if ctx.is_in_cluster() {
-        lag_ms.max(number("cluster-node-timeout"))
-    } else {
-        lag_ms
-    }
-}
-
 /// Whether locks may be held that this server does not have.
 fn may_lack_locks(ctx: Context<'_>, quiet: Quiet) -> bool {
     ctx.is_replica() || quiet.left(clocks()) > 0
-}
-
-/// Whether `min-replicas-to-write` is met. The server reports its count only while that setting is in force.
-fn has_needed_replicas(ctx: Context<'_>) -> bool {
-    let needed: u64 = ctx.setting("min-replicas-to-write").parse().unwrap_or(1);
-    needed == 0
-        || ctx
-            .info(c"replication", c"min_slaves_good_slaves")
-            .is_none_or(|good| good.parse().unwrap_or(0) >= needed)
-}
-
-/// Whether every write of this server is on disk before it is answered.
-fn forgets_nothing(ctx: Context<'_>) -> bool {
-    has_setting(ctx, "appendonly", "yes")
-        && has_setting(ctx, "appendfsync", "always")
-        && has_setting(ctx, "no-appendfsync-on-rewrite", "no")
-}
-
-/// Whether a setting of the server has a value. False if the server does not tell.
-fn has_setting(ctx: Context<'_>, name: &str, value: &str) -> bool {
-    ctx.setting(name).eq_ignore_ascii_case(value)
 }

@@ -1,0 +1,136 @@
+//! Runs the decision through promotions, restarts, restored backups and partitions.
+//!
+//! `REDIS_LOCK_HISTORIES` says how many random histories are run, and `REDIS_LOCK_SEED` chooses other ones.
+
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "these are tests")]
+
+mod counter_examples;
+mod world;
+
+use super::rule::{REMOVED, Rule};
+use counter_examples::{FIVE, THREE, hand_over};
+use fastrand::Rng;
+use std::env;
+use world::{LAG, Layout, QUIET, Step, TTL, Violation, World};
+
+/// Returns how many proofs were accepted.
+fn run(layout: Layout, steps: &[Step]) -> Result<u64, Violation> {
+    let mut world = World::new(layout);
+    steps.iter().try_for_each(|step| world.step(*step))?;
+    Ok(world.accepted_proofs)
+}
+
+/// One step, or a few that often come together.
+fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
+    let (at, other) = (random.usize(..servers), random.usize(..servers));
+    let step = match random.u8(..26) {
+        0 | 1 => return hand_over(other, at),
+        2 | 3 => return vec![Step::Fetch(other), Step::Present(at)],
+        4..=6 => return (0..servers).map(Step::Acquire).collect(),
+        7 => {
+            return (0..servers)
+                .map(|replica| Step::Follow(replica, at))
+                .collect();
+        }
+        8..=10 => Step::Wait([200, 1_000, LAG, 5_000, TTL - 400, QUIET][random.usize(..6)]),
+        11 | 12 => Step::Follow(at, other),
+        13 => Step::Renew(at),
+        14 => Step::Release(at),
+        15 => Step::Promote(at),
+        16 => Step::AcquireAndFollow(at, other),
+        17 => Step::Cut(at),
+        18 => Step::Sync(at),
+        19 => Step::Freeze(at),
+        20 => Step::Thaw(at),
+        21 => Step::Save(at),
+        22 => Step::Restore(at),
+        23 => Step::Restart(at),
+        24 => Step::Fetch(at),
+        _ => Step::Present(at),
+    };
+    vec![step]
+}
+
+/// Adds random steps to a history, drops a few, and sets some clocks.
+fn vary(random: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
+    let additions = if steps.is_empty() {
+        40
+    } else {
+        random.usize(1..10)
+    };
+    steps.retain(|_| random.u8(..12) > 0);
+    for _ in 0..additions {
+        let at = random.usize(..=steps.len());
+        steps.splice(at..at, random_steps(random, layout.servers));
+    }
+    for clock in &mut layout.clocks_ahead {
+        match random.u8(..12) {
+            0 => *clock = 5_000,
+            1 | 2 => *clock = 400,
+            _ => {}
+        }
+    }
+}
+
+/// Drops every step that a violation does not need.
+fn shrink(layout: Layout, steps: Vec<Step>) -> Vec<Step> {
+    let mut shorter = (0..steps.len()).map(|at| [&steps[..at], &steps[at + 1..]].concat());
+    match shorter.find(|steps| run(layout, steps).is_err()) {
+        Some(shorter) => shrink(layout, shorter),
+        None => steps,
+    }
+}
+
+#[test]
+fn each_rule_prevents_a_violation() {
+    for (rule, layout, steps) in counter_examples::all() {
+        assert!(run(layout, &steps).is_ok(), "with {rule:?}");
+        let expected = match rule {
+            Rule::Tokens => Violation::TokenFell,
+            _ => Violation::TwoHolders,
+        };
+        REMOVED.set(Some(rule));
+        assert_eq!(run(layout, &steps), Err(expected), "without {rule:?}");
+        REMOVED.set(None);
+    }
+}
+
+#[test]
+fn planned_failovers_in_a_row_are_all_accepted() {
+    for layout in [THREE, FIVE] {
+        let mut steps = Vec::new();
+        for (old, new) in [(0, 1), (1, 2), (2, 0)] {
+            steps.extend([Step::Acquire(old), Step::Wait(200), Step::Promote(new)]);
+            steps.extend((0..layout.servers).map(|replica| Step::Follow(replica, new)));
+            steps.extend([Step::Fetch(old), Step::Present(new)]);
+        }
+        assert_eq!(run(layout, &steps), Ok(3));
+    }
+}
+
+/// Half of the histories are variations of the counter-examples, since a gap in the rules is likely to be near one.
+#[test]
+fn random_histories_have_one_holder_and_rising_tokens() {
+    let number =
+        |name, default| env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let histories = number("REDIS_LOCK_HISTORIES", 10_000);
+    let mut random = Rng::with_seed(number("REDIS_LOCK_SEED", 1));
+    let examples = counter_examples::all();
+    let mut accepted = 0;
+    for _ in 0..histories {
+        let (_, mut layout, mut steps) = examples[random.usize(..examples.len())].clone();
+        if random.bool() {
+            steps.clear();
+        }
+        layout.servers = layout.servers.max(random.usize(1..=5));
+        vary(&mut random, &mut layout, &mut steps);
+        match run(layout, &steps) {
+            Ok(proofs) => accepted += proofs,
+            Err(violation) => panic!("{violation:?} in {layout:?}: {:?}", shrink(layout, steps)),
+        }
+    }
+    assert!(
+        accepted > histories / 20,
+        "only {accepted} proofs were accepted"
+    );
+}

@@ -1,0 +1,112 @@
+//! A proof, and the one word that it travels as. Servers of different releases exchange it during an upgrade.
+
+use crate::time::UnixMicros;
+use std::fmt;
+
+const FORMAT: &str = "p1";
+
+/// The name of one primary's replication history: 40 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicationId([u8; 40]);
+
+impl ReplicationId {
+    /// What a server reports if it has none.
+    pub const NONE: Self = Self([b'0'; 40]);
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits: [u8; 40] = text.as_bytes().try_into().ok()?;
+        digits
+            .iter()
+            .all(u8::is_ascii_hexdigit)
+            .then_some(Self(digits))
+    }
+}
+
+/// A history up to and including the byte at `offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    pub id: ReplicationId,
+    pub offset: u64,
+}
+
+/// What a demoted primary tells its successor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Proof {
+    /// Where the sender stopped writing.
+    pub(super) end: Position,
+    pub(super) successor: ReplicationId,
+    /// From when the sender last had a majority until it followed the successor.
+    pub(super) gap_ms: u64,
+    pub(super) highest_token: u64,
+    /// When the proof was handed out.
+    pub(super) time: UnixMicros,
+}
+
+impl Proof {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let fields: Vec<&str> = str::from_utf8(bytes).ok()?.splitn(7, ':').collect();
+        let [FORMAT, id, offset, successor, gap_ms, highest_token, time] = *fields else {
+            return None;
+        };
+        Some(Self {
+            end: Position {
+                id: ReplicationId::parse(id)?,
+                offset: offset.parse().ok()?,
+            },
+            successor: ReplicationId::parse(successor)?,
+            gap_ms: gap_ms.parse().ok()?,
+            highest_token: highest_token.parse().ok()?,
+            time: UnixMicros(time.parse().ok()?),
+        })
+    }
+}
+
+impl fmt::Display for Proof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{FORMAT}:{}:{}:{}:{}:{}:{}",
+            self.end.id.0.escape_ascii(),
+            self.end.offset,
+            self.successor.0.escape_ascii(),
+            self.gap_ms,
+            self.highest_token,
+            self.time.0
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_fixed_and_nothing_else_is_read() {
+        let text = format!("p1:{}:1:{}:2:3:4", "a".repeat(40), "b".repeat(40));
+        let proof = Proof::parse(text.as_bytes()).expect("a proof");
+        let numbers = [
+            proof.end.offset,
+            proof.gap_ms,
+            proof.highest_token,
+            proof.time.0,
+        ];
+        assert_eq!(numbers, [1, 2, 3, 4]);
+        assert_eq!(proof.end.id, ReplicationId([b'a'; 40]));
+        assert_eq!(proof.to_string(), text);
+        for (right, wrong) in [
+            ("p1", "p2"),
+            (":4", ""),
+            (":4", ":4:5"),
+            (":4", ":18446744073709551616"),
+            (":1:", ":-1:"),
+            (":a", ":"),
+            (":b", ":\n"),
+        ] {
+            assert_eq!(
+                Proof::parse(text.replace(right, wrong).as_bytes()),
+                None,
+                "{wrong}"
+            );
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The rules have names so that the model can switch each one off, and show what it prevents.
+
+use super::rejection::Rejection;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rule {
+    MaxTtl,
+    NotQuiet,
+    NoTransaction,
+    OnePrimary,
+    OneSuccessor,
+    FreshMajority,
+    Synced,
+    Addressee,
+    SameHistory,
+    WholeHistory,
+    Awake,
+    Majority,
+    ShortGap,
+    LagMargin,
+    Clocks,
+    Tokens,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(super) static REMOVED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    /// Always true outside of unit tests.
+    pub(super) fn applies(self) -> bool {
+        #[cfg(test)]
+        let removed = REMOVED.get();
+        #[cfg(not(test))]
+        let removed = None;
+        removed != Some(self)
+    }
+
+    pub(super) fn require(self, holds: bool, otherwise: Rejection) -> Result<(), Rejection> {
+        if holds || !self.applies() {
+            Ok(())
+        } else {
+            Err(otherwise)
+        }
+    }
+}

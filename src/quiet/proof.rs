@@ -1,0 +1,136 @@
+//! Gives [`lock::failover`] the server's replication state, and carries proofs over the cluster bus.
+
+use super::settings::timing;
+use crate::clock::clocks;
+use crate::locks::Locks;
+use lock::failover::{NewPrimary, OldPrimary, Position, Proof, Rejection, ReplicationId};
+use lock::time::SteadyMillis;
+use module_api::Context;
+use std::ffi::CStr;
+
+/// For how many milliseconds a node repeats its proof. The bus has no replies, and the new primary may still be waiting
+/// for its other replicas.
+const SEND_FOR_MS: u64 = 10_000;
+
+impl Locks {
+    pub(crate) fn on_promotion(&mut self, ctx: Context<'_>) {
+        let now = clocks();
+        let longest = self.engine.max_ttl.longest(now.steady.as_millis());
+        self.quiet.failover.promoted(timing(ctx, longest), now);
+        self.quiet.report.promoted();
+        self.begin_quiet(ctx, 0);
+        if longest > 0 && ctx.is_in_cluster() {
+            self.quiet.listens_to_cluster = true;
+            ctx.listen_to_cluster::<Self>();
+        }
+        self.log_quiet(ctx);
+    }
+
+    /// To be called before the engine forgets its quiet time.
+    pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
+        self.quiet.send_proof_until = None;
+        self.quiet.failover.demoted(OldPrimary {
+            end: Position {
+                id: replication_id(ctx, c"master_replid"),
+                offset: number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
+            },
+            highest_token: self.engine.fence.highest(),
+            is_quiet: self.engine.quiet.left(clocks()) > 0,
+            has_max_ttl: self.engine.max_ttl.millis() > 0,
+            is_in_transaction: ctx.is_in_transaction(),
+        });
+    }
+
+    pub(crate) fn on_primary_link_up(&mut self, ctx: Context<'_>) {
+        self.quiet.failover.synced();
+        self.send_proof(ctx);
+    }
+
+    /// Records that this primary has its majority, if it has. Where no replica is required, any one counts.
+    pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
+        if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
+            return;
+        }
+        let replicas =
+            number(ctx, c"min_slaves_good_slaves").or_else(|| number(ctx, c"connected_slaves"));
+        if replicas >= Some(self.quiet.needed_replicas.max(1)) {
+            self.quiet
+                .failover
+                .saw_majority(self.engine.quiet, clocks());
+        }
+    }
+
+    /// The proof for the server that took over from this one.
+    pub(crate) fn proof(&mut self, ctx: Context<'_>) -> Result<Proof, Rejection> {
+        let (failover, now) = (&mut self.quiet.failover, clocks());
+        if failover.proof(now) == Err(Rejection::NotFollowing) && is_linked(ctx) {
+            failover.follows(replication_id(ctx, c"master_replid"), now);
+        }
+        failover.proof(now)
+    }
+
+    /// Looks for this server's successor, and in a cluster sends it the proof.
+    pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
+        if let Ok(proof) = self.proof(ctx)
+            && ctx.is_in_cluster()
+        {
+            let now = clocks().steady.as_millis();
+            let end = SteadyMillis(now.0.saturating_add(SEND_FOR_MS));
+            if now < *self.quiet.send_proof_until.get_or_insert(end) {
+                ctx.send_to_cluster_primary(proof.to_string().as_bytes());
+            }
+        }
+    }
+
+    /// Returns whether the message was a proof, and this server grants locks now.
+    pub(crate) fn on_cluster_message(&mut self, ctx: Context<'_>, message: &[u8]) -> bool {
+        Proof::parse(message).is_some_and(|proof| self.end_quiet_on_proof(ctx, &proof).is_ok())
+    }
+
+    /// Ends the quiet time of plain locks. That of votes goes on: what a node has promised is not replicated.
+    pub(crate) fn end_quiet_on_proof(
+        &mut self,
+        ctx: Context<'_>,
+        proof: &Proof,
+    ) -> Result<(), Rejection> {
+        if ctx.is_replica() {
+            return Err(Rejection::NotPromoted);
+        }
+        if self.engine.quiet.left(clocks()) == 0 {
+            return Ok(());
+        }
+        self.note_majority(ctx);
+        let first_own_byte = number(ctx, c"second_repl_offset").unwrap_or(0);
+        let new = NewPrimary {
+            id: replication_id(ctx, c"master_replid"),
+            inherited: Position {
+                id: replication_id(ctx, c"master_replid2"),
+                offset: first_own_byte.saturating_sub(1),
+            },
+            quiet: self.engine.quiet,
+        };
+        let fence = &mut self.engine.fence;
+        let verdict = self.quiet.failover.accept(proof, new, fence, clocks());
+        self.quiet.report.log_verdict(ctx, verdict);
+        verdict?;
+        self.engine.end_quiet();
+        self.remove_markers(ctx);
+        self.log_quiet(ctx);
+        Ok(())
+    }
+}
+
+/// Whether this is a replica that is in sync with its primary.
+pub(super) fn is_linked(ctx: Context<'_>) -> bool {
+    ctx.info(c"replication", c"master_link_status")
+        .is_some_and(|status| status == "up")
+}
+
+fn replication_id(ctx: Context<'_>, field: &CStr) -> ReplicationId {
+    let text = ctx.info(c"replication", field).unwrap_or_default();
+    ReplicationId::parse(&text).unwrap_or(ReplicationId::NONE)
+}
+
+fn number(ctx: Context<'_>, field: &CStr) -> Option<u64> {
+    ctx.info(c"replication", field)?.parse().ok()
+}

@@ -1,0 +1,116 @@
+//! Says why this server is quiet and what would end it: in the log, in `INFO` and in `LOCK.DOCTOR`.
+
+use crate::clock::clocks;
+use crate::locks::Locks;
+use lock::failover::Rejection;
+use module_api::Context;
+use std::mem::{self, discriminant};
+
+/// The numbers are those of `lock_quiet_reason`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Reason {
+    #[default]
+    NotQuiet = 0,
+    Started = 1,
+    Promoted = 2,
+    LacksReplicas = 3,
+    StoodStill = 4,
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    was_promoted: bool,
+    /// Why the last proof since the promotion was refused.
+    rejection: Option<Rejection>,
+    /// What the last line in the log says.
+    logged: Reason,
+}
+
+impl Report {
+    pub(super) fn promoted(&mut self) {
+        *self = Self {
+            was_promoted: true,
+            ..Self::default()
+        };
+    }
+
+    /// A proof is retried many times a second, so a repeated refusal is logged once.
+    pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), Rejection>) {
+        let before = mem::replace(&mut self.rejection, verdict.err());
+        match verdict {
+            Ok(()) => {
+                ctx.log("redis-lock: accepted the old primary's proof that no lock is missing")
+            }
+            Err(why) if before.as_ref().map(discriminant) != Some(discriminant(&why)) => {
+                ctx.warn(&format!("redis-lock: refused a proof: {why}"));
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// The cause of a quiet time, and its remedy.
+    fn explain(&self, reason: Reason) -> String {
+        let cause = if reason == Reason::StoodStill {
+            "it stood still and may have been replaced. That ends by itself."
+        } else if self.was_promoted {
+            "it was promoted and may not know all locks that are held. After a planned failover, LOCK.QUIET END PROOF \
+             with the old primary's LOCK.QUIET PROOF ends the wait."
+        } else {
+            "it was started and may not know all locks that are held. If none are, as on a new server, LOCK.QUIET END \
+             ends the wait."
+        };
+        let mut sentences = vec![cause.to_owned()];
+        if reason == Reason::LacksReplicas {
+            sentences.push(
+                "The time counts from when it has the replicas of min-replicas-to-write."
+                    .to_owned(),
+            );
+        }
+        if let Some(why) = self.rejection.filter(|_| reason != Reason::StoodStill) {
+            sentences.push(format!("The last proof was refused: {why}."));
+        }
+        sentences.join(" ")
+    }
+}
+
+impl Locks {
+    pub(crate) fn quiet_reason(&self) -> Reason {
+        let (quiet, now) = (self.engine.quiet, clocks());
+        if quiet.left(now) == 0 {
+            Reason::NotQuiet
+        } else if quiet.is_suspended() {
+            Reason::LacksReplicas
+        } else if quiet.is_looking_around(now) {
+            Reason::StoodStill
+        } else if self.quiet.report.was_promoted {
+            Reason::Promoted
+        } else {
+            Reason::Started
+        }
+    }
+
+    /// The line of `LOCK.DOCTOR`, if this server is quiet.
+    pub(crate) fn quiet_advice(&self) -> Option<String> {
+        let (left, reason) = (self.engine.quiet.left(clocks()), self.quiet_reason());
+        (reason != Reason::NotQuiet).then(|| {
+            let why = self.quiet.report.explain(reason);
+            format!("This server grants no locks now: it is quiet for {left} ms more, since {why}")
+        })
+    }
+
+    /// Writes to the log when a quiet time begins, ends, or has another reason.
+    pub(super) fn log_quiet(&mut self, ctx: Context<'_>) {
+        let (left, reason) = (self.engine.quiet.left(clocks()), self.quiet_reason());
+        if mem::replace(&mut self.quiet.report.logged, reason) == reason {
+            return;
+        }
+        if reason != Reason::NotQuiet {
+            let why = self.quiet.report.explain(reason);
+            ctx.log(&format!(
+                "redis-lock: grants no locks for {left} ms, since {why}"
+            ));
+        } else if !ctx.is_replica() {
+            ctx.log("redis-lock: grants locks again");
+        }
+    }
+}
