@@ -1,16 +1,27 @@
 """Locks for asyncio clients."""
 
 import asyncio
-from typing import TypeVar
+import functools
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import timedelta
+from inspect import iscoroutinefunction
+from typing import Any, ParamSpec, TypeVar
 
+from . import _guard, _inspection
 from ._asyncio_runtime import AsyncioRuntime
 from ._cancellation import Canceller
+from ._coordinators import Quorum
+from ._info import Grant, LockInfo
 from ._library import Client
 from ._link import link_of
 from ._lock import BaseLock
+from ._protocol import Name
+from ._runtime import T
+from ._settings import check_milliseconds
 from ._waiters import waiters_of
 
 Self = TypeVar("Self", bound="AsyncLock")
+P = ParamSpec("P")
 
 
 class AsyncLock(BaseLock):
@@ -27,21 +38,64 @@ class AsyncLock(BaseLock):
 
     async def acquire(self) -> bool:
         """Waits for the lock and returns True, or raises a `LockError` such as `LockBusy`."""
-        await self._acquire(is_block=False)
+        await self._acquire(self._settings)
         return True
+
+    async def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        return await self._try_acquire(wait)
 
     async def release(self) -> bool:
         """Releases the lock, and returns whether it was held to the end."""
         return await self._release()
 
+    async def extend(self, ttl: float | timedelta) -> None:
+        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        await self._lease().extend(check_milliseconds("ttl", ttl))
+
+    async def guard(self, command: str, *arguments: Name) -> Any:
+        """Runs a Redis command only if the lock is still held, or raises `LockLost`."""
+        return await _guard.guard(self._client, self._lease(), (command, *arguments))
+
+    async def export(self) -> str:
+        """Ends the hold here without a release, and returns a handle for `resume`."""
+        return await self._export()
+
+    @classmethod
+    async def resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        return await cls._resume(client, handle)
+
+    async def inspect(self) -> LockInfo:
+        """Asks the server who holds the lock."""
+        return await _inspection.inspect(self._link(), self._settings.key)
+
+    async def force_release(self, grant: Grant) -> bool:
+        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        return await _inspection.force_release(self._link(), grant)
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """As a decorator, runs each call of an async function under the lock."""
+
+        @functools.wraps(function)
+        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self:
+                return await function(*arguments, **keywords)
+
+        if not iscoroutinefunction(function):
+            raise TypeError("AsyncLock can only decorate an async function")
+        return locked
+
     async def __aenter__(self: Self) -> Self:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("AsyncLock must be used inside a task")
-        hold = await self._acquire(is_block=True)
-        canceller = Canceller(task)
-        hold.lease.on_loss = canceller.cancel
-        hold.disarm = canceller.disarm
+        hold = await self._enter()
+        # After a re-entry, the outermost block is the one to cancel.
+        if not hold.lease.on_loss:
+            canceller = Canceller(task)
+            hold.lease.on_loss = canceller.cancel
+            hold.disarm = canceller.disarm
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -51,7 +105,7 @@ class AsyncLock(BaseLock):
         await self._exit(hold, error)
 
 
-async def aclose(client: Client) -> None:
+async def aclose(client: Client | Quorum) -> None:
     """`close` for an asyncio client."""
     link = link_of(client, AsyncioRuntime)
     await waiters_of(client).close(link)

@@ -9,7 +9,7 @@ from contextvars import Context
 from typing import Any
 
 from ._protocol import ATTEMPT_TIMEOUT, MIN_BACKOFF
-from ._runtime import Job, Runtime, T
+from ._runtime import READ_TICK, Job, Runtime, T
 
 
 class TaskEvent:
@@ -131,3 +131,15 @@ class AsyncioRuntime(Runtime):
 
     async def poll(self, connection: Any, seconds: float) -> Any:
         return await connection.read_response(timeout=seconds)
+
+    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
+        # A timeout of read_response() would look like a reply of nil.
+        reading = asyncio.ensure_future(connection.read_response())
+        try:
+            while not reading.done():
+                if not is_wanted():
+                    raise TimeoutError
+                await asyncio.wait([reading], timeout=READ_TICK)
+            return reading.result()
+        finally:
+            reading.cancel()

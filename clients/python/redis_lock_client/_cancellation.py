@@ -11,6 +11,8 @@ import inspect
 import sys
 from typing import Any
 
+from ._errors import LockLost
+
 # So many cancellations are checked in the loop's next turn, before the work can send much more.
 PROMPT_CHECKS = 20
 CHECK_INTERVAL = 0.01
@@ -28,7 +30,11 @@ class Canceller:
         self._timer: asyncio.TimerHandle | None = None
 
     def cancel(self) -> None:
-        if self._task.cancel():
+        if asyncio.current_task() is self._task:
+            # A guard found the loss. A running task cannot take back a cancellation of itself,
+            # which would hit the code after the block.
+            self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)
+        elif self._task.cancel():
             self._count += 1
             self._cancelled_at = self._loop.time()
             delay = 0 if self._count <= PROMPT_CHECKS else CHECK_INTERVAL
@@ -54,7 +60,7 @@ class Canceller:
 
 
 def is_cleaning_up(awaited: object) -> bool:
-    """Whether a suspended task, or what it awaits, is handling a cancellation.
+    """Whether a suspended task, or what it awaits, is handling a cancellation or a loss.
 
     Only the garbage collector's view of a coroutine shows the exception that it is handling.
     """
@@ -67,7 +73,7 @@ def is_cleaning_up(awaited: object) -> bool:
         children = getattr(awaited, "_children", ())
         return bool(children) and all(child.done() or is_cleaning_up(child) for child in children)
     parts = gc.get_referents(awaited)
-    if any(isinstance(part, asyncio.CancelledError) for part in parts):
+    if any(isinstance(part, (asyncio.CancelledError, LockLost)) for part in parts):
         return True
     if inspect.iscoroutine(awaited):
         return is_cleaning_up(awaited.cr_await)

@@ -5,7 +5,7 @@ or wait for ever.
 """
 
 import contextlib
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
 from ._library import Library
@@ -102,6 +102,14 @@ class Connection:
             return await self._runtime.poll(self._raw, seconds)
         except self._library.errors.ResponseError as error:
             return error
+
+    async def block(self, command: Command, is_wanted: Callable[[], bool]) -> Any:
+        """Waits for a reply without a time limit. After an error the connection is unusable."""
+        await self.write([command])
+        try:
+            return await self._runtime.read_while(self._raw, is_wanted)
+        except TimeoutError:
+            raise self._library.timeout("timeout waiting for a reply") from None
 
     async def _exchange(self, commands: Sequence[Command]) -> list[Any]:
         await self.write(commands)

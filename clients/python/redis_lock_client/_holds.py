@@ -10,8 +10,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from ._lease import Lease
-from ._protocol import default_owner
-from ._settings import Name, Settings
+from ._protocol import Name, default_owner
+from ._settings import Settings
 
 
 @dataclass(eq=False)
@@ -27,7 +27,10 @@ class Hold:
     owner: Owner
     caller: object
     is_block: bool
+    # The hold of the same lock object that this one has re-entered.
+    outer: "Hold | None" = None
     is_released: bool = False
+    is_exported: bool = False
     leave_scope: Callable[[], None] | None = None
     # Stops telling the work of a loss. Returns whether the loss alone has cancelled the work.
     disarm: Callable[[], bool] | None = None

@@ -1,14 +1,21 @@
 """A granted lock: held, then released or lost. It belongs to no thread or task."""
 
+import contextlib
 import enum
-import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
-from ._errors import logger
+from ._calls import exchange
+from ._errors import LockError, LockLost, logger
 from ._link import Link
-from ._protocol import CANCELLATION_GRACE, CLAIM_DELAY, MAX_BACKOFF, MIN_BACKOFF, Claim
+from ._protocol import MAX_BACKOFF, MIN_BACKOFF, Claim
+from ._release import release
 from ._request import Priority, Request
+from ._term import Term
+
+# How often a caller looks whether the renewal before its own has ended.
+TURN_POLL = 0.005
+GONE = "the server no longer has it"
 
 
 class State(enum.Enum):
@@ -18,39 +25,104 @@ class State(enum.Enum):
 
 
 class Lease:
-    def __init__(
-        self, link: Link, claim: Claim, token: int, end: float, is_claimed: bool = True
-    ) -> None:
+    def __init__(self, link: Link, claim: Claim, token: int, term: Term) -> None:
         self.link = link
+        self.claim = claim
         self.token = token
+        self.term = term
         # Called in the background, and must not block.
         self.on_loss: Callable[[], None] | None = None
-        self._claim = claim
-        self._end = end
-        self._is_claimed = is_claimed
+        # One, and one more for each re-entry.
+        self.holds = 1
         self._state = State.HELD
         self._due = 0.0
         # Whether the server has said that it no longer has the lock.
         self._is_gone = False
+        # The one attempt in flight: a renewal replaces the lease, so their order matters.
         self._renewal: Request | None = None
+        # How many callers renew by themselves, in place of the scheduler.
+        self._renewing_callers = 0
+        self._failures = 0
+        self._cause: Exception | None = None
 
     @property
     def is_held(self) -> bool:
         if self.link.is_inherited:
             return False
         with self.link.runtime.mutex:
-            return self._state is State.HELD and time.monotonic() < self._end
+            return self._state is State.HELD and time.monotonic() < self.term.end
+
+    def check(self) -> None:
+        if not self.is_held:
+            raise LockLost(f"{self.claim.name!r} is no longer held") from self._cause
 
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
-        if not self._is_claimed:
-            now = time.monotonic()
-            self._wake_at(now + min(CLAIM_DELAY, (self._end - now) / 3))
-            return
-        ttl = self._claim.ttl
-        # Rounding down lets the leases of about the same age share a pipeline.
-        step = ttl / 30
-        self._wake_at((self._end - ttl * 2 / 3) // step * step)
+        if self.term.is_fixed and not self.term.is_claimed:
+            self.link.unclaimed.add(self)
+        self._schedule()
+
+    async def extend(self, ttl_ms: int) -> None:
+        with self._renewing_as_caller():
+            await self._renew_as_caller(ttl_ms)
+
+    async def detach(self) -> None:
+        """Ends the lease in this process, and leaves it whole on the server for another one."""
+        with self._renewing_as_caller():
+            await self._wait_for_turn()
+            if not self.term.is_claimed:
+                await self._renew_as_caller(None)
+            with self.link.runtime.mutex:
+                self.check()
+                if self.holds > 1:
+                    raise LockError(
+                        f"{self.claim.name!r} cannot be exported while it is re-entered"
+                    )
+                if self._renewal:
+                    raise LockError(f"{self.claim.name!r} cannot be exported while it is extended")
+                self.holds = 0
+                self.stop()
+
+    async def release(self) -> bool:
+        """Ends one hold. Returns whether the lock was held to the end."""
+        if self.link.is_inherited:
+            return False
+        with self.link.runtime.mutex:
+            was_held, was_reported = self.is_held, self._state is State.LOST
+            self.holds -= 1
+            if self.holds > 0:
+                return was_held
+            self.on_loss = None
+            self.stop()
+        if self._is_gone:
+            return False
+        if self._renewal and not self.claim.is_quorum and self.term.hold_ms(time.monotonic()):
+            await self._wait_for_turn()
+        # The server may still have a lease that is over here, but nobody waits for that reply.
+        until = self.term.end if was_held else 0.0
+        loss = await release(self.link, self.claim, self.token, self.term, until)
+        if not was_held:
+            loss = "the lease expired before the release"
+        if loss and not was_reported:
+            self._report_loss(loss)
+        return loss is None
+
+    def stop(self, state: State = State.RELEASED) -> None:
+        """Ends the lease in this process, without telling the server."""
+        with self.link.runtime.mutex:
+            self._state = state
+            self.link.scheduler.remove(self, self._due)
+            self.link.unclaimed.discard(self)
+            if self._renewal and not self._renewal.sent:
+                self._renewal.finish(InterruptedError("the lease has ended"))
+
+    def lose(self, reason: str = GONE) -> None:
+        with self.link.runtime.mutex:
+            if self._state is not State.HELD:
+                return
+            self._is_gone = reason == GONE
+            self.stop(State.LOST)
+        self._report_loss(reason)
 
     def on_due(self, due: float) -> None:
         if self.link.is_inherited:
@@ -58,100 +130,118 @@ class Lease:
         with self.link.runtime.mutex:
             if self._state is not State.HELD or due != self._due:
                 return
-            if self._renewal is None and self.is_held:
-                self._renew()
-                return
-            cause = self._renewal.cause if self._renewal else None
-            self.stop(State.LOST)
-        self._report_loss("no renewal succeeded in time", cause)
+            if due >= self.term.end or not self.is_held:
+                self.lose(self._why_expired())
+            elif self.term.needs_renewal:
+                self.link.transport.send(self._begin_renewal(None))
+            else:
+                # Only now, since each end needs a timer of its own and most leases never get here.
+                self._wake_at(self.term.end)
 
-    def stop(self, state: State = State.RELEASED) -> None:
-        """Ends the lease in this process, without telling the server."""
-        with self.link.runtime.mutex:
-            self._state = state
-            self.link.scheduler.remove(self, self._due)
-            if self._renewal:
-                self._renewal.cancel()
+    def _why_expired(self) -> str:
+        if not self.term.needs_renewal:
+            return "its fixed lease ended"
+        return "no renewal succeeded in time" + (f": {self._cause!r}" if self._cause else "")
 
-    async def release(self) -> bool:
-        """Returns whether the lock was held to the end."""
-        if self.link.is_inherited:
-            return False
-        with self.link.runtime.mutex:
-            was_held, was_reported = self.is_held, self._state is State.LOST
-            self.on_loss = None
-            self.stop()
-        if self._is_gone:
-            return False
-        # The server may still have a lease that is over here, but nobody waits for that reply.
-        request = await self._send_release(wait_until=self._end if was_held else 0.0)
-        if not was_held:
-            if not was_reported:
-                self._report_loss("the lease expired before the release")
-            return False
-        if not request.has_reply:
-            self._report_loss("the lease expired during the release", request.cause)
-            return False
-        if isinstance(request.reply, Exception):
-            raise request.reply
-        if request.reply != 1:
-            self._report_loss("the server no longer has it")
-        return request.reply == 1
-
-    async def _send_release(self, wait_until: float) -> Request:
-        claim, replied = self._claim, self.link.runtime.event()
-        expires = time.monotonic() + claim.ttl
-        command = claim.release(self.token)
-        request = Request(claim, command, Priority.RELEASE, expires, lambda _: replied.set())
-        try:
-            await self.link.transport.send_as_caller(request, wait_until, replied.wait)
-            if (left := wait_until - time.monotonic()) > 0:
-                await replied.wait(left)
-        except GeneratorExit:
-            raise
-        except BaseException:
-            # The program may end at once, and the background with it.
-            await replied.wait(CANCELLATION_GRACE)
-            raise
-        return request
+    def _schedule(self) -> None:
+        if self._state is State.HELD:
+            is_renewing = self._renewal or self._renewing_callers
+            self._wake_at(self.term.end if is_renewing else min(self.term.renew_at, self.term.end))
 
     def _wake_at(self, due: float) -> None:
         self.link.scheduler.remove(self, self._due)
         self._due = due
         self.link.scheduler.add(self, due)
 
-    def _renew(self) -> None:
-        claim = self._claim
-        self._wake_at(self._end)
-        self._renewal = Request(
-            claim,
-            claim.renew(self.token),
-            Priority.RENEWAL,
-            self._end,
-            self._on_renewal,
-            max_backoff=min(max(claim.ttl / 10, MIN_BACKOFF), MAX_BACKOFF),
-        )
-        self.link.transport.send(self._renewal)
-
-    def _on_renewal(self, renewal: Request) -> None:
+    @contextlib.contextmanager
+    def _renewing_as_caller(self) -> Iterator[None]:
+        self.check()
         with self.link.runtime.mutex:
+            self._renewing_callers += 1
+            self._schedule()
+        try:
+            yield
+        finally:
+            with self.link.runtime.mutex:
+                self._renewing_callers -= 1
+                self._schedule()
+
+    async def _wait_for_turn(self) -> None:
+        while self._renewal and time.monotonic() < self.term.end:
+            await self.link.runtime.sleep(TURN_POLL)
+
+    async def _renew_as_caller(self, new_ttl_ms: int | None) -> None:
+        while True:
+            await self._wait_for_turn()
+            with self.link.runtime.mutex:
+                self.check()
+                if self._renewal:
+                    continue
+                renewal = self._begin_renewal(new_ttl_ms)
+            await exchange(self.link, renewal, self.term.end)
+            self.check()
+            if not renewal.has_reply:
+                continue
+            if not isinstance(renewal.reply, Exception):
+                return
+            if not self.link.library.is_transient(renewal.reply):
+                raise renewal.reply
+            await self.link.runtime.sleep(
+                min(self._retry_pause(), self.term.end - time.monotonic())
+            )
+
+    def _begin_renewal(self, new_ttl_ms: int | None) -> Request:
+        term, now = self.term, time.monotonic()
+        ms = max(new_ttl_ms, term.hold_ms(now)) if new_ttl_ms else term.renewal_ms(now)
+        term.shorten(now, ms)
+        self._renewal = Request(
+            self.claim,
+            self.claim.renew(self.token, ms),
+            Priority.RENEWAL,
+            term.end,
+            lambda renewal: self._on_renewal(renewal, ms, is_extension=bool(new_ttl_ms)),
+            is_single=True,
+            lease_ms=min(ms, term.ttl_ms),
+        )
+        self._schedule()
+        return self._renewal
+
+    def _on_renewal(self, renewal: Request, asked_ms: int, is_extension: bool) -> None:
+        with self.link.runtime.mutex:
+            self._renewal = None
             # A late reply revives nothing: the work may have seen the loss already.
             if not self.is_held:
                 return
-            self._renewal = None
-            if renewal.reply == 1:
-                self._end = renewal.sent + self._claim.ttl
-                self._is_claimed = True
-                self.keep_alive()
-                return
-            self._is_gone = True
-            self.stop(State.LOST)
-        self._report_loss("the server no longer has it")
+            if isinstance(renewal.reply, Exception):
+                self._note_failure(renewal.reply, asked_ms if renewal.sent else None)
+            elif granted_ms := self.claim.renewed_ms(renewal.reply, asked_ms):
+                self._failures, self._cause = 0, None
+                self.link.unclaimed.discard(self)
+                if is_extension:
+                    self.term.ttl_ms = asked_ms
+                    self.term.start(renewal.sent, granted_ms)
+                else:
+                    self.term.confirm(renewal.sent, granted_ms)
+            else:
+                self.lose()
+            self._schedule()
 
-    def _report_loss(self, reason: str, cause: Exception | None = None) -> None:
+    def _note_failure(self, error: Exception, sent_ms: int | None) -> None:
+        library = self.link.library
+        self._failures += 1
+        if self._cause is None or not library.is_timeout(error):
+            self._cause = error
+        if sent_ms and not library.is_reply(error) and not self.claim.is_quorum:
+            self.term.note_unanswered(sent_ms)
+        self.term.retry_at(time.monotonic() + self._retry_pause())
+
+    def _retry_pause(self) -> float:
+        longest = min(max(self.term.ttl_ms / 10_000, MIN_BACKOFF), MAX_BACKOFF)
+        return self.link.transport.retry_pause(self._failures, longest)
+
+    def _report_loss(self, reason: str) -> None:
         if on_loss := self.on_loss:
             on_loss()
-        key = json.dumps(self._claim.key.decode(errors="backslashreplace"))
         # A release logs on its caller's thread, since the program may end right after it.
         warn = logger.warning if self._state is State.RELEASED else self.link.warnings.add
-        warn("lock %s was lost: %s", key, f"{reason}: {cause!r}" if cause else reason)
+        warn("lock %s was lost: %s", self.claim.quoted_key, reason)

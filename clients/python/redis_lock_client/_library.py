@@ -41,6 +41,10 @@ class Library:
     def is_timeout(self, error: Exception) -> bool:
         return isinstance(error, (self.errors.TimeoutError, TimeoutError))
 
+    def is_reply(self, error: object) -> bool:
+        """Whether the server sent this error, so that its request cannot arrive later."""
+        return isinstance(error, self.errors.ResponseError)
+
     def is_demotion(self, error: Exception) -> bool:
         """Whether an error reply suggests that another server is the primary now."""
         classes = (self.errors.ReadOnlyError, self.errors.ClusterDownError)
@@ -50,6 +54,8 @@ class Library:
         errors = self.errors
         if isinstance(error, (errors.AuthenticationError, errors.AuthorizationError)):
             return False
+        if code_of(error) == "NOQUORUM":
+            return "lock.quorum-max-ttl allows" not in str(error)
         classes = (errors.ConnectionError, errors.TimeoutError, errors.TryAgainError, OSError)
         return (
             isinstance(error, (*classes, errors.ClusterError, self._cluster_error))

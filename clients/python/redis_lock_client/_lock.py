@@ -1,27 +1,40 @@
 """What `Lock` and `AsyncLock` have in common: binding leases to the callers of a lock object."""
 
+import dataclasses
 import math
 import time
 import weakref
 from datetime import timedelta
-from typing import ClassVar
+from typing import ClassVar, TypeVar
 
+from . import _handle, _reentry
 from ._acquisition import Acquisition, busy, closed
-from ._errors import Deadlock, LockError, LockLost, TimedDeadlock
+from ._coordinators import Quorum
+from ._errors import Deadlock, LockBusy, LockError, LockLost, TimedDeadlock
 from ._holds import Hold, Owner, scope_of
+from ._lease import Lease
 from ._library import Client, library_of
-from ._link import Link, link_of
+from ._link import Link, QuorumLink, ServerLink, link_of
 from ._protocol import MIN_BACKOFF
+from ._quorum_acquisition import QuorumAcquisition
 from ._runtime import Runtime
+from ._server_acquisition import ServerAcquisition
 from ._settings import (
+    DEFAULT_KEEP,
     Settings,
+    check_flag,
+    check_hold,
     check_limit,
     check_milliseconds,
     check_name,
-    check_shared,
     check_wait,
 )
 from ._waiters import waiters_of
+
+Self = TypeVar("Self", bound="BaseLock")
+
+# The caller of a hold that was resumed, until a `with` takes it over.
+NOBODY = object()
 
 
 class BaseLock:
@@ -29,27 +42,39 @@ class BaseLock:
 
     def __init__(
         self,
-        client: Client,
+        client: Client | Quorum,
         key: str | bytes,
         *,
         ttl: float | timedelta = 30.0,
         wait: float | timedelta | None = None,
-        keep: float | timedelta = 10.0,
+        keep: float | timedelta = DEFAULT_KEEP,
         owner: str | bytes | None = None,
         shared: bool = False,
         limit: int | None = None,
+        renew: bool = True,
+        hold_at_least: float | timedelta = 0,
+        reentrant: bool = False,
     ) -> None:
-        library_of(client, self._runtime.is_async)
+        if isinstance(client, Quorum):
+            client.library(self._runtime.is_async)
+            if limit is not None:
+                raise ValueError("a quorum cannot keep a limit: two majorities can each see room")
+        else:
+            library_of(client, self._runtime.is_async)
+        ttl_ms = check_milliseconds("ttl", ttl)
         self._client = client
         self._waiters = waiters_of(client)
         self._settings = Settings(
             key=check_name("key", key),
             owner=check_name("owner", owner) if owner else None,
-            ttl_ms=check_milliseconds("ttl", ttl),
+            ttl_ms=ttl_ms,
             keep_ms=check_milliseconds("keep", keep),
             wait=check_wait(wait),
-            shared=check_shared(shared),
+            shared=check_flag("shared", shared),
             limit=check_limit(limit),
+            renew=check_flag("renew", renew),
+            hold_ms=check_hold(hold_at_least, ttl_ms),
+            reentrant=check_flag("reentrant", reentrant),
         )
         # Each changes by single operations only: a mutex could be inherited locked in a fork.
         self._holds: dict[object, Hold] = {}
@@ -57,11 +82,12 @@ class BaseLock:
         self._acquiring: set[object] = set()
         self._callers: weakref.WeakSet[object] = weakref.WeakSet()
         self._is_contended = False
+        self._has_exported = False
 
     @property
     def token(self) -> int:
         """The fencing token. Each grant of a lock has a higher one than those before."""
-        return self._first(self._visible_holds()).lease.token
+        return self._lease().token
 
     @property
     def held(self) -> bool:
@@ -93,21 +119,70 @@ class BaseLock:
             raise LockError(f"{self._settings.key!r} is not acquired")
         return holds[0]
 
-    async def _acquire(self, is_block: bool) -> Hold:
-        settings, caller = self._settings, self._runtime.caller()
-        deadline = time.monotonic() + settings.wait
-        link = link_of(self._client, self._runtime)
+    def _lease(self) -> Lease:
+        return self._first(self._visible_holds()).lease
+
+    def _link(self) -> ServerLink | QuorumLink:
+        return link_of(self._client, self._runtime)
+
+    async def _try_acquire(self, wait: float | timedelta | None) -> bool:
+        if wait is None:
+            wait = self._settings.wait if self._settings.wait < math.inf else 0
         try:
+            await self._acquire(dataclasses.replace(self._settings, wait=check_wait(wait)))
+        except Deadlock:
+            raise
+        except LockBusy:
+            return False
+        return True
+
+    async def _enter(self) -> Hold:
+        hold = self._holds.get(None)
+        if hold and hold.caller is NOBODY and not hold.lease.link.is_inherited:
+            with hold.lease.link.runtime.mutex:
+                if hold.caller is NOBODY:
+                    hold.lease.check()
+                    hold.caller, hold.is_block = self._runtime.caller(), True
+                    self._blocks.append(hold)
+                    return hold
+        return await self._acquire(self._settings, is_block=True)
+
+    async def _acquire(self, settings: Settings, is_block: bool = False) -> Hold:
+        caller = self._runtime.caller()
+        deadline = time.monotonic() + settings.wait
+        link = self._link()
+        try:
+            if settings.reentrant and (lease := await _reentry.find(caller, link, settings)):
+                while not (hold := self._reenter(lease, caller, is_block)):
+                    await self._wait_for_slot(link, settings, deadline)
+                return hold
             self._refuse_reentry(caller)
             self._note_caller(caller)
-            while not (hold := await self._try_to_hold(link, caller, is_block, deadline)):
-                await self._wait_for_slot(link, deadline)
+            while not (hold := await self._try_to_hold(link, settings, caller, is_block, deadline)):
+                await self._wait_for_slot(link, settings, deadline)
         except Deadlock as error:
             if settings.wait < math.inf:
                 raise TimedDeadlock(*error.args) from None
             raise
         finally:
             self._acquiring.discard(caller)
+        return hold
+
+    def _reenter(self, lease: Lease, caller: object, is_block: bool) -> Hold | None:
+        """Returns None if a caller that has lost the lock is still inside this object."""
+        slot, hold = self._slot(caller), Hold(lease, Owner(lease.claim.owner), caller, is_block)
+        with lease.link.runtime.mutex:
+            lease.check()
+            present = self._holds.setdefault(slot, hold)
+            if present.lease is not lease:
+                self._refuse_reentry(caller)
+                return None
+            lease.holds += 1
+            if present is not hold:
+                hold.outer, self._holds[slot] = present, hold
+        self._callers.add(caller)
+        if is_block:
+            self._blocks.append(hold)
         return hold
 
     def _note_caller(self, caller: object) -> None:
@@ -124,17 +199,26 @@ class BaseLock:
             raise Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
 
     async def _try_to_hold(
-        self, link: Link, caller: object, is_block: bool, deadline: float
+        self,
+        link: ServerLink | QuorumLink,
+        settings: Settings,
+        caller: object,
+        is_block: bool,
+        deadline: float,
     ) -> Hold | None:
         """Returns None if a caller that has lost the lock is still inside this object."""
-        settings = self._settings
-        key = link.topology.encode(settings.key)
-        scope = scope_of(caller) if is_block and not settings.owner else None
+        key = link.encode(settings.key)
+        # The owner of a minimum hold outlasts its block, and would seem to wait for itself.
+        scope = scope_of(caller) if is_block and not (settings.owner or settings.hold_ms) else None
         if scope:
             owner = scope.owner_for(key, settings)
         else:
             owner = Owner(settings.owner) if settings.owner else Owner()
-        acquisition = Acquisition(link, settings, owner.name, deadline)
+        acquisition: Acquisition
+        if isinstance(link, QuorumLink):
+            acquisition = QuorumAcquisition(link, settings, owner.name, deadline)
+        else:
+            acquisition = ServerAcquisition(link, settings, owner.name, deadline)
         hold = None
         try:
             self._waiters.add(acquisition)
@@ -143,6 +227,8 @@ class BaseLock:
                 await acquisition.abandon()
                 return None
             hold.lease.keep_alive()
+            if settings.reentrant:
+                _reentry.remember(caller, hold.lease, settings)
             if scope:
                 hold.leave_scope = scope.enter(key, owner, settings)
             if is_block:
@@ -154,6 +240,7 @@ class BaseLock:
             # A signal can interrupt the steps after the grant, too.
             if hold:
                 self._forget(hold)
+                hold.lease.holds = 0
                 hold.lease.stop()
             await acquisition.abandon()
             raise
@@ -161,32 +248,65 @@ class BaseLock:
             owner.is_reusable &= acquisition.is_settled
             self._waiters.remove(acquisition)
 
-    async def _wait_for_slot(self, link: Link, deadline: float) -> None:
+    async def _wait_for_slot(self, link: Link, settings: Settings, deadline: float) -> None:
         while self._holds:
             if self._waiters.is_closed:
-                raise closed(self._settings)
+                raise closed(settings)
             if time.monotonic() >= deadline:
-                raise busy(self._settings)
+                raise busy(settings)
             await link.runtime.sleep(MIN_BACKOFF)
 
     def _forget(self, hold: Hold) -> None:
         hold.is_released = True
-        if self._holds.get(self._slot(hold.caller)) is hold:
-            del self._holds[self._slot(hold.caller)]
+        slot, outer = self._slot(hold.caller), hold.outer
+        while outer and outer.is_released:
+            outer = outer.outer
+        if self._holds.get(slot) is hold:
+            if outer:
+                self._holds[slot] = outer
+            else:
+                del self._holds[slot]
         if hold.leave_scope:
             hold.leave_scope()
         if hold.disarm:
+            hold.lease.on_loss = None
             hold.disarm()
 
-    async def _release(self) -> bool:
+    def _releasable_holds(self) -> list[Hold]:
         # Anybody may end what acquire() began, but not another caller's block.
         caller = self._runtime.caller()
-        holds = [
+        return [
             hold for hold in self._visible_holds() if hold.caller is caller or not hold.is_block
         ]
+
+    async def _release(self) -> bool:
+        holds = self._releasable_holds()
+        if not holds and self._has_exported:
+            return True
         return await self._release_hold(self._first(holds))
 
+    async def _export(self) -> str:
+        hold = self._first(self._releasable_holds())
+        handle = await _handle.export(hold.lease)
+        hold.is_exported, hold.owner.is_reusable = True, False
+        # The sender may still call release(), which must not end the hold of the next caller.
+        self._callers.add(self._runtime.caller())
+        self._has_exported = self._is_contended = True
+        self._forget(hold)
+        return handle
+
+    @classmethod
+    async def _resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+        lease = await _handle.resume(link_of(client, cls._runtime), handle)
+        key = lease.claim.name if isinstance(lease.claim.name, str) else lease.claim.key
+        lock = cls(client, key, ttl=lease.claim.ttl, renew=not lease.term.is_fixed)
+        lock._holds[None] = Hold(lease, Owner(lease.claim.owner), NOBODY, is_block=False)
+        lease.keep_alive()
+        return lock
+
     async def _release_hold(self, hold: Hold) -> bool:
+        if hold.is_exported:
+            return True
         self._forget(hold)
         was_held = False
         try:
@@ -204,7 +324,8 @@ class BaseLock:
         self._blocks.remove(hold)
         if hold.is_released:
             # The block has released the lock, and may have acquired it again.
-            return self._first([each for each in self._visible_holds() if each.caller is caller])
+            again = [each for each in self._visible_holds() if each.caller is caller]
+            return hold if hold.is_exported and not again else self._first(again)
         return hold
 
     async def _exit(self, hold: Hold, error: BaseException | None) -> None:

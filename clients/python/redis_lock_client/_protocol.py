@@ -1,6 +1,7 @@
 """Constants, commands and replies, as docs/clients.md specifies them. Times are in seconds."""
 
 import enum
+import json
 import os
 import random
 import re
@@ -8,6 +9,7 @@ import secrets
 import socket
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
+from typing import ClassVar
 
 from ._errors import Deadlock, LockError, QueueFull
 
@@ -22,10 +24,13 @@ LOOKUP_INTERVAL = 1.0
 SUBSCRIBER_IDLE = 10.0
 REFUSED_SUBSCRIPTION = 30.0
 CLAIM_DELAY = 0.1
+MAX_NUMBER = 2**53 - 1
 
 # Ends the name of a channel whose notifications may carry the grant.
 GRANT_SUFFIX = "+grant"
 
+# What redis-py takes as the argument of a command.
+Name = str | bytes | bytearray | memoryview | int | float
 Command = tuple[bytes | str | int, ...]
 
 WITHDRAW: Command = (b"QUEUE", 0)
@@ -49,25 +54,51 @@ def backoff(failures: int, longest: float = MAX_BACKOFF) -> float:
 class Claim:
     """An owner's claim to a lock, and the commands about it."""
 
+    is_quorum: ClassVar[bool] = False
+    _family: ClassVar[str] = "LOCK."
+
     key: bytes
     owner: bytes
     ttl_ms: int
     # For a borrowed client: the key as the caller gave it, and the caller's variables.
-    name: object
+    name: Name
     context: Context = field(default_factory=copy_context)
 
     @property
     def ttl(self) -> float:
         return self.ttl_ms / 1000
 
+    @property
+    def quoted_key(self) -> str:
+        return json.dumps(self.key.decode(errors="backslashreplace"))
+
     def acquire(self, request_id: str, options: Command) -> Command:
         return ("LOCK.ACQUIRE", self.key, self.owner, self.ttl_ms, b"REQID", request_id, *options)
 
-    def renew(self, token: int) -> Command:
-        return ("LOCK.RENEW", self.key, self.owner, self.ttl_ms, b"TOKEN", token)
+    def renew(self, token: int | None, ms: int) -> Command:
+        return (f"{self._family}RENEW", self.key, self.owner, ms, *_token_option(token))
 
-    def release(self, token: int) -> Command:
-        return ("LOCK.RELEASE", self.key, self.owner, b"TOKEN", token)
+    def release(self, token: int | None) -> Command:
+        return (f"{self._family}RELEASE", self.key, self.owner, *_token_option(token))
+
+    def info(self) -> Command:
+        return (f"{self._family}INFO", self.key)
+
+    def renewed_ms(self, reply: object, asked_ms: int) -> int:
+        """For how long the reply to a renewal confirms the lease: 0 if the lock is lost."""
+        return asked_ms if reply == 1 else 0
+
+
+class QuorumClaim(Claim):
+    is_quorum = True
+    _family = "LOCK.Q"
+
+    def renewed_ms(self, reply: object, asked_ms: int) -> int:
+        return min(reply, asked_ms) if isinstance(reply, int) and reply > 0 else 0
+
+
+def _token_option(token: int | None) -> Command:
+    return () if token is None else (b"TOKEN", token)
 
 
 @dataclass(frozen=True)
@@ -90,7 +121,7 @@ def decode_notification(message: bytes, first_sent: float) -> tuple[int, float] 
     The span counts from the start of the place, which is no older than the id's first request.
     """
     match = _ANNOUNCEMENT.match(message)
-    if not match or not (token := int(match[1])):
+    if not match or not (token := int(match[1])) or max(token, int(match[2])) > MAX_NUMBER:
         return None
     return token, first_sent + (0.99 * int(match[2]) - 3) / 1000
 
@@ -117,7 +148,12 @@ def decode_acquire(reply: object) -> Granted | NotGranted:
             raise Deadlock(str(reply))
         case "QUEUEFULL":
             raise QueueFull(str(reply))
-    if str(reply).startswith("unknown command"):
-        raise type(reply)(f"the redis-lock module is not loaded: {reply}")
+    raise explain(reply)
+
+
+def explain(error: Exception) -> Exception:
+    # The unknown command can also be one that LOCK.GUARD was to run.
+    if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
+        return type(error)(f"the redis-lock module is not loaded: {error}")
     # The error of a connection is shared by its requests, whose tracebacks would add up.
-    raise reply.with_traceback(None)
+    return error.with_traceback(None)

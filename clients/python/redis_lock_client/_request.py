@@ -4,7 +4,7 @@ import enum
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ._protocol import MAX_BACKOFF, Claim, Command
+from ._protocol import Claim, Command
 
 
 class Priority(enum.Enum):
@@ -23,8 +23,13 @@ class Request:
     # On the monotonic clock. No attempt starts later, and nobody is told of the expiry.
     expires: float
     # Called in the background, and must not block. None once the request is over.
-    on_reply: "Callable[[Request], None] | None"
-    max_backoff: float = MAX_BACKOFF
+    on_reply: "Callable[[Request], None] | None" = lambda _: None
+    # Whether there is one attempt only, whose error is the reply even if it is transient.
+    is_single: bool = False
+    # For a renewal: the length of the lease that depends on it.
+    lease_ms: int = 0
+    # Gets the cause and the number of failures before each retry.
+    on_failure: Callable[[Exception, int], None] | None = None
 
     has_reply: bool = False
     # A value, or an error that is not transient.
@@ -42,6 +47,13 @@ class Request:
 
     def cancel(self) -> None:
         self.on_reply = None
+
+    def note_failure(self, error: Exception, is_timeout: bool) -> None:
+        self.failures += 1
+        if self.cause is None or not is_timeout:
+            self.cause = error
+        if self.on_failure and self.on_reply:
+            self.on_failure(self.cause, self.failures)
 
     def finish(self, reply: object) -> None:
         self.reply = reply

@@ -13,6 +13,9 @@ from typing import Any, ClassVar, Protocol, TypeVar
 T = TypeVar("T")
 Job = Callable[[], Coroutine[Any, Any, None]]
 
+# How often a blocked read checks whether its reply is still wanted.
+READ_TICK = 0.1
+
 
 class Event(Protocol):
     """Wakes a waiter once, also if it is set before the wait begins."""
@@ -81,3 +84,7 @@ class Runtime(ABC):
     @abstractmethod
     async def poll(self, connection: Any, seconds: float) -> Any:
         """The next message of a subscribed connection, or None if none arrives in time."""
+
+    @abstractmethod
+    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
+        """The next reply. Raises `TimeoutError` once it is no longer wanted."""

@@ -5,21 +5,23 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import SupportsFloat
 
-from ._protocol import Command
+from ._protocol import Command, Name
 
-# What redis-py takes as the argument of a command.
-Name = str | bytes | bytearray | memoryview | int | float
+DEFAULT_KEEP = 10.0
 
 
 @dataclass(frozen=True)
 class Settings:
     key: Name
-    owner: Name | None
     ttl_ms: int
     keep_ms: int
     wait: float
-    shared: bool
-    limit: int | None
+    owner: Name | None = None
+    shared: bool = False
+    limit: int | None = None
+    renew: bool = True
+    hold_ms: int = 0
+    reentrant: bool = False
 
     @property
     def mode(self) -> Command:
@@ -48,10 +50,19 @@ def check_wait(value: object) -> float:
     return seconds
 
 
-def check_shared(value: object) -> bool:
-    # "false" from an environment variable is true, and would let several holders in.
+def check_hold(value: object, ttl_ms: int) -> int:
+    seconds = _seconds("hold_at_least", value)
+    if not 0 <= seconds < math.inf or round(seconds * 1000) > ttl_ms:
+        raise ValueError(
+            f"hold_at_least must be from 0 to ttl ({ttl_ms / 1000} seconds), not {value!r}"
+        )
+    return round(seconds * 1000)
+
+
+def check_flag(setting: str, value: object) -> bool:
+    # "false" from an environment variable is true.
     if value and isinstance(value, (str, bytes)):
-        raise TypeError(f"shared must be True or False, not {value!r}")
+        raise TypeError(f"{setting} must be True or False, not {value!r}")
     return bool(value)
 
 

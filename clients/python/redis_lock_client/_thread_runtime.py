@@ -15,7 +15,7 @@ from contextvars import Context
 from typing import Any, cast
 
 from ._errors import logger
-from ._runtime import Job, Runtime, T
+from ._runtime import READ_TICK, Job, Runtime, T
 
 WORKER_IDLE = 5.0
 THREAD_RETRY = 0.1
@@ -210,3 +210,9 @@ class ThreadRuntime(Runtime):
 
     async def poll(self, connection: Any, seconds: float) -> Any:
         return connection.read_response() if connection.can_read(seconds) else None
+
+    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
+        while not connection.can_read(READ_TICK):
+            if not is_wanted():
+                raise TimeoutError
+        return connection.read_response()

@@ -1,14 +1,25 @@
 """Locks for blocking clients."""
 
-from typing import TypeVar
+import functools
+from collections.abc import Callable, Coroutine
+from datetime import timedelta
+from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from typing import Any, ParamSpec, TypeVar
 
+from . import _guard, _inspection
+from ._coordinators import Quorum
+from ._info import Grant, LockInfo
 from ._library import Client
 from ._link import link_of
 from ._lock import BaseLock
+from ._protocol import Name
+from ._runtime import T
+from ._settings import check_milliseconds
 from ._thread_runtime import ThreadRuntime, run
 from ._waiters import waiters_of
 
 Self = TypeVar("Self", bound="Lock")
+P = ParamSpec("P")
 
 
 class Lock(BaseLock):
@@ -26,41 +37,88 @@ class Lock(BaseLock):
     can hold the lock at once, as with a semaphore. Use the same number everywhere.
 
     The lease is renewed in the background. After a loss `check` raises `LockLost`, and so does the
-    end of the `with`.
+    end of the `with`. With `renew=False` the lease is fixed, and the lock is lost after `ttl`.
+
+    `hold_at_least` keeps others out for so many seconds after the grant, even after a release.
+    `reentrant` lets the thread or task that holds the lock acquire it again. A `Quorum` in place of
+    the client makes it a lock over several independent servers.
     """
 
     _runtime = ThreadRuntime
 
     def acquire(self) -> bool:
         """Waits for the lock and returns True, or raises a `LockError` such as `LockBusy`."""
-        self._acquire_interruptibly(is_block=False)
+        self._acquire_interruptibly(self._acquire(self._settings))
         return True
+
+    def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        return self._acquire_interruptibly(self._try_acquire(wait))
 
     def release(self) -> bool:
         """Releases the lock, and returns whether it was held to the end."""
         return run(self._release())
 
+    def extend(self, ttl: float | timedelta) -> None:
+        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        run(self._lease().extend(check_milliseconds("ttl", ttl)))
+
+    def guard(self, command: str, *arguments: Name) -> Any:
+        """Runs a Redis command only if the lock is still held, or raises `LockLost`."""
+        return run(_guard.guard(self._client, self._lease(), (command, *arguments)))
+
+    def export(self) -> str:
+        """Ends the hold here without a release, and returns a handle for `resume`."""
+        return run(self._export())
+
+    @classmethod
+    def resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        return run(cls._resume(client, handle))
+
+    def inspect(self) -> LockInfo:
+        """Asks the server who holds the lock."""
+        return run(_inspection.inspect(self._link(), self._settings.key))
+
+    def force_release(self, grant: Grant) -> bool:
+        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        return run(_inspection.force_release(self._link(), grant))
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """As a decorator, runs each call of a function under the lock."""
+        if iscoroutinefunction(function):
+            raise TypeError("Lock cannot decorate an async function: use AsyncLock")
+        if isgeneratorfunction(function) or isasyncgenfunction(function):
+            raise TypeError("Lock cannot decorate a generator, which runs after the call has ended")
+
+        @functools.wraps(function)
+        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            with self:
+                return function(*arguments, **keywords)
+
+        return locked
+
     def __enter__(self: Self) -> Self:
-        self._acquire_interruptibly(is_block=True)
+        self._acquire_interruptibly(self._enter())
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         run(self._exit(self._end_block(), error))
 
-    def _acquire_interruptibly(self, is_block: bool) -> None:
+    def _acquire_interruptibly(self, acquiring: Coroutine[Any, Any, T]) -> T:
         caller = self._runtime.caller()
         before = self._holds.get(self._slot(caller))
         try:
-            run(self._acquire(is_block))
+            return run(acquiring)
         except BaseException:
             # A signal can interrupt the very last step, too.
             hold = self._holds.get(self._slot(caller))
             if hold and hold is not before and hold.caller is caller:
-                run(self._release_hold(self._end_block() if is_block else hold))
+                run(self._release_hold(self._end_block() if hold.is_block else hold))
             raise
 
 
-def close(client: Client) -> None:
+def close(client: Client | Quorum) -> None:
     """Fails the present and future waiters of a client with `LockClosed`.
 
     Locks that are held stay held until their release, and the client itself stays open.

@@ -5,11 +5,12 @@ import random
 from collections.abc import Hashable
 from typing import Any
 
-from ._borrowed import BorrowedConnection, must_borrow
+from ._borrowed import BorrowedConnection
 from ._connection import Connection, fingerprint, own_options
+from ._database import options_of
 from ._library import Library
+from ._protocol import Name
 from ._runtime import Runtime
-from ._settings import Name
 
 Address = tuple[str, int]
 Sender = Connection | BorrowedConnection
@@ -28,7 +29,7 @@ class Topology:
         self.borrowed: BorrowedConnection | None = None
         self._runtime = runtime
         self._connection_class = pool.connection_class
-        self._options = own_options(pool.connection_kwargs)
+        self._options = own_options(options_of(pool))
         self._is_demoted = False
 
     def encode(self, name: Name) -> bytes:
@@ -181,7 +182,7 @@ class ClusterTopology(Topology):
         return host, int(port)
 
 
-def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
+def topology_of(runtime: Runtime, library: Library, client: Any, borrows: bool) -> Topology:
     topology: Topology
     if isinstance(client, library.cluster):
         topology = ClusterTopology(runtime, library, client)
@@ -189,15 +190,13 @@ def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
         topology = SentinelTopology(runtime, library, client.connection_pool)
     else:
         topology = Topology(runtime, library, client.connection_pool)
-    if must_borrow(library, client):
+    if borrows:
         topology.borrowed = BorrowedConnection(runtime, library, client)
     return topology
 
 
 def destination_of(library: Library, client: Any) -> Hashable:
     """Equal for clients that can share connections."""
-    if must_borrow(library, client):
-        return id(client)
     if isinstance(client, library.cluster):
         return id(client.nodes_manager)
     pool = client.connection_pool
@@ -205,4 +204,4 @@ def destination_of(library: Library, client: Any) -> Hashable:
     if manager := getattr(pool, "sentinel_manager", None):
         sentinels = (each.connection_pool.connection_kwargs for each in manager.sentinels)
         service = pool.service_name, frozenset(map(fingerprint, sentinels))
-    return pool.connection_class, fingerprint(pool.connection_kwargs), service
+    return pool.connection_class, fingerprint(options_of(pool)), service

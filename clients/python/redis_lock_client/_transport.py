@@ -4,7 +4,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 from ._lane import Lane, Outcomes
-from ._protocol import CONNECTIONS, LOOKUP_INTERVAL, backoff
+from ._protocol import CONNECTIONS, LOOKUP_INTERVAL, MAX_BACKOFF, backoff
 from ._request import Priority, Request
 from ._runtime import Runtime
 from ._topology import Address, Topology
@@ -59,28 +59,40 @@ class Transport:
                 [reply] = await borrowed.send([request])
             except BaseException as error:
                 if not isinstance(error, Exception) or not self._library.is_transient(error):
-                    if request.priority is Priority.RELEASE:
+                    if request.is_single:
+                        request.finish(InterruptedError("interrupted"))
+                    elif request.priority is Priority.RELEASE:
                         # A signal must not leave the lock held. Nobody reads this copy's reply.
                         self.send(request)
                     raise
                 reply = error
-            if not isinstance(reply, Exception) or not self._library.is_transient(reply):
+            if (
+                request.is_single
+                or not isinstance(reply, Exception)
+                or not self._library.is_transient(reply)
+            ):
                 request.finish(reply)
                 return
-            self._note_failure(request, reply)
+            request.note_failure(reply, self._library.is_timeout(reply))
             if address := self._topology.address_of(request.claim.key):
                 self._topology.suspect(address, reply)
             self.request_lookup()
-            seconds = backoff(request.failures, request.max_backoff)
+            seconds = backoff(request.failures)
             await pause(min(seconds, until - time.monotonic()))
 
     async def send_surely(self, request: Request) -> None:
         """Like `send`, but also works where no thread can start, as in an `atexit` handler."""
         self.send(request)
+        await self.drain_if_starved()
+
+    async def drain_if_starved(self) -> None:
         if self._runtime.is_starved():
             await self._look_up()
             for lane in self._lanes.copy().values():
                 await lane.drain()
+
+    def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
+        return backoff(failures, longest)
 
     def request_lookup(self) -> None:
         self._wants_lookup = True
@@ -134,23 +146,16 @@ class Transport:
     def _fail(self, failures: list[tuple[Request, Exception]]) -> None:
         retries = []
         for request, error in failures:
-            if request.priority is Priority.RENEWAL or self._library.is_transient(error):
-                self._note_failure(request, error)
+            may_pass = request.priority is Priority.RENEWAL or self._library.is_transient(error)
+            if may_pass and not request.is_single:
+                request.note_failure(error, self._library.is_timeout(error))
                 retries.append(request)
             else:
                 request.finish(error)
         if retries:
             # One pause for all keeps them in order, and in one pipeline.
-            pause = backoff(
-                min(request.failures for request in retries),
-                min(request.max_backoff for request in retries),
-            )
+            pause = backoff(min(request.failures for request in retries))
             self._runtime.call_later(pause, lambda: self._send_again(retries))
-
-    def _note_failure(self, request: Request, error: Exception) -> None:
-        request.failures += 1
-        if request.cause is None or not self._library.is_timeout(error):
-            request.cause = error
 
     def _send_again(self, requests: list[Request]) -> None:
         now = time.monotonic()

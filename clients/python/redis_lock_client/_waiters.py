@@ -33,8 +33,7 @@ class Waiters:
         for acquisition in waiting:
             while not acquisition.is_settled and time.monotonic() < deadline:
                 await link.runtime.sleep(POLL_INTERVAL)
-        await link.subscriber.stop_if_unused(deadline)
-        await link.close_idle()
+        await link.close_unused(deadline)
 
 
 _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary()

@@ -9,6 +9,17 @@ class Warnings:
         self._runtime = runtime
         self._pending: list[tuple[str, tuple[object, ...]]] = []
         self._is_logging = False
+        self._is_outage = False
+
+    def begin_outage(self, key: str, cause: Exception) -> None:
+        """Logs once for all waiters."""
+        with self._runtime.mutex:
+            if not self._is_outage:
+                self._is_outage = True
+                self.add("cannot reach the server, still waiting for lock %s: %r", key, cause)
+
+    def end_outage(self) -> None:
+        self._is_outage = False
 
     def add(self, message: str, *arguments: object) -> None:
         with self._runtime.mutex:

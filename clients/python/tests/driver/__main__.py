@@ -9,6 +9,6 @@ from .threads import Threads
 
 first = json.loads(sys.stdin.readline())
 if first["client"].endswith("asyncio"):
-    asyncio.run(Tasks().run(first))
+    asyncio.run(Tasks().main(first))
 else:
-    Threads().run(first)
+    Threads().main(first)

@@ -5,7 +5,7 @@ import json
 import os
 import sys
 
-from redis_lock_client import Deadlock, LockBusy, LockClosed, LockLost, QueueFull
+from redis_lock_client import Deadlock, LockBusy, LockClosed, LockLost, QueueFull, Quorum
 
 OK = {"ok": True}
 ERRORS = {
@@ -43,10 +43,37 @@ def create_client(request):
     return getattr(module, kind)(host=host, port=port, **settings)
 
 
+def connect(request):
+    """The Redis clients, and what locks are made from."""
+    if request["kind"] != "quorum":
+        client = create_client(request)
+        return [client], client
+    clients = [create_client(request | {"port": port}) for port in request["ports"]]
+    return clients, Quorum(clients)
+
+
+def describe(info):
+    grants = [
+        {"owner": each.owner, "token": each.token, "ttl": each.ttl and round(each.ttl * 1000)}
+        for each in info.grants
+    ]
+    return {"locked": info.locked, "waiters": info.waiters, "grants": grants}
+
+
+def result_of_work(request):
+    if request["fail"]:
+        raise RuntimeError("work failed")
+    return 42
+
+
 def settings_of(request):
-    times = [name for name in ("ttl", "wait", "keep") if request.get(name) is not None]
-    sharing = {name: request[name] for name in ("shared", "limit") if name in request}
-    return {name: request[name] / 1000 for name in times} | sharing
+    times = [
+        name for name in ("ttl", "wait", "keep", "hold_at_least") if request.get(name) is not None
+    ]
+    others = {
+        name: request[name] for name in ("shared", "limit", "renew", "reentrant") if name in request
+    }
+    return {name: request[name] / 1000 for name in times} | others
 
 
 def keys_of(request):

@@ -10,7 +10,17 @@ from dataclasses import dataclass, field
 
 from redis_lock_client import AsyncLock, LockLost, aclose
 
-from .common import OK, create_client, failure, keys_of, reply, settings_of
+from .common import (
+    OK,
+    connect,
+    create_client,
+    describe,
+    failure,
+    keys_of,
+    reply,
+    result_of_work,
+    settings_of,
+)
 
 
 @dataclass
@@ -19,17 +29,53 @@ class Work:
     task: asyncio.Task
     is_waiting: bool = True
     was_held: bool = False
-    should_end: asyncio.Event = field(default_factory=asyncio.Event)
+    is_ending: bool = False
+    calls: asyncio.Queue = field(default_factory=asyncio.Queue)
     was_told: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def serve(self):
+        """Runs calls on the lock's own task, until it gets None."""
+        while call := await self.calls.get():
+            method, outcome = call
+            try:
+                outcome.set_result(await method())
+            except Exception as error:
+                outcome.set_exception(error)
+
+    async def call(self, method):
+        outcome = asyncio.Future()
+        self.calls.put_nowait((method, outcome))
+        await asyncio.wait([outcome, self.task], return_when=asyncio.FIRST_COMPLETED)
+        if not outcome.done():
+            raise LockLost("the block has ended")
+        return outcome.result()
+
+    def unless_lost(self):
+        """The lock, unless a loss has ended its block: no work could use it after that."""
+        if self.was_told.is_set():
+            raise LockLost("the block has ended")
+        return self.lock
+
+
+@contextlib.asynccontextmanager
+async def trying(lock):
+    if not await lock.try_acquire():
+        yield None
+        return
+    yield lock
+    if not await lock.release():
+        raise LockLost
 
 
 class Tasks:
     def __init__(self):
-        self.client = None
+        self.clients, self.client = [], None
         self.work = {}
         self.batches = {}
+        self.inspections = {}
+        self.reentries = set()
 
-    async def run(self, first):
+    async def main(self, first):
         await self.serve(first)
         reader, tasks = asyncio.StreamReader(), set()
         await asyncio.get_running_loop().connect_read_pipe(
@@ -55,20 +101,36 @@ class Tasks:
             reply(request, outcome)
 
     async def connect(self, request):
-        self.client = create_client(request)
+        self.clients, self.client = connect(request)
         return OK
 
     async def acquire(self, request):
         lock = AsyncLock(self.client, request["key"], **settings_of(request))
+        if request.get("try"):
+            await self.hold(request, lock, trying(lock))
+        else:
+            await self.hold(request, lock, lock)
+
+    async def resume(self, request):
+        lock = await AsyncLock.resume(self.client, request["handle"])
+        await self.hold(request, lock, lock)
+
+    async def reenter(self, request):
+        work = self.work[request["id"]] = self.work[request["lock"]]
+        await work.call(work.lock.acquire)
+        self.reentries.add(request["id"])
+        return {"token": work.lock.token}
+
+    async def hold(self, request, lock, block):
         work = self.work[request["id"]] = Work(lock, asyncio.current_task())
         try:
-            async with lock:
+            async with block as held:
                 work.is_waiting = False
-                reply(request, {"token": lock.token})
-                await work.should_end.wait()
+                reply(request, {"token": held and lock.token})
+                await work.serve()
             work.was_held = True
         except LockLost:
-            if not work.should_end.is_set():
+            if not work.is_ending:
                 work.was_told.set()
         except asyncio.CancelledError:
             if work.is_waiting:
@@ -82,7 +144,11 @@ class Tasks:
 
     async def release(self, request):
         work = self.work[request["lock"]]
-        work.should_end.set()
+        if request["lock"] in self.reentries:
+            release = work.lock.release
+            return {"held": await (release() if work.task.done() else work.call(release))}
+        work.is_ending = True
+        work.calls.put_nowait(None)
         await work.task
         return {"held": work.was_held}
 
@@ -93,6 +159,36 @@ class Tasks:
     async def held(self, request):
         time.sleep(request["block"] / 1000)
         return {"held": self.work[request["lock"]].lock.held}
+
+    async def extend(self, request):
+        await self.work[request["lock"]].unless_lost().extend(request["ttl"] / 1000)
+        return OK
+
+    async def export(self, request):
+        work = self.work[request["lock"]]
+        return {"handle": await work.call(work.lock.export)}
+
+    async def guard(self, request):
+        command = request["command"], *request["keys"], *request["args"]
+        return {"reply": await self.work[request["lock"]].unless_lost().guard(*command)}
+
+    async def inspect(self, request):
+        lock = AsyncLock(self.client, request["key"])
+        info = await lock.inspect()
+        self.inspections[request["id"]] = lock, info
+        return describe(info)
+
+    async def force_release(self, request):
+        lock, info = self.inspections[request["inspected"]]
+        return {"released": await lock.force_release(info.grants[0])}
+
+    async def run(self, request):
+        @AsyncLock(self.client, request["key"], **settings_of(request))
+        async def work():
+            await asyncio.sleep(request["work"] / 1000)
+            return result_of_work(request)
+
+        return {"result": await work()}
 
     async def contend(self, request):
         lock, inside, counts = AsyncLock(self.client, request["key"]), [], []
@@ -125,7 +221,7 @@ class Tasks:
         return {"held": sum([await lock.release() for lock in self.batches.pop(request["locks"])])}
 
     async def get(self, request):
-        await self.client.get(request["key"])
+        await self.clients[0].get(request["key"])
         return OK
 
     async def blpop(self, request):
@@ -153,6 +249,7 @@ class Tasks:
 
     async def disconnect(self, _request):
         # redis-py 5.0.0 has no aclose.
-        await getattr(self.client, "aclose", self.client.close)()
-        self.client = None
+        for client in self.clients:
+            await getattr(client, "aclose", client.close)()
+        self.clients, self.client = [], None
         return OK

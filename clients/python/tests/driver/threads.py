@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from redis_lock_client import Lock, LockError, LockLost, close
 
-from .common import OK, create_client, failure, keys_of, reply, settings_of
+from .common import OK, connect, describe, failure, keys_of, reply, result_of_work, settings_of
 
 
 class Cancelled(BaseException):
@@ -21,15 +21,18 @@ class Cancelled(BaseException):
 
 class Threads:
     def __init__(self):
-        self.client = None
+        self.clients, self.client = [], None
         self.locks = {}
+        self.inspections = {}
+        # The thread of each re-entrant lock.
+        self.homes = {}
         self.for_main = queue.SimpleQueue()
         self.main_is_busy = False
         self.interruptible = None
         self.cancelled = set()
         signal.signal(signal.SIGUSR1, self.interrupt)
 
-    def run(self, first):
+    def main(self, first):
         self.serve(first)
         threading.Thread(target=self.read, daemon=True).start()
         while request := self.for_main.get():
@@ -80,12 +83,26 @@ class Threads:
         return outcome
 
     def connect(self, request):
-        self.client = create_client(request)
+        self.clients, self.client = connect(request)
         return OK
 
     def acquire(self, request):
         lock = self.locks[request["id"]] = Lock(self.client, request["key"], **settings_of(request))
-        lock.acquire()
+        if request.get("reentrant"):
+            self.homes[lock] = ThreadPoolExecutor(1)
+        is_held = self.at_home(lock, lock.try_acquire if request.get("try") else lock.acquire)
+        return {"token": lock.token if is_held else None}
+
+    def at_home(self, lock, method):
+        return self.homes[lock].submit(method).result() if lock in self.homes else method()
+
+    def reenter(self, request):
+        lock = self.locks[request["id"]] = self.locks[request["lock"]]
+        self.at_home(lock, lock.acquire)
+        return {"token": lock.token}
+
+    def resume(self, request):
+        lock = self.locks[request["id"]] = Lock.resume(self.client, request["handle"])
         return {"token": lock.token}
 
     def cancel(self, request):
@@ -109,6 +126,35 @@ class Threads:
     def held(self, request):
         time.sleep(request["block"] / 1000)
         return {"held": self.locks[request["lock"]].held}
+
+    def extend(self, request):
+        self.locks[request["lock"]].extend(request["ttl"] / 1000)
+        return OK
+
+    def export(self, request):
+        return {"handle": self.locks[request["lock"]].export()}
+
+    def guard(self, request):
+        command = request["command"], *request["keys"], *request["args"]
+        return {"reply": self.locks[request["lock"]].guard(*command)}
+
+    def inspect(self, request):
+        lock = Lock(self.client, request["key"])
+        info = lock.inspect()
+        self.inspections[request["id"]] = lock, info
+        return describe(info)
+
+    def force_release(self, request):
+        lock, info = self.inspections[request["inspected"]]
+        return {"released": lock.force_release(info.grants[0])}
+
+    def run(self, request):
+        @Lock(self.client, request["key"], **settings_of(request))
+        def work():
+            time.sleep(request["work"] / 1000)
+            return result_of_work(request)
+
+        return {"result": work()}
 
     def contend(self, request):
         lock, inside, counts = Lock(self.client, request["key"]), [], []
@@ -142,7 +188,7 @@ class Threads:
         return {"held": sum(lock.release() for lock in self.locks.pop(request["locks"]))}
 
     def get(self, request):
-        self.client.get(request["key"])
+        self.clients[0].get(request["key"])
         return OK
 
     def blpop(self, request):
@@ -163,7 +209,8 @@ class Threads:
         return OK
 
     def disconnect(self, _request):
-        self.client.close()
-        self.client = None
+        for client in self.clients:
+            client.close()
+        self.clients, self.client = [], None
         self.locks.clear()
         return OK

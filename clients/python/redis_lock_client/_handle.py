@@ -1,0 +1,56 @@
+"""A held lock as a string, which the packages of all languages can resume."""
+
+import re
+import time
+
+from ._calls import call
+from ._errors import LockLost
+from ._lease import Lease
+from ._link import Link
+from ._protocol import MAX_NUMBER, Name
+from ._term import Term
+
+FORMAT = re.compile(
+    r"lock1\.([sq])\.([rf])\.((?:[0-9a-f]{2})*)\.((?:[0-9a-f]{2})+)" + r"\.([0-9]{1,16})" * 4
+)
+
+
+async def export(lease: Lease) -> str:
+    await lease.detach()
+    claim, term = lease.claim, lease.term
+    kinds = "q" if claim.is_quorum else "s", "f" if term.is_fixed else "r"
+    numbers = lease.token, term.ttl_ms, term.hold_ms(time.monotonic()), term.cap_ms or 0
+    return ".".join(["lock1", *kinds, claim.key.hex(), claim.owner.hex(), *map(str, numbers)])
+
+
+async def resume(link: Link, handle: str) -> Lease:
+    if not isinstance(handle, str):
+        raise TypeError(f"handle must be a str, not {type(handle).__name__}")
+    if not (match := FORMAT.fullmatch(handle)):
+        raise ValueError("handle must be a string that export() returned")
+    where, kind, key, owner, *numbers = match.groups()
+    token, ttl_ms, hold_ms, cap_ms = map(int, numbers)
+    if not token or not ttl_ms or hold_ms > ttl_ms or max(token, ttl_ms, cap_ms) > MAX_NUMBER:
+        raise ValueError("handle has a number that is out of range")
+    claim = link.claim(_name_of(link, bytes.fromhex(key)), bytes.fromhex(owner), ttl_ms)
+    if claim.is_quorum != (where == "q"):
+        raise ValueError(f"handle needs {'a Quorum' if where == 'q' else 'a client, not a Quorum'}")
+
+    renewal = await call(link, claim, claim.renew(token, ttl_ms))
+    if not (granted_ms := claim.renewed_ms(renewal.reply, ttl_ms)):
+        raise LockLost(f"{claim.name!r} was lost before it was resumed")
+    term = Term(ttl_ms, kind == "f", time.monotonic() + hold_ms / 1000, cap_ms or None)
+    if renewal.failures and not claim.is_quorum:
+        term.note_unanswered(ttl_ms)
+    term.start(renewal.sent, granted_ms)
+    lease = Lease(link, claim, token, term)
+    lease.check()
+    return lease
+
+
+def _name_of(link: Link, key: bytes) -> Name:
+    """Text where that is the same key, since a client that adds a prefix expects text."""
+    try:
+        return key.decode() if link.encode(key.decode()) == key else key
+    except UnicodeError:
+        return key

@@ -1,0 +1,160 @@
+"""The operations of redis-py's lock, whose token is the module's owner.
+
+Programs pass that token to other objects and processes, so the server alone says who holds a lock.
+"""
+
+import math
+import time
+import uuid
+from typing import Any, Literal
+
+from redis.exceptions import LockNotOwnedError
+
+from ._calls import call
+from ._errors import Deadlock, LockBusy, QueueFull
+from ._info import Grant, bytes_of
+from ._inspection import inspect
+from ._lease import Lease
+from ._link import Link, server_link_of
+from ._protocol import Name, random_id
+from ._runtime import Runtime
+from ._server_acquisition import ServerAcquisition
+from ._settings import DEFAULT_KEEP, Settings, check_milliseconds, check_name
+from ._waiters import waiters_of
+
+# About three seconds of refused connections.
+MAX_FAILURES = 8
+
+# Locks without a timeout, by link, key and owner. They stay held when their object is dropped.
+_renewed: dict[tuple[Link, bytes, bytes], set[Lease]] = {}
+
+
+class _Acquisition(ServerAcquisition):
+    def _takes_announced_grants(self) -> bool:
+        # A timeout has to hold even if the process ends before it could claim the grant.
+        return self._settings.renew
+
+    def _note_failure(self, cause: Exception, failures: int) -> None:
+        # redis-py's lock does not wait for a server that is down.
+        if failures >= MAX_FAILURES:
+            self.fail(cause)
+
+
+class Operations:
+    def __init__(self, lock: Any, runtime: type[Runtime]) -> None:
+        self._lock = lock
+        self._key = check_name("name", lock.name)
+        self._link = server_link_of(lock.redis, runtime)
+
+    async def acquire(
+        self, sleep: float | None, blocking: bool | None, wait: float | None, token: Name | None
+    ) -> bool:
+        lock = self._lock
+        owner = self._link.encode(check_name("token", uuid.uuid4().hex if token is None else token))
+        settings = self._settings(blocking, wait)
+        deadline = time.monotonic() + settings.wait
+        while True:
+            try:
+                await self._acquire(settings, owner, deadline)
+            except LockBusy:
+                return False
+            except (Deadlock, QueueFull):
+                # redis-py knows neither, and lets unrelated callers use one token.
+                if (left := deadline - time.monotonic()) <= 0:
+                    return False
+                await self._link.runtime.sleep(min(lock.sleep if sleep is None else sleep, left))
+            else:
+                lock.local.token = owner
+                return True
+
+    async def locked(self) -> bool:
+        return (await inspect(self._link, self._key)).locked
+
+    async def owned(self) -> bool:
+        return await self._own_grant() is not None
+
+    async def release(self, token: Name) -> None:
+        claim = self._link.claim(self._key, token)
+        # With several, as under different prefixes, the next renewal shows which one has ended.
+        match list(_renewed.get((self._link, claim.key, claim.owner), ())):
+            case [lease]:
+                lease.stop()
+                _forget(lease)
+        command = (*claim.release(None), b"REQID", random_id())
+        if (await call(self._link, claim, command)).reply != 1:
+            raise self._not_owned("release")
+
+    async def extend(self, seconds: float, replaces: bool) -> Literal[True]:
+        grant = await self._own_grant()
+        if not grant or grant.ttl is None or not self._lock.timeout:
+            raise self._not_owned("extend")
+        return await self._renew("extend", grant, seconds if replaces else grant.ttl + seconds)
+
+    async def reacquire(self) -> Literal[True]:
+        if not (grant := await self._own_grant()):
+            raise self._not_owned("reacquire")
+        return await self._renew("reacquire", grant, self._lock.timeout)
+
+    def _settings(self, blocking: bool | None, wait: float | None) -> Settings:
+        lock = self._lock
+        if not (lock.blocking if blocking is None else blocking):
+            wait = 0
+        elif wait is None:
+            wait = lock.blocking_timeout
+        return Settings(
+            key=self._key,
+            ttl_ms=check_milliseconds("timeout", lock.timeout or lock.renewed_ttl),
+            keep_ms=check_milliseconds("keep", DEFAULT_KEEP),
+            wait=math.inf if wait is None else max(wait, 0),
+            renew=not lock.timeout,
+        )
+
+    async def _acquire(self, settings: Settings, owner: bytes, deadline: float) -> None:
+        acquisition = _Acquisition(self._link, settings, owner, deadline)
+        waiters = waiters_of(self._lock.redis)
+        try:
+            waiters.add(acquisition)
+            lease = await acquisition.run()
+            if settings.renew:
+                _keep(lease)
+        except GeneratorExit:
+            raise
+        except BaseException:
+            await acquisition.abandon()
+            raise
+        finally:
+            waiters.remove(acquisition)
+
+    async def _own_grant(self) -> Grant | None:
+        if (token := getattr(self._lock.local, "token", None)) is None:
+            return None
+        owner, info = self._link.encode(token), await inspect(self._link, self._key)
+        return next((grant for grant in info.grants if bytes_of(grant.owner) == owner), None)
+
+    async def _renew(self, verb: str, grant: Grant, seconds: float) -> Literal[True]:
+        claim, ms = self._link.claim(self._key, bytes_of(grant.owner)), int(seconds * 1000)
+        if ms > 0 and (await call(self._link, claim, claim.renew(grant.token, ms))).reply != 1:
+            raise self._not_owned(verb)
+        return True
+
+    def _not_owned(self, verb: str) -> Exception:
+        kind: Any = LockNotOwnedError
+        error: Exception = kind(f"Cannot {verb} a lock that's no longer owned")
+        # The constructor of redis-py 5.0 does not take the name.
+        vars(error)["lock_name"] = self._lock.name
+        return error
+
+
+def _keep(lease: Lease) -> None:
+    with lease.link.runtime.mutex:
+        _renewed.setdefault((lease.link, lease.claim.key, lease.claim.owner), set()).add(lease)
+    lease.on_loss = lambda: _forget(lease)
+    lease.keep_alive()
+
+
+def _forget(lease: Lease) -> None:
+    name = lease.link, lease.claim.key, lease.claim.owner
+    with lease.link.runtime.mutex:
+        lease.on_loss = None
+        if others := _renewed.pop(name, set()) - {lease}:
+            _renewed[name] = others

@@ -1,0 +1,90 @@
+"""Classes for redis-py's `client.lock(name, lock_class=...)`.
+
+They inherit the arguments, return values and exceptions of the installed redis-py, and replace its
+polling and its scripts.
+"""
+
+from typing import Literal
+
+import redis.asyncio.lock
+import redis.lock
+
+from ._asyncio_runtime import AsyncioRuntime
+from ._redis_py import Operations
+from ._thread_runtime import ThreadRuntime, run
+
+__all__ = ["AsyncRedisPyLock", "RedisPyLock"]
+
+
+class RedisPyLock(redis.lock.Lock):
+    """`redis.lock.Lock` with a fair queue."""
+
+    # The lease, in seconds, that is renewed for a lock without a `timeout`.
+    renewed_ttl: float = 30.0
+
+    def register_scripts(self) -> None:
+        """There are none."""
+
+    def acquire(
+        self,
+        sleep: float | None = None,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        token: str | bytes | None = None,
+    ) -> bool:
+        return run(self._operations().acquire(sleep, blocking, blocking_timeout, token))
+
+    def locked(self) -> bool:
+        return run(self._operations().locked())
+
+    def owned(self) -> bool:
+        return run(self._operations().owned())
+
+    def do_release(self, expected_token: str | bytes) -> None:
+        run(self._operations().release(expected_token))
+
+    def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        return run(self._operations().extend(additional_time, replace_ttl))
+
+    def do_reacquire(self) -> Literal[True]:
+        return run(self._operations().reacquire())
+
+    def _operations(self) -> Operations:
+        return Operations(self, ThreadRuntime)
+
+
+class AsyncRedisPyLock(redis.asyncio.lock.Lock):
+    """`redis.asyncio.lock.Lock` with a fair queue."""
+
+    renewed_ttl: float = RedisPyLock.renewed_ttl
+
+    def register_scripts(self) -> None:
+        """There are none."""
+
+    async def acquire(
+        self,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        token: str | bytes | None = None,
+        *,
+        sleep: float | None = None,
+    ) -> bool:
+        return await self._operations().acquire(sleep, blocking, blocking_timeout, token)
+
+    async def locked(self) -> bool:
+        return await self._operations().locked()
+
+    async def owned(self) -> bool:
+        return await self._operations().owned()
+
+    async def do_release(self, expected_token: str | bytes) -> None:
+        await self._operations().release(expected_token)
+
+    async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        return await self._operations().extend(additional_time, replace_ttl)
+
+    async def do_reacquire(self) -> Literal[True]:
+        return await self._operations().reacquire()
+
+    def _operations(self) -> Operations:
+        return Operations(self, AsyncioRuntime)
