@@ -1,7 +1,11 @@
-import { Acquisition } from "./acquisition.js";
+import { LockError } from "./errors.js";
+import { resumeLease } from "./handle.js";
+import { QuorumAcquisition } from "./quorum/acquisition.js";
+import type { Quorum } from "./quorum/quorum.js";
+import { ServerAcquisition } from "./server-acquisition.js";
 import type { Client } from "./clients.js";
 import { HeldLock } from "./held-lock.js";
-import { linkOf } from "./link.js";
+import { linkOf } from "./links.js";
 import type { Lock } from "./lock.js";
 import { type AcquireOptions, settingsOf } from "./options.js";
 import { onAbort } from "./waiting.js";
@@ -14,19 +18,60 @@ import { onAbort } from "./waiting.js";
  *
  * Rejects with a `LockError` when the lock is not to be had, and with the reason of `signal`.
  */
-export async function acquire(
-  client: Client,
+export function acquire(
+  client: Client | Quorum,
   key: string,
   options: AcquireOptions = {},
 ): Promise<Lock> {
-  const settings = settingsOf(key, options);
+  return acquireWith(client, key, options, Infinity);
+}
+
+/** Like `acquire`, but resolves to null if the lock is busy. Asks once, unless it gets a `wait`. */
+export async function tryAcquire(client: Client | Quorum, key: string, options: AcquireOptions = {}): Promise<Lock | null> {
+  try {
+    return await acquireWith(client, key, options, 0);
+  } catch (error) {
+    if (error instanceof LockError && error.code === "busy") return null;
+    throw error;
+  }
+}
+
+/**
+ * Runs `work` under a lock, and releases it however the work ends. Settles as the work does, but
+ * rejects with the code `lost` if the work succeeded and the lock was not held to the end.
+ */
+export async function withLock<T>(client: Client | Quorum, key: string, work: (lock: Lock) => T | PromiseLike<T>, options: AcquireOptions = {}): Promise<T> {
+  if (typeof work !== "function") throw new TypeError("work must be a function, before the options");
+  const lock = await acquire(client, key, options);
+  let result: T;
+  try {
+    result = await work(lock);
+  } catch (error) {
+    // The error of the work says more than one of the release.
+    await lock.release().catch(() => {});
+    throw error;
+  }
+  await lock[Symbol.asyncDispose]();
+  return result;
+}
+
+/** Takes over an exported lock, or rejects with the code `lost`. Resume a handle only once. */
+export async function resume(client: Client | Quorum, handle: string): Promise<Lock> {
+  const lease = await resumeLease(linkOf(client), handle);
+  lease.schedule();
+  return new HeldLock(lease);
+}
+
+async function acquireWith(client: Client | Quorum, key: string, options: AcquireOptions, defaultWait: number): Promise<Lock> {
+  const settings = settingsOf(key, options, defaultWait);
   const { signal } = options;
   signal?.throwIfAborted();
-  const acquisition = new Acquisition(linkOf(client), settings);
+  const link = linkOf(client);
+  const acquisition = "coordinators" in link ? new QuorumAcquisition(link, settings) : new ServerAcquisition(link, settings);
   const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
   try {
     const lease = await acquisition.run();
-    lease.keepAlive();
+    lease.schedule();
     return new HeldLock(lease);
   } finally {
     if (stopListening) stopListening();
@@ -37,6 +82,6 @@ export async function acquire(
  * Fails the present and future waiters of a client with the code `closed`, and gives up their
  * places. Locks that are held stay held until their release, and the client itself stays open.
  */
-export async function close(client: Client): Promise<void> {
+export async function close(client: Client | Quorum): Promise<void> {
   await linkOf(client).close();
 }

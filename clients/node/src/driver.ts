@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { acquire, close, type Lock, LockError } from "./index.js";
+import { acquire, close, type Lock, LockError, type Client, forceRelease, inspect, type LockInfo, Quorum, resume, tryAcquire, withLock } from "./index.js";
 import { type Application, type Connect, connect } from "./test/application.js";
 
 /** The fields of all requests. Each operation reads its own. */
@@ -27,30 +27,89 @@ interface Request extends Connect {
   count: number;
   channel: string;
   setting: string;
+  ports?: number[];
+  try: boolean;
+  renew: boolean;
+  hold_at_least: number;
+  handle: string;
+  command: string;
+  args: string[];
+  inspected: number;
+  work: number;
+  fail: boolean;
 }
 
 const OK = { ok: true };
 const CANCELLED = new Error("cancelled");
 
+let applications: Application[];
 let application: Application;
+let client: Client | Quorum;
+const inspections = new Map<number, LockInfo>();
 const waits = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const batches = new Map<number, Lock[]>();
 
 const operations = {
   async connect(request: Request) {
-    application = await connect(request);
+    const each = request.ports?.map((port) => ({ ...request, port, kind: "standalone" as const }));
+    applications = await Promise.all((each ?? [request]).map(connect));
+    application = applications[0] as Application;
+    client = each ? new Quorum(applications.map(({ client }) => client)) : application.client;
     return OK;
   },
 
-  async acquire({ id, key, ttl, wait, keep, shared, limit }: Request) {
+  async acquire(request: Request) {
+    const { id, key, ttl, wait, keep, shared, limit, renew, hold_at_least: holdAtLeast } = request;
     const cancellation = new AbortController();
     waits.set(id, cancellation);
     const { signal } = cancellation;
     const times = { ttl, wait: wait ?? Infinity, ...(keep === null ? {} : { keep }) };
-    const lock = await acquire(application.client, key, { ...times, shared, limit, signal });
-    locks.set(id, lock);
-    return { token: lock.token };
+    const options = { ...times, shared, limit, renew, holdAtLeast, signal };
+    return remember(id, await (request.try ? tryAcquire : acquire)(client, key, options));
+  },
+
+  async extend(request: Request) {
+    await lockOf(request).extend(request.ttl);
+    return OK;
+  },
+
+  async export(request: Request) {
+    return { handle: await lockOf(request).export() };
+  },
+
+  async resume({ id, handle }: Request) {
+    return remember(id, await resume(client, handle));
+  },
+
+  async reenter(request: Request) {
+    return remember(request.id, lockOf(request).reenter());
+  },
+
+  async guard(request: Request) {
+    return { reply: await lockOf(request).guard(request.command, request.keys, request.args) };
+  },
+
+  async inspect({ id, key }: Request) {
+    const info = await inspect(client, key);
+    inspections.set(id, info);
+    const grants = info.grants.map(({ owner, token, ttl }) => ({ owner, token, ttl }));
+    return { locked: info.locked, waiters: info.waiters, grants };
+  },
+
+  async force_release({ inspected }: Request) {
+    const grant = inspections.get(inspected)?.grants[0];
+    if (!grant) throw new Error(`inspection ${inspected} has no grant`);
+    return { released: await forceRelease(client, grant) };
+  },
+
+  async run({ key, ttl, wait, work, fail }: Request) {
+    const doWork = async () => {
+      await sleep(work);
+      if (fail) throw new Error("work failed");
+      return 42;
+    };
+    return { result: await withLock(client, key, doWork, { ttl, wait: wait ?? Infinity }) };
   },
 
   async cancel(request: Request) {
@@ -80,7 +139,7 @@ const operations = {
     let inside = 0;
     const work = async () => {
       for (let round = 0; round < rounds; round++) {
-        await using _lock = await acquire(application.client, key);
+        await using _lock = await acquire(client, key);
         result.entered++;
         result.most_inside = Math.max(result.most_inside, ++inside);
         await sleep(5);
@@ -95,7 +154,7 @@ const operations = {
     const options = { owner: randomUUID(), wait: wait ?? Infinity };
     const held: Lock[] = [];
     try {
-      for (const key of keys) held.unshift(await acquire(application.client, key, options));
+      for (const key of keys) held.unshift(await acquire(client, key, options));
     } finally {
       for (const lock of held) await lock.release();
     }
@@ -105,7 +164,7 @@ const operations = {
   async hold_many({ id, prefix, count, ttl }: Request) {
     const held: Lock[] = [];
     for (let n = 0; n < count; n++)
-      held.push(await acquire(application.client, prefix + n, { ttl }));
+      held.push(await acquire(client, prefix + n, { ttl }));
     batches.set(id, held);
     return OK;
   },
@@ -133,20 +192,25 @@ const operations = {
   },
 
   async misconfigure({ setting }: Request) {
-    await acquire(application.client, "k", { [setting]: "soon" });
+    await acquire(client, "k", { [setting]: "soon" });
     return OK;
   },
 
   async close() {
-    await close(application.client);
+    await close(client);
     return OK;
   },
 
   async disconnect() {
-    await application.disconnect();
+    for (const each of applications) await each.disconnect();
     return OK;
   },
 };
+
+function remember(id: number, lock: Lock | null): object {
+  if (lock) locks.set(id, lock);
+  return { token: lock?.token ?? null };
+}
 
 function lockOf(request: Request): Lock {
   const lock = locks.get(request.lock);

@@ -1,11 +1,15 @@
+import { guard } from "./guard.js";
+import { exportLease } from "./handle.js";
+import { checkMillis } from "./options.js";
 import type { Lease } from "./lease.js";
 import type { Lock } from "./lock.js";
 
-/** The application's view of a lease. */
+/** The application's view of one hold of a lease. */
 export class HeldLock implements Lock {
   readonly token: number;
   readonly #lease: Lease;
   #signal: AbortSignal | undefined;
+  #onLoss: (() => void) | undefined;
   #released: Promise<boolean> | undefined;
 
   constructor(lease: Lease) {
@@ -14,16 +18,37 @@ export class HeldLock implements Lock {
   }
 
   get held(): boolean {
-    return this.#lease.check();
+    return !this.#released && this.#lease.check();
   }
 
   get signal(): AbortSignal {
     this.#lease.check();
-    this.#signal ??= signalOf(this.#lease);
+    this.#signal ??= this.#newSignal();
     return this.#signal;
   }
 
+  async extend(ttl: number): Promise<void> {
+    checkMillis("ttl", ttl, 1);
+    await this.#unreleased().extend(ttl);
+  }
+
+  reenter(): Lock {
+    this.#unreleased().reenter();
+    return new HeldLock(this.#lease);
+  }
+
+  async guard(command: string, keys: readonly string[], args: readonly (string | number | Buffer)[] = []): Promise<unknown> {
+    return guard(this.#unreleased(), command, keys, args);
+  }
+
+  async export(): Promise<string> {
+    return exportLease(this.#unreleased());
+  }
+
   release(): Promise<boolean> {
+    // First, since a listener that hears of a loss now may call this method itself.
+    this.#lease.check();
+    if (this.#onLoss) this.#lease.listeners?.delete(this.#onLoss);
     this.#released ??= this.#lease.release();
     return this.#released;
   }
@@ -31,14 +56,25 @@ export class HeldLock implements Lock {
   async [Symbol.asyncDispose](): Promise<void> {
     if (!(await this.release())) throw this.#lease.loss;
   }
+
+  #unreleased(): Lease {
+    if (this.#released) throw this.#lease.notHeldError();
+    return this.#lease;
+  }
+
+  #newSignal(): AbortSignal {
+    const lease = this.#lease;
+    const controller = new AbortController();
+    this.#onLoss = () => controller.abort(lease.loss);
+    lease.listeners ??= new Set();
+    if (lease.isLost) this.#onLoss();
+    else if (!this.#released) lease.listeners.add(this.#onLoss);
+    return readingClock(controller.signal, lease);
+  }
 }
 
 /** A signal that reads the clock when it is asked, since a blocked event loop runs no timers. */
-function signalOf(lease: Lease): AbortSignal {
-  const controller = new AbortController();
-  const { signal } = controller;
-  if (lease.isLost) controller.abort(lease.loss);
-  lease.onLoss = () => controller.abort(lease.loss);
+function readingClock(signal: AbortSignal, lease: Lease): AbortSignal {
   for (const property of ["aborted", "reason", "throwIfAborted"]) {
     Object.defineProperty(signal, property, {
       get() {

@@ -1,25 +1,35 @@
-import { LockError, messageOf, warn } from "./errors.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { LockError, messageOf, TimeoutError, warn } from "./errors.js";
 import type { Link } from "./link.js";
-import { CLAIM_DELAY, type Claim, confirms, MAX_BACKOFF, MIN_BACKOFF } from "./protocol.js";
+import { type Claim, codeOf, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "./protocol.js";
+import { GONE, release } from "./release.js";
+import type { Term } from "./term.js";
 import { Request } from "./transport.js";
 import { before } from "./waiting.js";
 
-/** A granted lock: held, then released or lost. */
+/** A granted lock: held, then released, exported or lost. */
 export class Lease {
-  /** Never called once the release has begun. */
-  onLoss: (() => void) | undefined;
+  /** Never called once the last release has begun. */
+  listeners: Set<() => void> | undefined;
   /** Why the lock was lost, also if only the release found out. */
   loss: LockError | undefined;
-  #state: "held" | "lost" | "released" = "held";
+  #state: "held" | "lost" | "released" | "exported" = "held";
+  /** One, and one more for each re-entry. */
+  #holds = 1;
   #due = 0;
+  /** The one attempt in flight: a renewal replaces the lease, so their order matters. */
   #renewal: Request | undefined;
+  /** How many callers renew by themselves, in place of the scheduler. */
+  #renewingCallers = 0;
+  #extensions = 0;
+  #failures = 0;
+  #cause: unknown;
 
   constructor(
-    private readonly link: Link,
-    private readonly claim: Claim,
+    readonly link: Link,
+    readonly claim: Claim,
     readonly token: number,
-    private end: number,
-    private isClaimed = true,
+    readonly term: Term,
   ) {}
 
   get isLost(): boolean {
@@ -28,91 +38,176 @@ export class Lease {
 
   /** Whether the lock is held. Reports the loss if the clock says that the lease is over. */
   check(): boolean {
-    if (this.#state === "held" && performance.now() >= this.end) this.#expire();
+    if (this.#state === "held" && performance.now() >= this.term.end) this.#expire();
     return this.#state === "held";
   }
 
-  /** Renews the lease until it is released or lost. */
-  keepAlive(): void {
-    if (!this.isClaimed) {
-      const now = performance.now();
-      this.#wakeAt(now + Math.min(CLAIM_DELAY, (this.end - now) / 3));
-      return;
-    }
-    const { ttl } = this.claim;
-    // Rounding down lets the leases of about the same age share a pipeline.
-    const step = ttl / 30;
-    this.#wakeAt(Math.floor((this.end - (ttl * 2) / 3) / step) * step);
+  throwIfNotHeld(): void {
+    if (!this.check()) throw this.notHeldError();
+  }
+
+  notHeldError(): LockError {
+    return this.loss ?? new LockError("lost", `${this.#name} is no longer held`);
+  }
+
+  /** Plans the next renewal, or the notice of the lease's end. */
+  schedule(): void {
+    if (this.#state !== "held") return;
+    const { term, link } = this;
+    link.scheduler.remove(this, this.#due);
+    this.#due = Math.min(this.#wantsRenewal ? term.renewAt : Infinity, Math.floor(term.end));
+    link.scheduler.add(this, this.#due);
   }
 
   onDue(): void {
     if (!this.check()) return;
-    if (this.#renewal) this.#expire();
-    else void this.#renew();
+    // Timers count whole milliseconds, and the notice should not come late.
+    if (performance.now() >= this.term.end - 1) this.#expire();
+    else if (this.#wantsRenewal) void this.#renew(undefined);
+    else this.schedule();
   }
 
-  /** Resolves to whether the lock was held to the end. */
+  reenter(): void {
+    this.throwIfNotHeld();
+    this.#holds++;
+  }
+
+  extend(ttl: number): Promise<void> {
+    return this.#inTurn(() => this.#renewAsCaller(ttl));
+  }
+
+  /** Ends the lease in this process, and leaves it whole on the server for another one. */
+  async detach(): Promise<void> {
+    await this.#inTurn(async () => {
+      if (this.#holds > 1) throw new Error(`${this.#name} cannot be exported while it is re-entered`);
+      if (this.term.isClaimed) this.#stop("exported");
+      else await this.#renewAsCaller(undefined);
+      return this.#state === "exported";
+    });
+  }
+
+  /** Ends one hold. Resolves to whether the lock was held to the end. */
   async release(): Promise<boolean> {
-    const { claim, link } = this;
+    if (this.#state === "exported") return true;
+    const { link, claim, token, term } = this;
     const wasHeld = this.check();
-    const request = new Request(
-      claim.release(this.token),
-      "release",
-      performance.now() + claim.ttl,
-    );
-    // The server may still have a lease that is over here, but nobody waits for that reply.
-    const pending = link.transport.send(request);
-    if (!wasHeld) return false;
+    if (--this.#holds > 0) return wasHeld;
+    if (!wasHeld) {
+      // The server may still have a lease that is over here, but nobody waits for that reply.
+      release(link, claim, token, term, 0).catch(() => {});
+      return false;
+    }
     this.#stop("released");
-    const reply = await before(this.end, pending);
-    if (reply?.error) throw reply.error;
-    if (!reply) this.#noteLoss("the lease expired during the release", request.cause);
-    else if (!confirms(reply)) this.#noteLoss("the server no longer has it");
-    return this.loss === undefined;
+    if (this.#renewal && !claim.isQuorum && term.holdLeft(performance.now()) > 0) {
+      await before(term.end, this.#renewal.reply);
+    }
+    const loss = await release(link, claim, token, term, term.end);
+    if (loss) this.#noteLoss(loss.reason, loss.cause);
+    return !loss;
   }
 
-  async #renew(): Promise<void> {
-    const { claim } = this;
-    this.#wakeAt(Math.floor(this.end));
-    this.#renewal = new Request(claim.renew(this.token), "renewal", this.end);
-    this.#renewal.maxBackoff = Math.min(Math.max(claim.ttl / 10, MIN_BACKOFF), MAX_BACKOFF);
-    const reply = await this.link.transport.send(this.#renewal);
-    if (!this.check() || !reply) return;
-    this.#renewal = undefined;
-    if (confirms(reply)) {
-      this.end = reply.sent + claim.ttl;
-      this.isClaimed = true;
-      this.keepAlive();
-    } else {
-      this.#lose("the server no longer has it");
+  lose(reason = GONE, cause?: unknown): void {
+    if (this.#state !== "held") return;
+    this.#stop("lost");
+    this.#noteLoss(reason, cause);
+    for (const listener of this.listeners ?? []) listener();
+  }
+
+  get #name(): string {
+    return `lock ${JSON.stringify(this.claim.key)}`;
+  }
+
+  get #wantsRenewal(): boolean {
+    return this.term.needsRenewal && !this.#renewal && this.#renewingCallers === 0;
+  }
+
+  /** Repeats a step until it says that it is done. Each time, no renewal is in flight. */
+  async #inTurn(step: () => Promise<boolean>): Promise<void> {
+    this.#renewingCallers++;
+    try {
+      for (;;) {
+        this.throwIfNotHeld();
+        if (this.#renewal) await before(this.term.end, this.#renewal.reply);
+        else if (await step()) return;
+      }
+    } finally {
+      this.#renewingCallers--;
+      this.schedule();
     }
   }
 
-  #wakeAt(due: number): void {
-    this.link.scheduler.remove(this, this.#due);
-    this.#due = due;
-    this.link.scheduler.add(this, due);
+  /** Resolves to whether the attempt succeeded, or after the pause before the next one. */
+  async #renewAsCaller(newTtl: number | undefined): Promise<boolean> {
+    const pending = this.#renew(newTtl);
+    const reply = await before(this.term.end, pending);
+    this.throwIfNotHeld();
+    if (!reply?.error) return reply !== undefined;
+    if (!this.link.mayRetry(reply.error)) throw reply.error;
+    await sleep(Math.max(Math.min(this.term.renewAt, this.term.end) - performance.now(), 0));
+    return false;
   }
 
-  #stop(state: "lost" | "released"): void {
+  async #renew(newTtl: number | undefined): Promise<Reply | undefined> {
+    const { claim, term } = this;
+    const now = performance.now();
+    const asked = newTtl ? Math.max(newTtl, term.holdLeft(now)) : term.renewalLength(now);
+    term.shorten(now, asked);
+    const renewal = new Request(claim.renew(this.token, asked), "renewal", term.end, "single");
+    renewal.lease = Math.min(asked, term.ttl);
+    if (newTtl) this.#extensions++;
+    else renewal.onStrayReply = this.#onLateRenewal.bind(this, asked, this.#extensions);
+    this.#renewal = renewal;
+    this.schedule();
+    const reply = await this.link.send(renewal);
+    this.#renewal = undefined;
+    if (this.check() && reply) this.#onRenewal(reply, asked, newTtl !== undefined);
+    this.schedule();
+    return reply;
+  }
+
+  #onRenewal(reply: Reply, asked: number, isExtension: boolean): void {
+    const { claim, term } = this;
+    const granted = claim.renewedFor(reply, asked);
+    if (reply.error) {
+      if (!(reply.error instanceof TimeoutError)) this.#cause = reply.error;
+      if (!codeOf(reply.error) && !claim.isQuorum) term.noteUnanswered(asked);
+      const longest = Math.min(Math.max(term.ttl / 10, MIN_BACKOFF), MAX_BACKOFF);
+      term.retryAt(performance.now() + this.link.retryPause(++this.#failures, longest));
+      return;
+    }
+    this.#failures = 0;
+    this.#cause = undefined;
+    if (granted === 0) {
+      this.lose();
+    } else if (isExtension) {
+      term.ttl = asked;
+      term.start(reply.sent, granted);
+    } else {
+      term.confirm(reply.sent, granted);
+    }
+  }
+
+  /** On a link that is slower than the attempt timeout, these are the only replies. */
+  #onLateRenewal(asked: number, extensions: number, reply: Reply): void {
+    const granted = Math.min(this.claim.renewedFor(reply, asked), this.term.cap);
+    if (extensions !== this.#extensions || reply.sent + granted <= this.term.end) return;
+    if (this.check()) this.term.confirm(reply.sent, granted);
+    this.schedule();
+  }
+
+  #stop(state: "lost" | "released" | "exported"): void {
     this.#state = state;
     this.link.scheduler.remove(this, this.#due);
-    this.#renewal?.cancel();
+    if (this.#renewal?.attempts === 0) this.#renewal.cancel();
   }
 
   #expire(): void {
-    this.#lose("no renewal succeeded in time", this.#renewal?.cause);
-  }
-
-  #lose(reason: string, cause?: unknown): void {
-    this.#stop("lost");
-    this.#noteLoss(reason, cause);
-    this.onLoss?.();
+    if (this.term.needsRenewal) this.lose("no renewal succeeded in time", this.#cause);
+    else this.lose("its fixed lease ended");
   }
 
   #noteLoss(reason: string, cause?: unknown): void {
-    const detail = cause ? `${reason}: ${messageOf(cause)}` : reason;
-    const message = `lock ${JSON.stringify(this.claim.key)} was lost: ${detail}`;
+    const message = `${this.#name} was lost: ${cause ? `${reason}: ${messageOf(cause)}` : reason}`;
     this.loss = new LockError("lost", message, { cause });
     warn(message);
   }

@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-/** A lock that is held. Its lease is renewed until the release. */
+/** A lock that is held. Unless its lease is fixed, it is renewed until the release. */
 export interface Lock {
   /** The fencing token: higher than that of every holder before. */
   readonly token: number;
@@ -8,6 +8,14 @@ export interface Lock {
   readonly held: boolean;
   /** Aborts, with a `LockError`, as soon as the lock is lost. */
   readonly signal: AbortSignal;
+  /** Makes the lease end `ttl` milliseconds from now. A renewed lock goes on with that `ttl`. */
+  extend(ttl: number): Promise<void>;
+  /** One more hold, with the same token. The lock is free when all holds are released. */
+  reenter(): Lock;
+  /** Runs `command keys... args...` only if the lock is still held. Keys get the client's prefix. */
+  guard(command: string, keys: readonly string[], args?: readonly (string | number | Buffer)[]): Promise<unknown>;
+  /** Ends the hold here without a release, and resolves to a handle for `resume`. */
+  export(): Promise<string>;
   /** Releases the lock, and says whether it was held until then. */
   release(): Promise<boolean>;
   /** Releases the lock, and throws a `LockError` if it was lost before. */

@@ -3,7 +3,7 @@ import { defaultOwner, MAX_TIMER } from "./protocol.js";
 
 /** All times are in milliseconds. */
 export interface AcquireOptions {
-  /** The lease, renewed until the release. After a crash others wait this long. Default: 30,000. */
+  /** The lease. After a crash others wait this long. Default: 30,000. */
   readonly ttl?: number;
   /** How long to wait for the lock; 0 asks once. Default: `Infinity`. */
   readonly wait?: number;
@@ -15,6 +15,10 @@ export interface AcquireOptions {
   readonly shared?: boolean;
   /** How many can hold the lock at once, as with a semaphore. Use the same number everywhere. */
   readonly limit?: number;
+  /** False makes the lease a fixed one: the lock is lost after `ttl`. Default: true. */
+  readonly renew?: boolean;
+  /** Keeps others out for this long after the grant, even after a release. At most `ttl`. */
+  readonly holdAtLeast?: number;
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -25,18 +29,20 @@ export interface Settings {
   readonly ttl: number;
   readonly wait: number;
   readonly keep: number;
+  readonly renew: boolean;
+  readonly holdAtLeast: number;
   /** The options of LOCK.ACQUIRE that share the lock: none for an exclusive one. */
   readonly mode: readonly string[];
 }
 
 /** Checks the arguments of `acquire`, and fills in the defaults. */
-export function settingsOf(key: string, options: AcquireOptions): Settings {
+export function settingsOf(key: string, options: AcquireOptions, defaultWait: number): Settings {
   if (typeof key !== "string") throw new TypeError("key must be a string");
   if (typeof options !== "object" || options === null) {
     throw new TypeError("options must be an object, such as { ttl: milliseconds }");
   }
-  const { ttl = 30_000, wait = Infinity, keep = 10_000, owner = defaultOwner() } = options;
-  const { shared, limit, signal } = options;
+  const { ttl = 30_000, wait = defaultWait, keep = 10_000, owner = defaultOwner() } = options;
+  const { shared, limit, signal, renew = true, holdAtLeast = 0 } = options;
   if (typeof owner !== "string") throw new TypeError("owner must be a string");
   if (signal && typeof signal.addEventListener !== "function") {
     throw new TypeError("signal must be an AbortSignal");
@@ -44,6 +50,13 @@ export function settingsOf(key: string, options: AcquireOptions): Settings {
   checkMillis("ttl", ttl, 1);
   checkMillis("keep", keep, 1);
   if (wait !== Infinity) checkMillis("wait", wait, 0);
+  checkMillis("holdAtLeast", holdAtLeast, 0);
+  if (holdAtLeast > ttl) {
+    throw new RangeError(`holdAtLeast must not exceed ttl (${ttl} milliseconds), but is ${holdAtLeast}`);
+  }
+  if (typeof renew !== "boolean") {
+    throw new TypeError(`renew must be true or false, not ${inspect(renew)}`);
+  }
   // "false" from an environment variable is truthy, and would let several holders in.
   if (shared && typeof shared === "string") {
     throw new TypeError(`shared must be true or false, not ${inspect(shared)}`);
@@ -57,10 +70,10 @@ export function settingsOf(key: string, options: AcquireOptions): Settings {
     }
     mode.push("LIMIT", `${limit}`);
   }
-  return { key, owner, ttl, wait, keep, mode };
+  return { key, owner, ttl, wait, keep, renew, holdAtLeast, mode };
 }
 
-function checkMillis(name: string, value: number, min: number): void {
+export function checkMillis(name: string, value: number, min: number): void {
   if (!Number.isInteger(value) || value < min || value > MAX_TIMER) {
     const range = `a whole number of milliseconds from ${min} to ${MAX_TIMER}`;
     throw new RangeError(`${name} must be ${range}, not ${inspect(value)}`);

@@ -23,29 +23,56 @@ export const MAX_TIMER = 2 ** 31 - 1;
 const DEMOTIONS = new Set(["CLUSTERDOWN", "MASTERDOWN", "NOREPLICAS", "READONLY"]);
 const TRANSIENT = new Set([...DEMOTIONS, "BUSY", "LOADING", "TRYAGAIN", "UNBLOCKED"]);
 
-export type Command = readonly [name: string, key: string, ...args: string[]];
+export type Command = readonly [name: string, key: string, ...args: (string | Buffer)[]];
 
+export const GUARD = "LOCK.GUARD";
 export const WITHDRAW = ["QUEUE", "0"];
 
 /** An owner's claim to a lock, and the commands about it. */
 export class Claim {
+  readonly isQuorum: boolean = false;
+  /** With the client's prefix. */
+  readonly key: string;
+
   constructor(
-    /** With the client's prefix. */
-    readonly key: string,
+    readonly prefix: string,
+    readonly name: string,
     readonly owner: string,
     readonly ttl: number,
-  ) {}
+  ) {
+    this.key = prefix + name;
+  }
 
   acquire(id: string, options: readonly string[]): Command {
     return ["LOCK.ACQUIRE", this.key, this.owner, `${this.ttl}`, "REQID", id, ...options];
   }
 
-  renew(token: number): Command {
-    return ["LOCK.RENEW", this.key, this.owner, `${this.ttl}`, "TOKEN", `${token}`];
+  renew(token: number, ttl: number): Command {
+    const name = this.isQuorum ? "LOCK.QRENEW" : "LOCK.RENEW";
+    return [name, this.key, this.owner, `${ttl}`, "TOKEN", `${token}`];
   }
 
-  release(token: number): Command {
-    return ["LOCK.RELEASE", this.key, this.owner, "TOKEN", `${token}`];
+  release(token: number | null): Command {
+    const name = this.isQuorum ? "LOCK.QRELEASE" : "LOCK.RELEASE";
+    if (token === null) return [name, this.key, this.owner];
+    return [name, this.key, this.owner, "TOKEN", `${token}`];
+  }
+
+  info(): Command {
+    return [this.isQuorum ? "LOCK.QINFO" : "LOCK.INFO", this.key];
+  }
+
+  /** For how long the reply to a renewal confirms the lease: 0 if it does not. */
+  renewedFor(reply: Reply, asked: number): number {
+    return confirms(reply) ? asked : 0;
+  }
+}
+
+export class QuorumClaim extends Claim {
+  override readonly isQuorum = true;
+
+  override renewedFor({ value }: Reply, asked: number): number {
+    return Math.min(Math.max(integerOf(value) ?? 0, 0), asked);
   }
 }
 
@@ -77,6 +104,12 @@ export function decodeAcquire({ value, error }: Reply): AcquireReply {
   };
 }
 
+export function decodeQuorumGrant(value: unknown): { token: number; validity: number } {
+  const [token = 0, validity] = Array.isArray(value) ? value.map(integerOf) : [];
+  if (token > 0 && validity !== undefined) return { token, validity };
+  throw new Error(`unexpected reply to LOCK.QACQUIRE: ${inspect(value)}`);
+}
+
 /**
  * The token of an announced grant, and until when the server certainly keeps it.
  * The span counts from the start of the place, which is no older than the id's first request.
@@ -85,10 +118,11 @@ export function decodeNotification(
   message: string,
   firstSent: number,
 ): { token: number; keptUntil: number } | undefined {
-  const match = /^[^ ]+ (\d+) (\d{1,19})(?: |$)/.exec(message);
+  const match = /^[^ ]+ (\d+) (\d+)(?: |$)/.exec(message);
   const token = Number(match?.[1]);
-  if (!match || !Number.isSafeInteger(token) || token === 0) return undefined;
-  return { token, keptUntil: firstSent + 0.99 * Number(match[2]) - 3 };
+  const span = Number(match?.[2]);
+  if (!Number.isSafeInteger(token) || !Number.isSafeInteger(span) || token === 0) return undefined;
+  return { token, keptUntil: firstSent + 0.99 * span - 3 };
 }
 
 /** Whether the reply to a renewal or a release says that the lock was held. */
@@ -102,11 +136,12 @@ function integerOf(value: unknown): number | undefined {
   return isInteger ? Number(value) : undefined;
 }
 
-function explain(cause: unknown): unknown {
+export function explain(cause: unknown): unknown {
   const message = messageOf(cause);
   if (codeOf(cause) === "DEADLOCK") return new LockError("deadlock", message, { cause });
   if (codeOf(cause) === "QUEUEFULL") return new LockError("queue-full", message, { cause });
-  if (!message.startsWith("ERR unknown command")) return cause;
+  // The unknown command can also be one that LOCK.GUARD was to run.
+  if (!/^ERR unknown command.*LOCK\./i.test(message)) return cause;
   return new Error(`the redis-lock module is not loaded: ${message}`, { cause });
 }
 
@@ -117,6 +152,7 @@ export function codeOf(error: unknown): string | undefined {
 
 export function isTransient(error: unknown): boolean {
   const code = codeOf(error);
+  if (code === "NOQUORUM") return !messageOf(error).includes("lock.quorum-max-ttl allows");
   return code === undefined || TRANSIENT.has(code);
 }
 

@@ -1,7 +1,7 @@
 import { type Adapter, type Connection, PRIMARY } from "./adapters/adapter.js";
 import { addressOf, pickRandom } from "./adapters/cluster.js";
 import { messageOf } from "./errors.js";
-import { type Command, codeOf, isDemotion, LOOKUP_INTERVAL } from "./protocol.js";
+import { type Command, codeOf, GUARD, isDemotion, LOOKUP_INTERVAL } from "./protocol.js";
 import { attempt } from "./waiting.js";
 
 /** Longer than the renewal interval of the default lease. */
@@ -16,6 +16,8 @@ interface OwnConnection {
   inFlight: number;
   isSuspect: boolean;
 }
+
+type Listener = (value: unknown) => void;
 
 export interface RouterEvents {
   onOpen(): void;
@@ -36,6 +38,7 @@ export class Router {
   constructor(
     private readonly adapter: Adapter,
     private readonly events: RouterEvents,
+    private readonly policy = adapter.bypass,
   ) {}
 
   get hasConnections(): boolean {
@@ -43,11 +46,13 @@ export class Router {
   }
 
   /** `onLateReply` gets the reply to an attempt that has timed out. */
-  async send(command: Command, onLateReply: (value: unknown) => void): Promise<unknown> {
+  async send(command: Command, onLateReply: Listener): Promise<unknown> {
     const { adapter } = this;
     const server = adapter.serverOf(command[1]);
     if (!adapter.isClosed()) {
-      if (adapter.bypass === "always" || this.#bypasses.has(server)) return this.bypass(command);
+      // A client may send a command again after a broken connection, and a write would run twice.
+      const isOwn = command[0] === GUARD ? this.policy !== "never" : this.policy === "always";
+      if (isOwn || this.#bypasses.has(server)) return this.bypass(command, onLateReply);
       // Retries would pile up in the client's offline queue.
       const outage = adapter.outage();
       if (outage) throw this.#suspect(server, server, outage);
@@ -66,13 +71,13 @@ export class Router {
   }
 
   /** Sends over a connection of the package's own. */
-  async bypass(command: Command): Promise<unknown> {
+  async bypass(command: Command, onLateReply?: Listener): Promise<unknown> {
     const server = this.adapter.serverOf(command[1]);
     let target = this.#bypasses.get(server) ?? server;
     let isAsking = false;
     for (let hop = 0; hop <= MAX_REDIRECTIONS; hop++) {
       try {
-        return await this.#sendOwn(target, command, isAsking);
+        return await this.#sendOwn(target, command, isAsking, onLateReply);
       } catch (error) {
         const [code, , address] = messageOf(error).split(" ");
         if (target === PRIMARY || !address || (code !== "MOVED" && code !== "ASK")) {
@@ -101,13 +106,15 @@ export class Router {
     }
   }
 
-  async #sendOwn(server: string, command: Command, isAsking: boolean): Promise<unknown> {
+  async #sendOwn(server: string, command: Command, isAsking: boolean, onLateReply?: Listener): Promise<unknown> {
     const own = this.#connectionTo(server);
+    if (isAsking) own.connection.send(["ASKING"]).catch(() => {});
+    const reply = own.connection.send(command);
     own.inFlight++;
     try {
-      if (isAsking) own.connection.send(["ASKING"]).catch(() => {});
-      return await attempt(own.connection.send(command));
+      return await attempt(reply);
     } catch (error) {
+      reply.then(onLateReply, () => {});
       own.isSuspect ||= suggestsFailover(error);
       throw error;
     } finally {
@@ -134,7 +141,7 @@ export class Router {
   /** A server may refuse a new connection while the application's still works: retry on that. */
   #explainRefusal(server: string, cause: unknown): Error | undefined {
     const message = messageOf(cause);
-    if (this.adapter.bypass === "always") return undefined;
+    if (this.policy === "always") return undefined;
     if (!/^(NOAUTH|WRONGPASS|ERR max number of clients)/.test(message)) return undefined;
     this.#bypasses.delete(server);
     return new Error(`cannot open another connection: ${message}`, { cause });
@@ -144,7 +151,7 @@ export class Router {
   #suspect(server: string, target: string, error: unknown): unknown {
     if (isDemotion(error)) this.events.onDemotion();
     const isCurrent = (this.#bypasses.get(server) ?? server) === target;
-    if (isCurrent && suggestsFailover(error) && this.adapter.bypass === "after-failure") {
+    if (isCurrent && suggestsFailover(error) && this.policy === "after-failure") {
       // Any other node of a cluster redirects to the present primary.
       const others = this.adapter.servers().filter((other) => other !== target);
       this.#bypasses.set(server, pickRandom(others) ?? target);

@@ -6,11 +6,15 @@ import type { Router } from "./router.js";
 /** A withdrawal ranks like a release, but gets an attempt even after the client was closed. */
 export type Priority = "renewal" | "release" | "withdrawal" | "acquire";
 
+/** After a single attempt, the error is the reply even if it is transient. */
+export type Retries = "repeated" | "single";
+
 /** A command that is sent again after transient errors, until it has a reply or is given up. */
 export class Request {
   /** Undefined if the request was cancelled, or was found expired before an attempt. */
   readonly reply: Promise<Reply | undefined>;
-  maxBackoff: number | undefined;
+  /** For a renewal: the length of the lease that depends on it. */
+  lease: number | undefined;
   /** Gets the replies that arrive when the request is over. */
   onStrayReply: ((reply: Reply) => void) | undefined;
   attempts = 0;
@@ -21,7 +25,8 @@ export class Request {
   constructor(
     readonly command: Command,
     readonly priority: Priority,
-    private readonly expires: number,
+    readonly expires: number,
+    readonly retries: Retries = "repeated",
   ) {
     this.reply = new Promise((resolve) => {
       this.#resolve = resolve;
@@ -102,9 +107,9 @@ export class Transport {
     try {
       finish(await (isLast ? this.router.bypass(command) : this.router.send(command, finish)));
     } catch (error) {
-      if (!isLast && this.#mayRetry(priority, error)) {
+      if (!isLast && request.retries === "repeated" && this.#mayRetry(priority, error)) {
         if (!(error instanceof TimeoutError)) request.cause = error;
-        const pause = backoff(request.attempts, request.maxBackoff);
+        const pause = backoff(request.attempts);
         setTimeout(() => this.send(request), Math.ceil(pause)).unref();
       } else {
         request.finish({ sent, error });

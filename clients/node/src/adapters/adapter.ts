@@ -7,7 +7,7 @@ export const PRIMARY = "";
 export interface Connection {
   /** Resolves, with the cause, when the connection has failed. */
   readonly broken: Promise<unknown>;
-  send(command: readonly [string, ...string[]]): Promise<unknown>;
+  send(command: readonly [string, ...(string | Buffer)[]]): Promise<unknown>;
   subscribe(channel: string, listener: (message: string) => void): Promise<unknown>;
   close(): void;
 }

@@ -12,6 +12,7 @@ interface Internals extends IoRedis {
   readonly condition?: { readonly select: number };
   readonly prevCondition?: { readonly select: number };
   readonly slots?: string[][];
+  call(command: string, ...args: (string | Buffer)[]): Promise<unknown>;
   nodes?(): Internals[];
 }
 

@@ -1,7 +1,7 @@
 import { errorMonitor } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import type { NodeRedis } from "../clients.js";
-import { type Command, codeOf } from "../protocol.js";
+import { type Command, codeOf, GUARD } from "../protocol.js";
 import { type Adapter, type ClientEvents, type Connection, PRIMARY } from "./adapter.js";
 import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
 
@@ -135,11 +135,17 @@ class SentinelAdapter extends SingleAdapter<Sentinel> {
   }
 
   override send(command: Command): Promise<unknown> {
-    return this.client.sendCommand(false, command);
+    if (command[0] !== GUARD) return this.client.sendCommand(false, command);
+    // The client itself would send the write again after a broken connection.
+    return this.#primary().then((primary) => primary.sendCommand(command));
   }
 
   override open(): Connection {
-    return duplicate(this.client._execute(false, async (primary) => primary));
+    return duplicate(this.#primary());
+  }
+
+  #primary(): Promise<Single> {
+    return this.client._execute(false, async (primary) => primary);
   }
 }
 

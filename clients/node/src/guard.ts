@@ -1,0 +1,36 @@
+import { call } from "./call.js";
+import type { Lease } from "./lease.js";
+import { codeOf, GUARD } from "./protocol.js";
+
+/** Runs a command on the server only while a lease holds the lock. */
+export async function guard(
+  lease: Lease,
+  command: string,
+  keys: readonly string[],
+  args: readonly (string | number | Buffer)[],
+): Promise<unknown> {
+  const { link, claim, token } = lease;
+  if (claim.isQuorum) {
+    throw new TypeError("a quorum cannot guard a command: check the token where the data is");
+  }
+  if (typeof command !== "string") throw new TypeError("command must be a string");
+  if (!Array.isArray(keys) || !keys.every((key) => typeof key === "string")) {
+    throw new TypeError("keys must be an array of strings");
+  }
+  if (!Array.isArray(args)) throw new TypeError("args must be an array");
+  const rest = [...keys.map((key) => claim.prefix + key), ...args.map(encode)];
+  lease.throwIfNotHeld();
+  try {
+    return (await call(link, [GUARD, claim.key, `${token}`, command, ...rest], "single")).value;
+  } catch (error) {
+    if (codeOf(error) !== "NOTHELD") throw error;
+    lease.lose();
+    throw lease.notHeldError();
+  }
+}
+
+function encode(argument: unknown): string | Buffer {
+  if (typeof argument === "string" || Buffer.isBuffer(argument)) return argument;
+  if (typeof argument === "number") return `${argument}`;
+  throw new TypeError(`args must be strings, numbers or Buffers, not ${typeof argument}`);
+}

@@ -1,0 +1,76 @@
+// The replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, and under any type mapping.
+
+/** One owner's hold of a lock. */
+export interface Grant {
+  /** Without the client's prefix. */
+  readonly key: string;
+  readonly owner: string;
+  /** Null for a lock of other software, and for a share over a quorum. */
+  readonly token: number | null;
+  /** Milliseconds left, or null if the lock never expires. */
+  readonly ttl: number | null;
+  /** How often the owner has acquired the lock, by the server's count. */
+  readonly holds: number;
+}
+
+/** A lock as the server saw it. */
+export interface LockInfo {
+  readonly locked: boolean;
+  readonly shared: boolean;
+  /** Milliseconds until the lock is free, or null if it is free or never expires. */
+  readonly ttl: number | null;
+  readonly waiters: number;
+  /** At most 100. */
+  readonly grants: readonly Grant[];
+}
+
+type Fields = Map<string, unknown>;
+
+export function decodeInfo(key: string, reply: unknown): LockInfo {
+  const info = fieldsOf(reply);
+  const shared = `${info.get("mode")}` === "shared";
+  return {
+    locked: stateOf(info) === "held",
+    shared,
+    ttl: numberOf(info.get("ttl")),
+    waiters: numberOf(info.get("waiters")) ?? 0,
+    grants: info.has("grants") ? serverGrants(key, info) : quorumGrants(key, info, shared),
+  };
+}
+
+export function stateOf(reply: unknown): string {
+  return `${fieldsOf(reply).get("state")}`;
+}
+
+function serverGrants(key: string, info: Fields): Grant[] {
+  const counts = fieldsOf(info.get("owners"));
+  return (info.get("grants") as unknown[]).map(fieldsOf).map((grant) => {
+    const owner = `${grant.get("owner")}`;
+    const holds = numberOf(counts.get(owner)) ?? 1;
+    return { key, owner, token: numberOf(grant.get("token")), ttl: numberOf(grant.get("ttl")), holds };
+  });
+}
+
+function quorumGrants(key: string, info: Fields, shared: boolean): Grant[] {
+  const token = shared ? null : numberOf(info.get("token"));
+  const ttl = numberOf(info.get("ttl"));
+  const owners = info.get("owners") as unknown[];
+  return owners.map((owner) => ({ key, owner: `${owner}`, token, ttl, holds: 1 }));
+}
+
+function fieldsOf(reply: unknown): Fields {
+  const fields: Fields = new Map();
+  if (Array.isArray(reply)) {
+    for (let at = 0; at < reply.length; at += 2) fields.set(`${reply[at]}`, reply[at + 1]);
+  } else {
+    const entries = reply instanceof Map ? reply : Object.entries(Object(reply));
+    for (const [name, value] of entries) fields.set(`${name}`, value);
+  }
+  return fields;
+}
+
+/** Null for a missing or negative number. */
+function numberOf(value: unknown): number | null {
+  const number = Number(value ?? -1);
+  return number >= 0 ? number : null;
+}
