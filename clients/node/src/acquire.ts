@@ -1,13 +1,13 @@
+import type { Client } from "./clients.js";
 import { LockError } from "./errors.js";
 import { resumeLease } from "./handle.js";
-import { QuorumAcquisition } from "./quorum/acquisition.js";
-import type { Quorum } from "./quorum/quorum.js";
-import { ServerAcquisition } from "./server-acquisition.js";
-import type { Client } from "./clients.js";
 import { HeldLock } from "./held-lock.js";
 import { linkOf } from "./links.js";
 import type { Lock } from "./lock.js";
 import { type AcquireOptions, settingsOf } from "./options.js";
+import { QuorumAcquisition } from "./quorum/acquisition.js";
+import type { Quorum } from "./quorum/quorum.js";
+import { ServerAcquisition } from "./server-acquisition.js";
 import { onAbort } from "./waiting.js";
 
 /**
@@ -27,7 +27,11 @@ export function acquire(
 }
 
 /** Like `acquire`, but resolves to null if the lock is busy. Asks once, unless it gets a `wait`. */
-export async function tryAcquire(client: Client | Quorum, key: string, options: AcquireOptions = {}): Promise<Lock | null> {
+export async function tryAcquire(
+  client: Client | Quorum,
+  key: string,
+  options: AcquireOptions = {},
+): Promise<Lock | null> {
   try {
     return await acquireWith(client, key, options, 0);
   } catch (error) {
@@ -40,8 +44,14 @@ export async function tryAcquire(client: Client | Quorum, key: string, options: 
  * Runs `work` under a lock, and releases it however the work ends. Settles as the work does, but
  * rejects with the code `lost` if the work succeeded and the lock was not held to the end.
  */
-export async function withLock<T>(client: Client | Quorum, key: string, work: (lock: Lock) => T | PromiseLike<T>, options: AcquireOptions = {}): Promise<T> {
-  if (typeof work !== "function") throw new TypeError("work must be a function, before the options");
+export async function withLock<T>(
+  client: Client | Quorum,
+  key: string,
+  work: (lock: Lock) => T | PromiseLike<T>,
+  options: AcquireOptions = {},
+): Promise<T> {
+  if (typeof work !== "function")
+    throw new TypeError("work must be a function, before the options");
   const lock = await acquire(client, key, options);
   let result: T;
   try {
@@ -62,12 +72,20 @@ export async function resume(client: Client | Quorum, handle: string): Promise<L
   return new HeldLock(lease);
 }
 
-async function acquireWith(client: Client | Quorum, key: string, options: AcquireOptions, defaultWait: number): Promise<Lock> {
+async function acquireWith(
+  client: Client | Quorum,
+  key: string,
+  options: AcquireOptions,
+  defaultWait: number,
+): Promise<Lock> {
   const settings = settingsOf(key, options, defaultWait);
   const { signal } = options;
   signal?.throwIfAborted();
   const link = linkOf(client);
-  const acquisition = "coordinators" in link ? new QuorumAcquisition(link, settings) : new ServerAcquisition(link, settings);
+  const acquisition =
+    "coordinators" in link
+      ? new QuorumAcquisition(link, settings)
+      : new ServerAcquisition(link, settings);
   const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
   try {
     const lease = await acquisition.run();

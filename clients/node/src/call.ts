@@ -14,7 +14,8 @@ export async function call(
   const request = new Request(command, "release", until, retries);
   const reply = await before(until, link.send(request));
   request.cancel();
-  if (!reply) throw request.cause ?? new TimeoutError(`timeout waiting for the reply to ${command[0]}`);
+  if (!reply)
+    throw request.cause ?? new TimeoutError(`timeout waiting for the reply to ${command[0]}`);
   if (reply.error) throw explain(reply.error);
   return { ...reply, attempts: request.attempts };
 }

@@ -4,7 +4,20 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { acquire, close, type Lock, LockError, type Client, forceRelease, inspect, type LockInfo, Quorum, resume, tryAcquire, withLock } from "./index.js";
+import {
+  acquire,
+  type Client,
+  close,
+  forceRelease,
+  inspect,
+  type Lock,
+  LockError,
+  type LockInfo,
+  Quorum,
+  resume,
+  tryAcquire,
+  withLock,
+} from "./index.js";
 import { type Application, type Connect, connect } from "./test/application.js";
 
 /** The fields of all requests. Each operation reads its own. */
@@ -48,6 +61,8 @@ let client: Client | Quorum;
 const inspections = new Map<number, LockInfo>();
 const waits = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
+/** The signal of these says nothing: it tells only of a loss before the release or export. */
+const ended = new WeakSet<Lock>();
 const batches = new Map<number, Lock[]>();
 
 const operations = {
@@ -75,7 +90,9 @@ const operations = {
   },
 
   async export(request: Request) {
-    return { handle: await lockOf(request).export() };
+    const handle = await lockOf(request).export();
+    ended.add(lockOf(request));
+    return { handle };
   },
 
   async resume({ id, handle }: Request) {
@@ -118,6 +135,7 @@ const operations = {
   },
 
   async release(request: Request) {
+    ended.add(lockOf(request));
     return { held: await lockOf(request).release() };
   },
 
@@ -131,7 +149,7 @@ const operations = {
     const lock = lockOf(request);
     const { signal } = lock;
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, request.block);
-    return { held: !signal.aborted || lock.held };
+    return { held: (!ended.has(lock) && !signal.aborted) || lock.held };
   },
 
   async contend({ key, workers, rounds }: Request) {
@@ -163,8 +181,7 @@ const operations = {
 
   async hold_many({ id, prefix, count, ttl }: Request) {
     const held: Lock[] = [];
-    for (let n = 0; n < count; n++)
-      held.push(await acquire(client, prefix + n, { ttl }));
+    for (let n = 0; n < count; n++) held.push(await acquire(client, prefix + n, { ttl }));
     batches.set(id, held);
     return OK;
   },

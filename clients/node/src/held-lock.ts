@@ -1,8 +1,8 @@
 import { guard } from "./guard.js";
 import { exportLease } from "./handle.js";
-import { checkMillis } from "./options.js";
 import type { Lease } from "./lease.js";
 import type { Lock } from "./lock.js";
+import { checkMillis } from "./options.js";
 
 /** The application's view of one hold of a lease. */
 export class HeldLock implements Lock {
@@ -37,7 +37,11 @@ export class HeldLock implements Lock {
     return new HeldLock(this.#lease);
   }
 
-  async guard(command: string, keys: readonly string[], args: readonly (string | number | Buffer)[] = []): Promise<unknown> {
+  async guard(
+    command: string,
+    keys: readonly string[],
+    args: readonly (string | number | Buffer)[] = [],
+  ): Promise<unknown> {
     return guard(this.#unreleased(), command, keys, args);
   }
 

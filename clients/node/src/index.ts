@@ -3,6 +3,6 @@ export type { Client, IoRedis, NodeRedis, NodeRedisPool, NodeRedisSentinel } fro
 export { LockError } from "./errors.js";
 export type { Grant, LockInfo } from "./info.js";
 export { forceRelease, inspect } from "./inspect.js";
-export { Quorum } from "./quorum/quorum.js";
 export type { Lock } from "./lock.js";
 export type { AcquireOptions } from "./options.js";
+export { Quorum } from "./quorum/quorum.js";

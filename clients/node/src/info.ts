@@ -47,7 +47,13 @@ function serverGrants(key: string, info: Fields): Grant[] {
   return (info.get("grants") as unknown[]).map(fieldsOf).map((grant) => {
     const owner = `${grant.get("owner")}`;
     const holds = numberOf(counts.get(owner)) ?? 1;
-    return { key, owner, token: numberOf(grant.get("token")), ttl: numberOf(grant.get("ttl")), holds };
+    return {
+      key,
+      owner,
+      token: numberOf(grant.get("token")),
+      ttl: numberOf(grant.get("ttl")),
+      holds,
+    };
   });
 }
 

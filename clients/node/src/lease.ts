@@ -79,7 +79,8 @@ export class Lease {
   /** Ends the lease in this process, and leaves it whole on the server for another one. */
   async detach(): Promise<void> {
     await this.#inTurn(async () => {
-      if (this.#holds > 1) throw new Error(`${this.#name} cannot be exported while it is re-entered`);
+      if (this.#holds > 1)
+        throw new Error(`${this.#name} cannot be exported while it is re-entered`);
       if (this.term.isClaimed) this.#stop("exported");
       else await this.#renewAsCaller(undefined);
       return this.#state === "exported";

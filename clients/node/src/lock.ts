@@ -13,7 +13,11 @@ export interface Lock {
   /** One more hold, with the same token. The lock is free when all holds are released. */
   reenter(): Lock;
   /** Runs `command keys... args...` only if the lock is still held. Keys get the client's prefix. */
-  guard(command: string, keys: readonly string[], args?: readonly (string | number | Buffer)[]): Promise<unknown>;
+  guard(
+    command: string,
+    keys: readonly string[],
+    args?: readonly (string | number | Buffer)[],
+  ): Promise<unknown>;
   /** Ends the hold here without a release, and resolves to a handle for `resume`. */
   export(): Promise<string>;
   /** Releases the lock, and says whether it was held until then. */

@@ -52,7 +52,9 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
   if (wait !== Infinity) checkMillis("wait", wait, 0);
   checkMillis("holdAtLeast", holdAtLeast, 0);
   if (holdAtLeast > ttl) {
-    throw new RangeError(`holdAtLeast must not exceed ttl (${ttl} milliseconds), but is ${holdAtLeast}`);
+    throw new RangeError(
+      `holdAtLeast must not exceed ttl (${ttl} milliseconds), but is ${holdAtLeast}`,
+    );
   }
   if (typeof renew !== "boolean") {
     throw new TypeError(`renew must be true or false, not ${inspect(renew)}`);

@@ -106,7 +106,12 @@ export class Router {
     }
   }
 
-  async #sendOwn(server: string, command: Command, isAsking: boolean, onLateReply?: Listener): Promise<unknown> {
+  async #sendOwn(
+    server: string,
+    command: Command,
+    isAsking: boolean,
+    onLateReply?: Listener,
+  ): Promise<unknown> {
     const own = this.#connectionTo(server);
     if (isAsking) own.connection.send(["ASKING"]).catch(() => {});
     const reply = own.connection.send(command);

@@ -1,6 +1,5 @@
 import { Acquisition, TOO_SLOW } from "./acquisition.js";
 import { Lease } from "./lease.js";
-import type { ServerLink } from "./server-link.js";
 import {
   CANCELLATION_GRACE,
   type Command,
@@ -12,6 +11,7 @@ import {
   randomId,
   WITHDRAW,
 } from "./protocol.js";
+import type { ServerLink } from "./server-link.js";
 import { type Priority, Request } from "./transport.js";
 import { before } from "./waiting.js";
 

@@ -126,3 +126,36 @@ def test_a_timeout_can_be_passed_to_another_process(server, client):
     with pytest.raises(redis.TimeoutError) as caught:
         Lock(client, "k", wait=0).acquire()
     assert isinstance(pickle.loads(pickle.dumps(caught.value)), redis.TimeoutError)
+
+
+def test_locks_follow_select_on_a_pooled_client(server, client):
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as other:
+            assert await other.select(3) is True
+            async with AsyncLock(other, "k"):
+                assert list(server.info("keyspace")) == ["db2", "db3"]
+
+    lock = Lock(client, "k")
+    with lock:
+        assert client.select(2) is True
+    with pytest.raises(redis.ResponseError):
+        client.select(99)
+    with lock:
+        asyncio.run(main())
+
+
+def test_waiters_without_a_time_limit_log_an_outage_once(server, caplog):
+    def warnings():
+        return [text for text in caplog.messages if "cannot reach the server" in text]
+
+    async def main():
+        client = redis.asyncio.Redis(port=server.port)
+        waiters = asyncio.gather(*(AsyncLock(client, key).acquire() for key in "abc"))
+        await asyncio.to_thread(wait_until, "the outage is logged", warnings)
+        await asyncio.to_thread(server.start_again)
+        await waiters
+
+    server.crash()
+    asyncio.run(main())
+    [warning] = warnings()
+    assert "ConnectionError" in warning

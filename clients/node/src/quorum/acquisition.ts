@@ -2,7 +2,14 @@ import { Acquisition, TOO_SLOW } from "../acquisition.js";
 import { TimeoutError } from "../errors.js";
 import type { Lease } from "../lease.js";
 import { clientClosedError } from "../link.js";
-import { decodeQuorumGrant, explain, GRACE, isTransient, type Reply, randomId } from "../protocol.js";
+import {
+  decodeQuorumGrant,
+  explain,
+  GRACE,
+  isTransient,
+  type Reply,
+  randomId,
+} from "../protocol.js";
 import { before } from "../waiting.js";
 import { Attempt } from "./attempt.js";
 import { Line } from "./line.js";
@@ -95,7 +102,13 @@ export class QuorumAcquisition extends Acquisition<QuorumLink> {
   #accept({ claim }: Attempt, reply: Reply, hasBlocked: boolean): Promise<Lease | undefined> {
     const { token, validity } = decodeQuorumGrant(reply.value);
     // The time in the queue must not count against a lease that is never renewed.
-    return this.runningLease(claim, token, reply.sent, validity, hasBlocked && !this.settings.renew);
+    return this.runningLease(
+      claim,
+      token,
+      reply.sent,
+      validity,
+      hasBlocked && !this.settings.renew,
+    );
   }
 
   async #pause(time: number): Promise<void> {

@@ -42,7 +42,8 @@ export class Coordinator {
 
 function failAfter(attempt: Request, delay: number): NodeJS.Timeout {
   const sent = performance.now();
-  const fail = () => attempt.finish({ sent, error: new TimeoutError("timeout waiting for a reply") });
+  const fail = () =>
+    attempt.finish({ sent, error: new TimeoutError("timeout waiting for a reply") });
   const timeout = Math.min(Math.max(delay, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT);
   return setTimeout(() => setImmediate(fail), timeout).unref();
 }

@@ -59,7 +59,8 @@ export class QuorumLink extends Link {
     if (!reply) return request.cancel();
     const { error } = reply;
     if (error && isTransient(error)) this.moveOn(coordinator);
-    if (!error || request.retries === "single" || !this.mayRetry(error)) return request.finish(reply);
+    if (!error || request.retries === "single" || !this.mayRetry(error))
+      return request.finish(reply);
     if (!(error instanceof TimeoutError)) request.cause = error;
     setTimeout(() => this.send(request), this.retryPause(request.attempts)).unref();
   }

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { fileURLToPath } from "node:url";
 
 const ROOT = fileURLToPath(new URL("../../../../", import.meta.url));
-const MODULE = process.env.REDIS_LOCK_MODULE ?? `${ROOT}target/release/libredis_lock.so`;
+export const MODULE = process.env.REDIS_LOCK_MODULE ?? `${ROOT}target/release/libredis_lock.so`;
 const SERVERS = process.env.REDIS_LOCK_SERVERS ?? `${ROOT}.servers`;
 const SERVER = process.env.REDIS_LOCK_SERVER ?? `${SERVERS}/default/server`;
 

@@ -1,0 +1,91 @@
+// What the conformance suite cannot see of re-entry, guards, inspection and quorums.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFile } from "node:fs/promises";
+import { after, before, test } from "node:test";
+import { promisify } from "node:util";
+import { Redis } from "ioredis";
+import { createClient, RESP_TYPES } from "redis";
+import { acquire, forceRelease, inspect, Quorum, tryAcquire, withLock } from "../index.js";
+import { MODULE, Server } from "./server.js";
+
+let server: Server;
+let redis: Redis;
+
+before(async () => {
+  server = await Server.start("--loadmodule", MODULE.replace(/lock\.so$/, "quorum.so"));
+  redis = new Redis(server.port);
+  await redis.config("SET", "quorum.nodes", `127.0.0.1:${server.port}`);
+  await redis.call("LOCK.QUIET", "END");
+});
+
+after(async () => {
+  redis.disconnect();
+  await server.stop();
+});
+
+test("the Redlock of the README runs, and the program ends", async () => {
+  const cwd = new URL("../../", import.meta.url);
+  const readme = await readFile(new URL("README.md", cwd), "utf8");
+  const program = /^```js\n(.*?)^```/ms.exec(readme)?.[1]?.replace(/700\d/g, `${server.port}`);
+  const args = ["--input-type=module", "--eval", `${program}`];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd, timeout: 60_000 });
+  assert.match(stdout, /\d{10}/);
+});
+
+test("a released hold counts once, does nothing more, and hears of no loss", async () => {
+  const outer = await acquire(redis, "nested");
+  const inner = outer.reenter();
+  const signals = [outer.signal, inner.signal];
+  assert.deepEqual([await inner.release(), await inner.release()], [true, true]);
+  assert.equal(await tryAcquire(redis, "nested"), null);
+  assert.throws(() => inner.reenter(), { code: "lost" });
+  await assert.rejects(inner.guard("INCR", ["n"]), { code: "lost" });
+  await redis.del("nested");
+  await assert.rejects(outer.extend(10_000), { code: "lost" });
+  assert.deepEqual(
+    signals.map((signal) => signal.aborted),
+    [true, false],
+  );
+});
+
+test("extensions that are not awaited take effect in order", async () => {
+  await using lock = await acquire(redis, "extended", { renew: false });
+  await Promise.all([900_000, 100_000, 500_000].map((ttl) => lock.extend(ttl)));
+  assert.equal(Math.round((await redis.pttl("extended")) / 100_000), 5);
+});
+
+test("a guard writes bytes, in the selected database", async (t) => {
+  const client = new Redis(server.port);
+  t.after(() => client.disconnect());
+  await client.select(2);
+  const bytes = Buffer.from([0, 255]);
+  await withLock(client, "guarded", (lock) => lock.guard("SET", ["bytes"], [bytes, "EX", 600]));
+  assert.deepEqual(await client.getBuffer("bytes"), bytes);
+});
+
+test("inspect reads replies under a type mapping", async (t) => {
+  const { MAP, BLOB_STRING, NUMBER } = RESP_TYPES;
+  const typeMapping = { [MAP]: Map, [BLOB_STRING]: Buffer, [NUMBER]: String };
+  const client = createClient({ socket: { port: server.port }, commandOptions: { typeMapping } });
+  await client.connect();
+  t.after(() => client.destroy());
+  const token = await redis.call("LOCK.ACQUIRE", "mapped", "alice", 60_000);
+  const [grant] = (await inspect(client, "mapped")).grants;
+  assert.deepEqual([grant?.owner, grant?.token], ["alice", token]);
+  assert(grant && (await forceRelease(client, grant)));
+});
+
+test("bad arguments are named", async () => {
+  await using lock = await acquire(redis, "arguments");
+  await assert.rejects(lock.guard("SET", "key" as never), /keys must/);
+  await assert.rejects(lock.guard("SET", ["key"], [undefined as never]), /args must/);
+  await assert.rejects(lock.extend(0), /ttl must/);
+  await assert.rejects(acquire(redis, "k", { renew: "false" as never }), /renew must/);
+  await assert.rejects(withLock(redis, "k", {} as never), /work must/);
+  await assert.rejects(forceRelease(redis, "k" as never), /grant must/);
+  assert.throws(() => new Quorum([]), /quorum needs/);
+  const prefixed = new Redis(server.port, { keyPrefix: "shop:", lazyConnect: true });
+  await assert.rejects(acquire(new Quorum([redis, prefixed]), "k"), /same key prefix/);
+});

@@ -1,0 +1,84 @@
+"""The classes for redis-py's client.lock()."""
+
+import asyncio
+import gc
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+import redis.asyncio
+from redis.exceptions import LockError, LockNotOwnedError
+
+from redis_lock_client import _redis_py
+from redis_lock_client.compat import AsyncRedisPyLock, RedisPyLock
+from testkit import wait_until
+
+
+def lock_of(client, **settings):
+    return client.lock("k", lock_class=RedisPyLock, **settings)
+
+
+def test_it_and_the_lock_of_redis_py_exclude_each_other(client):
+    locks = [lock_of(client, blocking_timeout=0.01), client.lock("k", blocking=False)]
+    for holder, other in locks, reversed(locks):
+        with holder:
+            assert (holder.owned(), other.owned(), other.locked()) == (True, False, True)
+            with pytest.raises(LockError), other:
+                pass
+
+
+def test_another_object_extends_and_releases_by_the_token(client):
+    first, second = lock_of(client, timeout=100), lock_of(client, timeout=100)
+    first.acquire(token="job-7")
+    second.local.token = b"job-7"
+    second.extend(100)
+    assert client.ttl("k") > 150
+    second.reacquire()
+    assert client.ttl("k") <= 100
+    second.release()
+    for call in first.reacquire, first.release:
+        with pytest.raises(LockNotOwnedError):
+            call()
+
+
+def test_a_waiter_queues_and_has_its_whole_timeout_at_once(server, client):
+    with ThreadPoolExecutor() as pool:
+        with lock_of(client):
+            waiter = pool.submit(lock_of(client, timeout=600).acquire)
+            wait_until("it waits", lambda: server.call("PUBSUB", "CHANNELS") and server.waited("k"))
+        assert waiter.result() is True
+        assert client.ttl("k") > 500
+
+
+def test_callers_with_one_token_wait_for_each_other(client):
+    lock_of(client, timeout=0.3).acquire(token="host")
+    assert lock_of(client, timeout=10).acquire(token="host")
+
+
+def test_a_dropped_lock_without_a_timeout_is_renewed(client, monkeypatch):
+    monkeypatch.setattr(RedisPyLock, "renewed_ttl", 4)
+    lock_of(client).acquire(token="job-7")
+    gc.collect()
+    granted = client.pexpiretime("k")
+    wait_until("the lease is renewed", lambda: client.pexpiretime("k") > granted)
+    lock_of(client).do_release("job-7")
+
+
+def test_a_server_that_is_down_is_an_error(server, client, monkeypatch):
+    monkeypatch.setattr(_redis_py, "MAX_FAILURES", 2)
+    server.crash()
+    with pytest.raises(redis.ConnectionError):
+        lock_of(client).acquire()
+
+
+def test_asyncio(server):
+    async def main():
+        client = redis.asyncio.Redis(port=server.port)
+        first, second = (client.lock("k", 100, lock_class=AsyncRedisPyLock) for _ in range(2))
+        async with first:
+            assert await second.acquire(False) is False
+            assert await first.owned() and await first.reacquire() and await first.extend(100)
+            assert server.call("TTL", "k") > 150
+        assert not await second.locked()
+
+    asyncio.run(main())

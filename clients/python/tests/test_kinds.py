@@ -1,0 +1,162 @@
+"""Try, re-entry, handles, guards and decorators, where Python differs from the other packages."""
+
+import asyncio
+import contextvars
+import pathlib
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+import redis.asyncio
+
+from redis_lock_client import AsyncLock, Deadlock, Lock, LockError, LockLost, Quorum
+from testkit import Server, temporary, wait_until
+from testkit.paths import MODULE
+
+tenant = contextvars.ContextVar("tenant", default="")
+
+
+class Prefixing(redis.Redis):
+    def execute_command(self, name, key, *arguments, **options):
+        return super().execute_command(name, tenant.get() + key, *arguments, **options)
+
+
+def as_tenant(prefix, function):
+    before = tenant.set(prefix)
+    try:
+        return function()
+    finally:
+        tenant.reset(before)
+
+
+def test_the_redlock_of_the_readme_runs(capsys):
+    readme = (pathlib.Path(__file__).parents[1] / "README.md").read_text()
+    [example] = re.findall(r"```py\n(.*?)```", readme, re.DOTALL)
+    with temporary(Server, modules=[MODULE, MODULE.with_name("libredis_quorum.so")]) as server:
+        server.call("CONFIG", "SET", "quorum.nodes", f"127.0.0.1:{server.port}")
+        server.call("LOCK.QUIET", "END")
+        exec(re.sub(r"700\d", str(server.port), example), {})
+    assert int(capsys.readouterr().out) > 0
+
+
+@pytest.mark.parametrize("coordinators", [[], redis.Redis(), ["redis://"]])
+def test_a_quorum_needs_a_list_of_clients(coordinators):
+    with pytest.raises(TypeError, match="quorum"):
+        Quorum(coordinators)
+
+
+def test_try_uses_the_wait_of_its_lock_and_raises_a_deadlock(server, client):
+    server.call("LOCK.ACQUIRE", "k", "other", 100)
+    lock = Lock(client, "k", wait=30)
+    assert lock.try_acquire() is True
+    with pytest.raises(Deadlock):
+        lock.try_acquire()
+
+
+def test_only_the_holder_reenters(client):
+    lock = Lock(client, "k", reentrant=True)
+    request, other_request = contextvars.copy_context(), contextvars.copy_context()
+    request.run(lock.acquire)
+    assert not other_request.run(Lock(client, "k", reentrant=True).try_acquire)
+    with ThreadPoolExecutor() as pool:
+        assert not pool.submit(request.copy().run, lock.try_acquire).result()
+    assert request.run(lock.try_acquire)
+
+
+def test_holds_end_in_any_order(client):
+    first, second = (Lock(client, "k", reentrant=True) for _ in range(2))
+    with first:
+        second.acquire()
+    assert second.held and not first.held and client.exists("k")
+    assert second.release()
+    assert not client.exists("k")
+
+
+def test_a_reader_does_not_reenter_as_a_writer(client):
+    with Lock(client, "k", shared=True, reentrant=True):
+        assert not Lock(client, "k", reentrant=True).try_acquire()
+
+
+def test_the_same_name_of_another_tenant_is_no_reentry(server):
+    client = Prefixing(port=server.port)
+    server.call("LOCK.ACQUIRE", "shop:k", "other", 60_000)
+    with Lock(client, "k", reentrant=True) as lock, lock:
+        assert not as_tenant("shop:", Lock(client, "k", reentrant=True).try_acquire)
+
+
+def test_a_decorated_function_can_call_itself(client):
+    @Lock(client, "k", reentrant=True)
+    def count(depth):
+        return (count(depth - 1) if depth else 0) + client.exists("k")
+
+    assert (count(2), count.__name__, client.exists("k")) == (3, "count", 0)
+
+
+def test_a_decorator_refuses_work_that_would_run_after_the_release():
+    def generator():
+        yield
+
+    for function in generator, asyncio.sleep:
+        with pytest.raises(TypeError, match="decorate"):
+            Lock(redis.Redis(), "k")(function)
+    with pytest.raises(TypeError, match="decorate"):
+        AsyncLock(redis.asyncio.Redis(), "k")(generator)
+
+
+def test_a_loss_after_a_reentry_cancels_the_outer_block(server):
+    async def main():
+        lock = AsyncLock(redis.asyncio.Redis(port=server.port), "k", reentrant=True)
+        async with lock:
+            async with lock:
+                assert not await asyncio.create_task(lock.try_acquire())
+            server.call("DEL", "k")
+            with pytest.raises(LockLost):
+                await lock.guard("INCR", "n")
+            await asyncio.sleep(30)
+            pytest.fail("the work went on")
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize("call", [("guard", "INCR", "n"), ("extend", 5)])
+def test_a_loss_that_a_call_finds_cancels_nothing_after_the_block(server, call):
+    async def main():
+        with pytest.raises(LockLost):
+            async with AsyncLock(redis.asyncio.Redis(port=server.port), "k") as lock:
+                server.call("DEL", "k")
+                await getattr(lock, call[0])(*call[1:])
+        return await asyncio.sleep(0.05, "done")
+
+    assert asyncio.run(main()) == "done"
+
+
+def test_the_senders_release_spares_the_next_holder_of_the_object(client):
+    lock = Lock(client, "k")
+    lock.acquire()
+    assert Lock.resume(client, lock.export()).release()
+    with ThreadPoolExecutor() as pool:
+        pool.submit(lock.acquire).result()
+    assert lock.release()
+    assert client.exists("k")
+
+
+def test_a_dropped_fixed_lock_gets_its_whole_lease(server, client):
+    with ThreadPoolExecutor() as pool, Lock(client, "k"):
+        pool.submit(lambda: Lock(client, "k", ttl=600, renew=False).acquire())
+        wait_until("it waits", lambda: server.call("PUBSUB", "CHANNELS") and server.waited("k"))
+    wait_until("the grant is claimed", lambda: client.pttl("k") > 500_000)
+
+
+def test_a_guard_works_under_tracing_and_refuses_an_unknown_prefix(server):
+    lock = Lock(Prefixing(port=server.port, decode_responses=True), "k")
+
+    def write():
+        with lock:
+            return lock.guard("SET", "n", 1)
+
+    with pytest.raises(LockError, match="prefix"):
+        as_tenant("shop:", write)
+    assert server.call("DBSIZE") == 0
+    assert write() == "OK"
