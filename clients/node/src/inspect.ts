@@ -18,9 +18,9 @@ export async function forceRelease(client: Client | Quorum, grant: Grant): Promi
     throw new TypeError("grant must be one of the grants that inspect() returned");
   }
   const link = linkOf(client);
-  const command = link.claim(grant.key, grant.owner, 0).release(grant.token);
+  const claim = link.claim(grant.key, grant.owner, 0);
   for (let released = 0; released < grant.holds; released++) {
-    if (!confirms(await call(link, command))) return released > 0;
+    if (!confirms(await call(link, claim.forceRelease(grant.token)))) return released > 0;
   }
   return true;
 }

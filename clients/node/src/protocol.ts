@@ -58,6 +58,11 @@ export class Claim {
     return [name, this.key, this.owner, "TOKEN", `${token}`];
   }
 
+  /** A release that the server tells from the holder's own, and from all but its retries. */
+  forceRelease(token: number | null): Command {
+    return this.isQuorum ? this.release(token) : [...this.release(token), "REQID", randomId()];
+  }
+
   info(): Command {
     return [this.isQuorum ? "LOCK.QINFO" : "LOCK.INFO", this.key];
   }

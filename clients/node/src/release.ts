@@ -25,7 +25,8 @@ export async function release(
 ): Promise<Loss | undefined> {
   const newRelease = (priority: Priority) =>
     new Request(claim.release(token), priority, performance.now() + term.ttl);
-  for (let failures = 1; ; failures++) {
+  let failures = 0;
+  for (;;) {
     const now = performance.now();
     const hold = term.holdLeft(now);
     if (hold === 0) break;
@@ -37,10 +38,13 @@ export async function release(
     const request = new Request(claim.renew(token, hold), "release", until, "single");
     const reply = await before(until, link.send(request));
     if (!reply?.error || !link.mayRetry(reply.error)) return lossOf(claim, request, reply);
+    failures++;
     await sleep(Math.max(Math.min(link.retryPause(failures), until - performance.now()), 0));
   }
   const request = newRelease("release");
-  return lossOf(claim, request, await before(until, link.send(request)));
+  const reply = await before(until, link.send(request));
+  // An attempt without a reply may have cut the lease to the hold, which has ended since.
+  return failures > 0 && reply ? undefined : lossOf(claim, request, reply);
 }
 
 function lossOf(claim: Claim, request: Request, reply: Reply | undefined): Loss | undefined {

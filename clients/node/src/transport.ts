@@ -78,6 +78,7 @@ export class Transport {
   constructor(
     private readonly adapter: Adapter,
     private readonly router: Router,
+    private readonly maxInFlight = IN_FLIGHT,
   ) {}
 
   send(request: Request): Promise<Reply | undefined> {
@@ -90,7 +91,7 @@ export class Transport {
   }
 
   #drain(lane: Lane): void {
-    while (lane.inFlight < IN_FLIGHT) {
+    while (lane.inFlight < this.maxInFlight) {
       const request = lane.urgent.shift() ?? lane.ordinary.shift();
       if (!request) return;
       if (request.isWanted()) void this.#attempt(lane, request);

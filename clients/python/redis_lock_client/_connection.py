@@ -5,6 +5,7 @@ or wait for ever.
 """
 
 import contextlib
+import functools
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
@@ -36,16 +37,19 @@ DROPPED = (
 
 
 def own_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    kept = {name: value for name, value in options.items() if not name.startswith(DROPPED)}
-    return kept | OVERRIDES
+    return {name: options[name] for name in _kept_names(tuple(options))} | OVERRIDES
 
 
 def fingerprint(options: Mapping[str, Any]) -> Hashable:
     """Equal for options that lead to the same database as the same user."""
-    return frozenset(
-        (name, value if isinstance(value, Hashable) else repr(value))
-        for name, value in own_options(options).items()
-    )
+    names = _kept_names(tuple(options))
+    values = map(options.__getitem__, names)
+    return names, *[value if value.__hash__ else repr(value) for value in values]
+
+
+@functools.lru_cache
+def _kept_names(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(sorted(name for name in names - OVERRIDES.keys() if not name.startswith(DROPPED)))
 
 
 class Connection:

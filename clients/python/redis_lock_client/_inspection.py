@@ -17,7 +17,7 @@ async def force_release(link: Link, grant: Grant) -> bool:
         raise TypeError(f"grant must be one of inspect().grants, not {grant!r}")
     claim = link.claim(grant.key, bytes_of(grant.owner))
     for released in range(grant.holds):
-        if (await call(link, claim, claim.release(grant.token))).reply != 1:
+        if (await call(link, claim, claim.release_anew(grant.token))).reply != 1:
             return released > 0
     return True
 

@@ -23,12 +23,14 @@ class Lane:
         topology: Topology,
         address: Address,
         connections: int,
+        pipelines: bool,
         on_outcomes: Callable[[Address, Outcomes], None],
     ) -> None:
         self.address = address
         self._runtime = runtime
         self._topology = topology
         self._connections = connections
+        self._batch_size = IN_FLIGHT // connections if pipelines else 1
         self._on_outcomes = on_outcomes
         self._urgent: deque[Request] = deque()
         self._ordinary: deque[Request] = deque()
@@ -124,10 +126,9 @@ class Lane:
 
     def _take_batch(self) -> list[Request]:
         batch: list[Request] = []
-        size = 1 if self._topology.borrowed else IN_FLIGHT // self._connections
         with self._runtime.mutex:
             now = time.monotonic()
-            while len(batch) < size and (queue := self._urgent or self._ordinary):
+            while len(batch) < self._batch_size and (queue := self._urgent or self._ordinary):
                 request = queue.popleft()
                 if request.is_wanted(now):
                     request.sent = now

@@ -81,6 +81,10 @@ class Claim:
     def release(self, token: int | None) -> Command:
         return (f"{self._family}RELEASE", self.key, self.owner, *_token_option(token))
 
+    def release_anew(self, token: int | None) -> Command:
+        """A release that the server tells from the holder's own, and from all but its retries."""
+        return self.release(token) + (() if self.is_quorum else (b"REQID", random_id()))
+
     def info(self) -> Command:
         return (f"{self._family}INFO", self.key)
 

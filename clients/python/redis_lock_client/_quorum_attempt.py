@@ -10,6 +10,8 @@ from ._runtime import Event
 
 # After so many probes in a row that find nothing to wait for, the blocked connection is dead.
 IDLE_PROBES = 3
+# How long a probe may wait behind those of other keys.
+PROBE_EXPIRY = 5.0
 
 
 class Attempt:
@@ -28,7 +30,7 @@ class Attempt:
         self._event = event
         self._is_abandoned = False
         self._last_release: Request | None = None
-        self._is_probing = False
+        self._probe: Request | None = None
         self._idle_probes = 0
 
     @property
@@ -39,13 +41,12 @@ class Attempt:
 
     def probe(self) -> None:
         """Tests the coordinator, since a blocked connection is silent whether it lives or not."""
-        if not self._is_probing:
-            self._is_probing = True
-            claim, until = self._claim, self.request.expires
-            probe = Request(
+        if not self._probe or not self._probe.is_wanted(time.monotonic()):
+            claim, until = self._claim, time.monotonic() + PROBE_EXPIRY
+            self._probe = Request(
                 claim, claim.info(), Priority.ACQUIRE, until, self._on_probe, is_single=True
             )
-            self._link.transport.send_to(self.coordinator, probe)
+            self._link.transport.send_to(self.coordinator, self._probe)
 
     def abandon(self) -> None:
         """Releases, in the background, whatever the request has been or will be granted."""
@@ -80,7 +81,6 @@ class Attempt:
         self._event.set()
 
     def _on_probe(self, probe: Request) -> None:
-        self._is_probing = False
         library = self._link.library
         if not isinstance(probe.reply, Exception):
             info, owner = decode_info(self._claim.name, probe.reply), text_of(self._claim.owner)

@@ -16,7 +16,7 @@ from ._info import Grant, bytes_of
 from ._inspection import inspect
 from ._lease import Lease
 from ._link import Link, server_link_of
-from ._protocol import Name, random_id
+from ._protocol import Name
 from ._runtime import Runtime
 from ._server_acquisition import ServerAcquisition
 from ._settings import DEFAULT_KEEP, Settings, check_milliseconds, check_name
@@ -80,8 +80,7 @@ class Operations:
             case [lease]:
                 lease.stop()
                 _forget(lease)
-        command = (*claim.release(None), b"REQID", random_id())
-        if (await call(self._link, claim, command)).reply != 1:
+        if (await call(self._link, claim, claim.release_anew(None))).reply != 1:
             raise self._not_owned("release")
 
     async def extend(self, seconds: float, replaces: bool) -> Literal[True]:

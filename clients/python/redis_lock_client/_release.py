@@ -31,7 +31,10 @@ async def release(link: Link, claim: Claim, token: int, term: Term, until: float
         )
     request = _request(claim, token, term)
     await exchange(link, request, until)
-    return _loss(request) if until else None
+    # An attempt without a reply may have cut the lease to the hold, which has ended since.
+    if not until or (failures and request.has_reply):
+        return None
+    return _loss(request)
 
 
 def _request(claim: Claim, token: int, term: Term) -> Request:

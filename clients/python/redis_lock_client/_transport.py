@@ -19,8 +19,8 @@ class Transport:
         self._topology = topology
         self._library = topology.library
         self._on_use = on_use
-        # By server, and by whether the lane is for renewals.
-        self._lanes: dict[tuple[Address, bool], Lane] = {}
+        # By server, and by what the lane is for.
+        self._lanes: dict[tuple[Address, str], Lane] = {}
         self._unrouted: list[Request] = []
         self._wants_lookup = False
         self._is_looking_up = False
@@ -112,12 +112,17 @@ class Transport:
     def _lane(self, address: Address, request: Request) -> Lane:
         borrowed = self._topology.borrowed
         total = borrowed.share if borrowed else CONNECTIONS
-        for_renewals = request.priority is Priority.RENEWAL and total > 1
-        if lane := self._lanes.get((address, for_renewals)):
+        if request.priority is Priority.RENEWAL and total > 1:
+            purpose, connections, pipelines = "renewals", 1, not borrowed
+        elif request.command[0] == "LOCK.QINFO":
+            # It holds up its connection until the slowest node has answered.
+            purpose, connections, pipelines = "probes", 1, False
+        else:
+            purpose, connections, pipelines = "others", max(total - 1, 1), not borrowed
+        if lane := self._lanes.get((address, purpose)):
             return lane
-        connections = 1 if for_renewals else max(total - 1, 1)
-        lane = Lane(self._runtime, self._topology, address, connections, self._settle)
-        return self._lanes.setdefault((address, for_renewals), lane)
+        lane = Lane(self._runtime, self._topology, address, connections, pipelines, self._settle)
+        return self._lanes.setdefault((address, purpose), lane)
 
     def _settle(self, address: Address, outcomes: Outcomes) -> None:
         self._on_use()

@@ -10,6 +10,8 @@ import type { QuorumLink } from "./link.js";
 const PROBE_INTERVAL = 1000;
 /** After so many probes in a row that find nothing to wait for, the blocked connection is dead. */
 const IDLE_PROBES = 3;
+/** How long a probe may wait behind those of other keys. */
+const PROBE_EXPIRY = 5000;
 
 /** One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by. */
 export class Attempt {
@@ -83,7 +85,7 @@ export class Attempt {
   async #probe(): Promise<void> {
     if (this.#isProbing) return;
     const { claim } = this;
-    const probe = new Request(claim.info(), "acquire", this.#request.expires, "single");
+    const probe = new Request(claim.info(), "acquire", performance.now() + PROBE_EXPIRY, "single");
     this.#isProbing = true;
     const reply = await this.link.send(probe, this.coordinator);
     this.#isProbing = false;
