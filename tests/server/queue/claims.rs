@@ -80,6 +80,7 @@ on_every_server! {
         assert_eq!(server.call(request("b", 90_000, "")), token);
         assert_eq!(server.call(request("c", 1_000, "")), 0);
         assert!(server.call("LOCK.ACQUIRE k c 1000 REQID c QUEUE 0").is_nil());
+        assert_eq!(server.call("LOCK.ACQUIRE free d 1000 REQID d QUEUE 0").error_code(), Some("OOM"));
         assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
         nobody_waits(&server);
     }

@@ -2,12 +2,13 @@
 
 use super::waiting::{Arrival, Found};
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait, observe};
+use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
 use crate::refusal::Refusal;
 use crate::replays::{Did, Subject};
-use crate::rules::{self, Acquired, LockState};
+use crate::rules::{self, Acquire, Acquired, LockState};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -31,13 +32,7 @@ impl<C: Client> Engine<C> {
             self.adopt(lock, &asked, caller);
         }
         self.catch_up(keys, lock, now);
-        if let Some(id) = asked.request {
-            match self.replays.acquire(lock, owner, id) {
-                Some(Did::Acquire(token)) => asked.granted = Some(token),
-                Some(_) => return Err(Refusal::Ended),
-                None => {}
-            }
-        }
+        asked.granted = self.earlier_grant(lock, &asked)?;
         let state = keys.state(lock, asked.asker(), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         if request.held_by.is_some()
@@ -126,6 +121,18 @@ impl<C: Client> Engine<C> {
         Ok(Outcome::Granted(token))
     }
 
+    /// The token that an earlier copy of this request was granted. An error if that request is over.
+    fn earlier_grant(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Result<Option<Token>, Refusal> {
+        match asked
+            .request
+            .and_then(|id| self.replays.acquire(lock, asked.owner, id))
+        {
+            Some(Did::Acquire(token)) => Ok(Some(token)),
+            Some(_) => Err(Refusal::Ended),
+            None => Ok(None),
+        }
+    }
+
     /// Restricts a decision to what a full server allows: claiming, keeping and giving up a place.
     fn without_memory(
         &self,
@@ -133,12 +140,13 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         decision: Acquired,
     ) -> Result<Acquired, Refusal> {
+        let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
             (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
-            (_, Wait::GiveUp) => Ok(Acquired::Busy),
-            (decision, Wait::Keep { .. }) if self.place_of(lock, &request.asked).is_some() => {
-                Ok(decision)
-            }
+            // A try of a free lock has to fail: with "busy", every host would skip its job in silence.
+            (Acquired::Busy, Wait::GiveUp) => Ok(Acquired::Busy),
+            (_, Wait::GiveUp) if has_place => Ok(Acquired::Busy),
+            (decision, Wait::Keep { .. }) if has_place => Ok(decision),
             _ => Err(Refusal::OutOfMemory),
         }
     }
