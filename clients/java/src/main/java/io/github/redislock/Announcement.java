@@ -15,7 +15,6 @@ import java.util.regex.Pattern;
 record Announcement(long token, long span, long received) {
     private static final Pattern FORMAT = Pattern.compile("[^ ]+ (\\d{1,18}) (\\d{1,18})(?: |\\z)");
     private static final long ROUNDING = TimeUnit.MILLISECONDS.toNanos(3);
-    private static final long CLAIM_DELAY = TimeUnit.MILLISECONDS.toNanos(100);
 
     /** Returns nothing for a notification that only means "ask again". */
     static Optional<Announcement> parse(String message) {
@@ -36,14 +35,15 @@ record Announcement(long token, long span, long received) {
      * @param firstSent when the id was first sent. No place is older, whereas counting from a later
      *     request would revive an expired grant whose notification is late
      */
-    Optional<Grant> toGrant(long firstSent, Key key, String owner, LockOptions options) {
+    Optional<Grant> toGrant(long firstSent, Key key, String owner, Terms terms) {
         long now = System.nanoTime();
-        long ttl = Protocol.nanos(options.ttl());
+        long ttl = terms.ttl();
         long left = Math.min(firstSent - now + span / 100 * 99 - ROUNDING, received - now + ttl);
-        if (left < Math.min(ttl, Protocol.nanos(options.keep())) / 2) {
+        if (left < Math.min(ttl, Protocol.nanos(terms.options().keep())) / 2) {
             return Optional.empty();
         }
-        long claimTime = now + Math.min(CLAIM_DELAY, left / 3);
-        return Optional.of(new Grant(key, owner, token, options.ttl(), now + left, claimTime));
+        return Optional.of(
+                new Grant(
+                        key, owner, token, LeaseTimes.ofNotification(terms, received, now + left)));
     }
 }

@@ -1,10 +1,10 @@
 package io.github.redislock;
 
-import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 
 /**
  * A connector of this package. {@link RedisLocks} uses its transport directly; the public methods
@@ -32,11 +32,21 @@ abstract class BuiltInConnector implements RedisConnector {
                                 priority,
                                 command,
                                 transport.adapter.encode(key),
-                                owner,
-                                List.of(arguments)),
+                                Stream.concat(Stream.of(owner), Stream.of(arguments)).toList()),
                         Caller.NONE);
         transport.keepConnectedUntil(attempt.reply);
-        return attempt.reply;
+        CompletableFuture<Long> reply = new CompletableFuture<>();
+        attempt.reply.whenComplete(
+                (value, failure) -> {
+                    if (failure == null && (value == null || value instanceof Long)) {
+                        reply.complete((Long) value);
+                    } else {
+                        reply.completeExceptionally(
+                                failure == null ? LockException.unexpectedReply() : failure);
+                    }
+                });
+        reply.whenComplete((value, failure) -> attempt.reply.cancel(false));
+        return reply;
     }
 
     @Override

@@ -42,8 +42,8 @@ final class CustomAdapter implements Adapter, Adapter.Server {
                     connector.send(
                             request.command(),
                             request.key().name(),
-                            request.owner(),
-                            request.arguments().toArray());
+                            (String) request.arguments().get(0),
+                            request.arguments().stream().skip(1).toArray());
             reply.whenComplete(attempt::complete);
         }
     }

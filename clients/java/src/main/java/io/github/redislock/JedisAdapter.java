@@ -97,7 +97,9 @@ abstract class JedisAdapter implements Adapter {
         public void send(List<Attempt> attempts) {
             List<CommandArguments> pipeline = new ArrayList<>();
             attempts.forEach(attempt -> pipeline.add(adapter.commands.build(attempt.request)));
-            Iterator<Object> replies = node.execute(pipeline).iterator();
+            boolean isRepeatable =
+                    attempts.stream().allMatch(attempt -> attempt.request.isRepeatable());
+            Iterator<Object> replies = node.execute(pipeline, isRepeatable).iterator();
             attempts.forEach(attempt -> adapter.onReply(attempt, replies.next()));
         }
     }

@@ -39,7 +39,7 @@ final class JedisClusterAdapter extends JedisAdapter {
                 if (redirects == MAX_REDIRECTS || attempt.outcome.isDone()) {
                     throw new JedisClusterOperationException("too many redirects", redirect);
                 }
-                reply = follow(redirect, commands.build(attempt.request));
+                reply = follow(redirect, attempt.request);
             }
             super.onReply(attempt, reply);
         } catch (JedisException failure) {
@@ -62,19 +62,23 @@ final class JedisClusterAdapter extends JedisAdapter {
         return slots.getNodes().isEmpty();
     }
 
-    private Object follow(JedisRedirectionException redirect, CommandArguments command) {
+    private Object follow(JedisRedirectionException redirect, Request request) {
+        CommandArguments command = commands.build(request);
         JedisNode target = nodeOf(slots.setupNodeIfNotExist(redirect.getTargetNode()));
         if (redirect instanceof JedisAskDataException) {
-            return target.execute(List.of(JedisCommands.named("ASKING"), command)).get(1);
+            return target.execute(
+                            List.of(JedisCommands.named("ASKING"), command), request.isRepeatable())
+                    .get(1);
         }
         if (!redirect.getTargetNode().equals(slots.getSlotNode(redirect.getSlot()))) {
             refreshFrom(target);
         }
-        return target.execute(List.of(command)).get(0);
+        return target.execute(List.of(command), request.isRepeatable()).get(0);
     }
 
     private void refreshFrom(JedisNode node) {
         node.withConnection(
+                true,
                 connection -> {
                     slots.renewClusterSlots(connection);
                     return null;

@@ -43,16 +43,17 @@ final class JedisNode {
     }
 
     /** Sends a pipeline. An error reply is an exception in the list. */
-    List<Object> execute(List<CommandArguments> commands) {
+    List<Object> execute(List<CommandArguments> commands, boolean isRepeatable) {
         return withConnection(
+                isRepeatable,
                 connection -> {
                     commands.forEach(connection::sendCommand);
                     return connection.getMany(commands.size());
                 });
     }
 
-    /** Runs a call that is safe to repeat. */
-    <T> T withConnection(Function<Connection, T> call) {
+    /** Runs a call, and a repeatable one again if an idle connection turns out to be broken. */
+    <T> T withConnection(boolean isRepeatable, Function<Connection, T> call) {
         if (isRetired()) {
             throw new JedisConnectionException("the pool of the Jedis client is closed");
         }
@@ -61,7 +62,7 @@ final class JedisNode {
             try {
                 return use(reused, call);
             } catch (JedisConnectionException failure) {
-                if (failure.getCause() instanceof SocketTimeoutException) {
+                if (!isRepeatable || failure.getCause() instanceof SocketTimeoutException) {
                     throw failure;
                 }
                 // The server has probably closed the connection while it was idle.
@@ -115,7 +116,7 @@ final class JedisNode {
         return generation == startGeneration && !isRetired() && idle.offerFirst(connection);
     }
 
-    private Connection open() {
+    Connection open() {
         try {
             return (Connection) pool.getFactory().makeObject().getObject();
         } catch (Exception failure) {
@@ -133,7 +134,7 @@ final class JedisNode {
         }
     }
 
-    private static void close(Connection connection) {
+    static void close(Connection connection) {
         try {
             connection.close();
         } catch (JedisException unflushed) {

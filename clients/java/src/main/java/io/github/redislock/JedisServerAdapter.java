@@ -7,7 +7,7 @@ import java.util.function.Supplier;
 /**
  * Jedis with one primary. Under Sentinel, the client replaces its pool when it hears of a failover.
  */
-final class JedisServerAdapter extends JedisAdapter {
+final class JedisServerAdapter extends JedisAdapter implements BlockingConnection.Source {
     private final Supplier<Pool<?>> currentPool;
 
     JedisServerAdapter(Supplier<Pool<?>> currentPool, JedisCommands commands) {
@@ -36,5 +36,10 @@ final class JedisServerAdapter extends JedisAdapter {
         // A failover closes a pool too, but only after replacing it.
         Pool<?> pool = currentPool.get();
         return pool.isClosed() && pool == currentPool.get();
+    }
+
+    @Override
+    public BlockingConnection openBlocking() {
+        return new JedisBlockingConnection(nodeOf(currentPool.get()).open(), commands);
     }
 }

@@ -4,11 +4,11 @@ import io.lettuce.core.RedisCommandExecutionException;
 import io.lettuce.core.RedisException;
 import io.lettuce.core.api.StatefulConnection;
 import io.lettuce.core.codec.RedisCodec;
-import io.lettuce.core.output.CommandOutput;
 import io.lettuce.core.protocol.AsyncCommand;
 import io.lettuce.core.protocol.Command;
 import io.lettuce.core.protocol.CommandArgs;
 import io.lettuce.core.protocol.ProtocolKeyword;
+import io.netty.buffer.ByteBuf;
 import io.netty.handler.codec.EncoderException;
 
 import java.io.IOException;
@@ -16,16 +16,12 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 
 /** Builds and dispatches commands in a way that links with Lettuce 6.1 and later. */
 final class LettuceCommands {
-    /**
-     * Marks the threads that have read a reply, for event loops that the application has named
-     * itself.
-     */
-    private static final ThreadLocal<Boolean> READS_REPLIES = ThreadLocal.withInitial(() -> false);
-
     private final RedisCodec<String, Object> codec;
 
     LettuceCommands(StatefulConnection<String, ?> connection) {
@@ -34,7 +30,8 @@ final class LettuceCommands {
 
     static boolean isEventLoop() {
         String name = Thread.currentThread().getName();
-        return READS_REPLIES.get() || (name.startsWith("lettuce-") && name.contains("EventLoop"));
+        return LettuceOutput.READS_REPLIES.get()
+                || (name.startsWith("lettuce-") && name.contains("EventLoop"));
     }
 
     static boolean isUnanswered(Throwable failure) {
@@ -63,16 +60,12 @@ final class LettuceCommands {
         CommandArgs<String, Object> arguments =
                 new CommandArgs<>(codec).addKey(attempt.request.key().name());
         attempt.request.encodeAfterKey().forEach(arguments::add);
-        AsyncCommand<String, Object, Object> command =
-                new AsyncCommand<>(
-                        new Command<>(
-                                new Keyword(attempt.request.command()),
-                                new Output(codec),
-                                arguments));
+        WireCommand wire = new WireCommand(attempt, new LettuceOutput(codec), arguments);
+        AsyncCommand<String, Object, Object> command = new AsyncCommand<>(wire);
         // Lettuce would otherwise send a command that has timed out whenever it reconnects.
         attempt.outcome.whenComplete(
                 (reply, failure) -> {
-                    if (!command.isDone()) {
+                    if (!command.isDone() && !wire.isInFlight()) {
                         command.cancel();
                     }
                 });
@@ -81,7 +74,7 @@ final class LettuceCommands {
         } catch (RuntimeException failure) {
             command.completeExceptionally(failure);
         }
-        return command;
+        return command.handle(wire::result);
     }
 
     @SuppressWarnings("unchecked")
@@ -114,47 +107,49 @@ final class LettuceCommands {
         }
     }
 
-    /**
-     * Unlike Lettuce's IntegerOutput, this takes neither a string for nil nor an array's element
-     * for the reply.
-     */
-    private static final class Output extends CommandOutput<String, Object, Object> {
-        private static final Object OTHER_TYPE = new Object();
+    /** Keeps Lettuce from repeating, after a reconnect, a request that must be sent once. */
+    private static final class WireCommand extends Command<String, Object, Object> {
+        private static final byte[] PING =
+                "*1\r\n$4\r\nPING\r\n".getBytes(StandardCharsets.US_ASCII);
 
-        Output(RedisCodec<String, Object> codec) {
-            super(codec, null);
+        private final Attempt attempt;
+        private final LettuceOutput reply;
+        private final AtomicInteger writes = new AtomicInteger();
+        private volatile boolean wasReplaced;
+
+        WireCommand(Attempt attempt, LettuceOutput reply, CommandArgs<String, Object> arguments) {
+            super(new Keyword(attempt.request.command()), reply, arguments);
+            this.attempt = attempt;
+            this.reply = reply;
+        }
+
+        /** Returns whether a request that is sent once may have run. A redirected one has not. */
+        boolean isInFlight() {
+            return !attempt.request.isRepeatable() && writes.get() > reply.errors();
         }
 
         @Override
-        public void set(long integer) {
-            READS_REPLIES.set(true);
-            if (output == null) {
-                output = integer;
+        public void encode(ByteBuf buffer) {
+            reply.reset();
+            if (wasReplaced || isInFlight()) {
+                // Lettuce expects a reply for each command that it has written.
+                buffer.writeBytes(PING);
+                wasReplaced = true;
+            } else {
+                writes.incrementAndGet();
+                super.encode(buffer);
             }
         }
 
-        @Override
-        public void set(ByteBuffer bytes) {
-            if (bytes != null) {
-                output = OTHER_TYPE;
+        Object result(Object value, Throwable failure) {
+            if (wasReplaced) {
+                throw new RedisException(
+                        "the connection broke, and the command may or may not have run");
             }
-        }
-
-        @Override
-        public void set(double number) {
-            output = OTHER_TYPE;
-        }
-
-        @Override
-        public void set(boolean value) {
-            output = OTHER_TYPE;
-        }
-
-        @Override
-        public void multi(int count) {
-            if (count >= 0) {
-                output = OTHER_TYPE;
+            if (failure != null) {
+                throw new CompletionException(failure);
             }
+            return value;
         }
     }
 }

@@ -4,6 +4,7 @@ import io.lettuce.core.RedisChannelHandler;
 import io.lettuce.core.api.StatefulConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicLong;
@@ -16,7 +17,8 @@ import java.util.function.Supplier;
  * demoted primary. Cutting the application's connection would make Lettuce repeat the application's
  * commands. Requests therefore move to a replacement, which only locks use.
  */
-final class LettuceServerAdapter extends LettuceAdapter implements Adapter.Server {
+final class LettuceServerAdapter extends LettuceAdapter
+        implements Adapter.Server, BlockingConnection.Source {
     private final StatefulConnection<String, ?> shared;
     private final AtomicLong lookups = new AtomicLong();
     private volatile StatefulConnection<String, ?> current;
@@ -81,6 +83,19 @@ final class LettuceServerAdapter extends LettuceAdapter implements Adapter.Serve
         }
     }
 
+    @Override
+    public BlockingConnection openBlocking() {
+        StatefulConnection<String, String> connection = connectPubSub.get();
+        // Another server might coordinate another quorum.
+        Optional<String> uri = LettuceInternals.uri(connection);
+        if (uri.isPresent() && !uri.equals(LettuceInternals.uri(shared).or(() -> uri))) {
+            close(connection);
+            throw BlockingConnection.unsupported();
+        }
+        connection.setTimeout(Duration.ZERO);
+        return new Blocking(connection, commands);
+    }
+
     /** The shared connection may still be with the old primary. */
     @Override
     public boolean staysConnected() {
@@ -108,5 +123,19 @@ final class LettuceServerAdapter extends LettuceAdapter implements Adapter.Serve
             Scheduler.after(closeDelay, () -> close(previous));
         }
         return true;
+    }
+
+    private record Blocking(StatefulConnection<String, ?> connection, LettuceCommands commands)
+            implements BlockingConnection {
+        @Override
+        public void send(Attempt attempt) {
+            commands.dispatch(connection, attempt).whenComplete(attempt::complete);
+            attempt.failWhen(() -> !connection.isOpen());
+        }
+
+        @Override
+        public void close() {
+            LettuceAdapter.close(connection);
+        }
     }
 }

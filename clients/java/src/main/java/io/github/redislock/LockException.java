@@ -17,8 +17,12 @@ public class LockException extends RuntimeException {
     /** Returns what the caller is to see of a failed command. */
     static RuntimeException explain(Throwable failure) {
         if (String.valueOf(failure.getMessage()).startsWith("ERR unknown command")) {
+            String hint =
+                    failure.getMessage().contains("'LOCK.Q")
+                            ? "a coordinator needs libredis_quorum.so: "
+                            : "";
             return new LockException(
-                    "the redis-lock module is not loaded: " + failure.getMessage(), failure);
+                    "the redis-lock module is not loaded: " + hint + failure.getMessage(), failure);
         }
         if (failure instanceof Error) {
             return new LockException("the Redis client failed: " + failure, failure);
@@ -32,6 +36,13 @@ public class LockException extends RuntimeException {
                             ? known
                             : new LockException("there is no answer from the server", failure);
         };
+    }
+
+    /** The wait ended before the lock was granted, so the work did not run. */
+    public static final class Busy extends LockException {
+        Busy(String key) {
+            super("the lock " + key + " is busy", null);
+        }
     }
 
     /** The {@link RedisLocks} or their Redis client were closed. */

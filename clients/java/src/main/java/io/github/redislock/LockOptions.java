@@ -49,7 +49,7 @@ public record LockOptions(Duration ttl, Duration keep, String owner, int limit) 
         return withLimit(Integer.MAX_VALUE);
     }
 
-    private static void requireMillisecond(String name, Duration duration) {
+    static void requireMillisecond(String name, Duration duration) {
         Objects.requireNonNull(duration, () -> name + " must be a Duration of at least a millisecond, not null");
         if (duration.compareTo(Duration.ofMillis(Long.MAX_VALUE)) > 0) {
             throw new IllegalArgumentException(name + " has too many milliseconds: " + duration);

@@ -23,7 +23,7 @@ final class Log {
     }
 
     /** Keeps a key from forging log lines or controlling a terminal. */
-    private static String escape(String text) {
+    static String escape(String text) {
         StringBuilder escaped = new StringBuilder();
         for (char character : text.toCharArray()) {
             if (character == '"' || character == '\\') {

@@ -40,6 +40,11 @@ final class LossListeners {
         isClosed = true;
     }
 
+    /** Lets no listener start any more, without waiting for those that run. */
+    void discard() {
+        isClosed = true;
+    }
+
     private void start(Runnable listener) {
         finished = CompletableFuture.allOf(finished, Callbacks.run(() -> run(listener)));
     }

@@ -12,6 +12,7 @@ import java.util.stream.Stream;
 final class Protocol {
     static final long ATTEMPT_TIMEOUT = TimeUnit.SECONDS.toNanos(2);
     static final long GRACE = TimeUnit.SECONDS.toNanos(1);
+    static final long CALL_TIMEOUT = ATTEMPT_TIMEOUT + GRACE;
     static final long CANCELLATION_GRACE = TimeUnit.MILLISECONDS.toNanos(250);
     static final long FIRST_BACKOFF = TimeUnit.MILLISECONDS.toNanos(50);
     static final long LONGEST_BACKOFF = TimeUnit.SECONDS.toNanos(1);
@@ -48,7 +49,7 @@ final class Protocol {
 
     record Failed(Throwable cause) implements Reply {}
 
-    static Reply decode(Long reply, Throwable failure) {
+    static Reply decode(Object reply, Throwable failure) {
         if (failure != null) {
             return switch (code(failure)) {
                 case "ENDED" -> new Ended();
@@ -59,15 +60,15 @@ final class Protocol {
         if (reply == null) {
             return new Busy();
         }
-        if (reply < 0) {
+        if (!(reply instanceof Long token) || token < 0) {
             return new Failed(LockException.unexpectedReply());
         }
-        return reply == 0 ? new Queued() : new Granted(reply);
+        return token == 0 ? new Queued() : new Granted(token);
     }
 
     /** Decodes the reply to a renewal or a release. */
-    static boolean wasHeld(Long reply) {
-        return reply != null && reply == 1;
+    static boolean wasHeld(Object reply) {
+        return Long.valueOf(1).equals(reply);
     }
 
     /** Returns the first word of an error reply. */
@@ -103,6 +104,11 @@ final class Protocol {
     /** Converts a setting as the server counts it: in whole milliseconds. */
     static long nanos(Duration setting) {
         return Math.min(TimeUnit.MILLISECONDS.toNanos(setting.toMillis()), FOREVER);
+    }
+
+    /** Rounds up, so that the server never keeps less than the package counts on. */
+    static long millis(long nanos) {
+        return TimeUnit.NANOSECONDS.toMillis(nanos + 999_999);
     }
 
     static String randomId() {

@@ -1,16 +1,16 @@
 package io.github.redislock;
 
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
+import java.util.function.Function;
 
 /**
  * A lock for the threads of all processes that use the same server. The thread that holds it can
@@ -20,14 +20,47 @@ import java.util.concurrent.locks.Lock;
  * becomes free after {@link LockOptions#ttl()} when its thread or process is gone.
  */
 public final class RedisLock implements Lock {
+    /** Work without a result that runs under a lock. */
+    @FunctionalInterface
+    public interface Task<E extends Exception> {
+        void run() throws E;
+    }
+
+    /** Work with a result that runs under a lock. */
+    @FunctionalInterface
+    public interface Work<T, E extends Exception> {
+        T call() throws E;
+    }
+
     private final RedisLocks locks;
     private final String key;
+    private final Terms terms;
     private final LockOptions options;
 
-    RedisLock(RedisLocks locks, String key, LockOptions options) {
+    RedisLock(RedisLocks locks, String key, Terms terms) {
         this.locks = locks;
         this.key = key;
-        this.options = options;
+        this.terms = terms;
+        options = terms.options();
+    }
+
+    /**
+     * Returns this lock with a lease that is not renewed: it is lost after this time, unless it is
+     * extended.
+     */
+    public RedisLock withFixedLease(Duration ttl) {
+        return new RedisLock(
+                locks, key, new Terms(options.withTtl(ttl), true, terms.minimumHold()));
+    }
+
+    /**
+     * Returns this lock with a minimum hold: it stays taken for this long after each grant, even if
+     * it is released sooner.
+     *
+     * @throws IllegalArgumentException if the time is negative or longer than the lease
+     */
+    public RedisLock withHoldAtLeast(Duration time) {
+        return new RedisLock(locks, key, new Terms(options, terms.isFixed(), time));
     }
 
     /**
@@ -44,20 +77,20 @@ public final class RedisLock implements Lock {
      */
     @Override
     public void lock() {
-        acquire(Protocol.FOREVER);
+        enter(Protocol.FOREVER);
     }
 
     /** As {@link #lock()}, but an interrupted thread gives up. */
     @Override
     public void lockInterruptibly() throws InterruptedException {
-        acquireInterruptibly(Protocol.FOREVER);
+        enterInterruptibly(Protocol.FOREVER);
     }
 
     /** Takes the lock if nobody holds it or waits for it. */
     @Override
     public boolean tryLock() {
         try {
-            return acquire(0);
+            return enter(0);
         } catch (LockException.Deadlock deadlock) {
             return false;
         }
@@ -72,7 +105,7 @@ public final class RedisLock implements Lock {
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         long wait = unit.toNanos(time);
         try {
-            return acquireInterruptibly(wait);
+            return enterInterruptibly(wait);
         } catch (LockException.Deadlock deadlock) {
             if (wait == Long.MAX_VALUE) {
                 throw deadlock;
@@ -96,18 +129,13 @@ public final class RedisLock implements Lock {
             return;
         }
         forget(hold);
-        Caller caller = locks.transport.newCaller();
-        CompletableFuture<Boolean> wasHeld = hold.lease().release(caller);
-        caller.serve(wasHeld);
-        caller.leave();
         try {
-            if (!wasHeld.join()) {
-                thread().changeOwner();
-                throw new LockException.Lost(key);
+            if (!Futures.await(locks.backend, hold.lease()::release)) {
+                throw hold.lease().lost();
             }
-        } catch (CompletionException | CancellationException failed) {
+        } catch (RuntimeException failure) {
             thread().changeOwner();
-            throw LockException.explain(Objects.requireNonNullElse(failed.getCause(), failed));
+            throw failure;
         }
     }
 
@@ -139,7 +167,7 @@ public final class RedisLock implements Lock {
      * @throws IllegalMonitorStateException if this thread has not locked it
      */
     public long token() {
-        return heldLease(hold()).token();
+        return handle().token();
     }
 
     /**
@@ -150,6 +178,137 @@ public final class RedisLock implements Lock {
      */
     public void onLost(Runnable task) {
         hold().lease().listeners.add(Objects.requireNonNull(task, "task"));
+    }
+
+    /** Returns how many times this thread has yet to unlock the lock, even if it was lost. */
+    public int getHoldCount() {
+        ThreadHolds.Hold hold = thread().byKey.get(key);
+        return hold == null ? 0 : Collections.frequency(hold.entries(), options.limit());
+    }
+
+    /** As {@link LockHandle#extend}, for the thread that holds the lock. */
+    public void extend(Duration ttl) {
+        handle().extend(ttl);
+    }
+
+    /** As {@link LockHandle#guard}, for the thread that holds the lock. */
+    public Object guard(String command, List<String> keys, Object... arguments) {
+        return handle().guard(command, keys, arguments);
+    }
+
+    /** As {@link #call(Work)}, without a result. */
+    public <E extends Exception> void run(Task<E> task) throws E {
+        call(withoutResult(task));
+    }
+
+    /** As {@link #call(Duration, Work)}, without a result. */
+    public <E extends Exception> void run(Duration wait, Task<E> task)
+            throws E, InterruptedException {
+        call(wait, withoutResult(task));
+    }
+
+    /**
+     * Locks, does the work on this thread, and unlocks however the work ends.
+     *
+     * @throws LockException.Lost if the work succeeded but the lock was lost
+     */
+    public <T, E extends Exception> T call(Work<T, E> work) throws E {
+        Objects.requireNonNull(work, "work");
+        lock();
+        return callAndUnlock(work);
+    }
+
+    /**
+     * As {@link #call(Work)}, with a limit on the wait.
+     *
+     * @throws LockException.Busy if the wait ends first
+     */
+    public <T, E extends Exception> T call(Duration wait, Work<T, E> work)
+            throws E, InterruptedException {
+        Objects.requireNonNull(work, "work");
+        if (!enterInterruptibly(nanos(wait))) {
+            throw new LockException.Busy(key);
+        }
+        return callAndUnlock(work);
+    }
+
+    /**
+     * Waits for a hold that belongs to no thread. It is no re-entry: it also waits for a hold of
+     * this thread.
+     */
+    public LockHandle acquire() throws InterruptedException {
+        return handles().acquire(Protocol.FOREVER).orElseThrow();
+    }
+
+    /** As {@link #acquire()}, but asks once, and returns nothing if the lock is busy. */
+    public Optional<LockHandle> tryAcquire() {
+        return handles().acquireNow();
+    }
+
+    /** As {@link #acquire()}, but returns nothing if the lock is still busy after the wait. */
+    public Optional<LockHandle> tryAcquire(Duration wait) throws InterruptedException {
+        return handles().acquire(nanos(wait));
+    }
+
+    /**
+     * As {@link #acquire()}, without blocking. The future completes on its default executor.
+     * Cancelling or timing out this future, not a dependent one, gives up the wait.
+     */
+    public CompletableFuture<LockHandle> acquireAsync() {
+        return handles().acquireAsync(Protocol.FOREVER, Optional::orElseThrow);
+    }
+
+    /** As {@link #acquireAsync()}, but yields nothing if the lock is still busy after the wait. */
+    public CompletableFuture<Optional<LockHandle>> tryAcquireAsync(Duration wait) {
+        return handles().acquireAsync(nanos(wait), Function.identity());
+    }
+
+    private static long nanos(Duration wait) {
+        return TimeUnit.NANOSECONDS.convert(Objects.requireNonNull(wait, "wait"));
+    }
+
+    private static <E extends Exception> Work<Void, E> withoutResult(Task<E> task) {
+        Objects.requireNonNull(task, "task");
+        return () -> {
+            task.run();
+            return null;
+        };
+    }
+
+    private <T, E extends Exception> T callAndUnlock(Work<T, E> work) throws E {
+        ThreadHolds.Hold hold = hold();
+        T result;
+        try {
+            result = work.call();
+        } catch (Throwable failure) {
+            try {
+                unlockAfterWork(hold);
+            } catch (RuntimeException second) {
+                failure.addSuppressed(second);
+            }
+            throw failure;
+        }
+        unlockAfterWork(hold);
+        return result;
+    }
+
+    /** Also reports a loss to nested work, and to work that has made the thread forget its hold. */
+    private void unlockAfterWork(ThreadHolds.Hold hold) {
+        boolean wasHeld = hold.lease().isHeld();
+        if (thread().byKey.get(key) == hold) {
+            unlock();
+        }
+        if (!wasHeld) {
+            throw hold.lease().lost();
+        }
+    }
+
+    private HandleSource handles() {
+        return new HandleSource(locks, key, terms);
+    }
+
+    private LockHandle handle() {
+        return new LockHandle(hold().lease());
     }
 
     private ThreadHolds thread() {
@@ -164,23 +323,24 @@ public final class RedisLock implements Lock {
         return hold;
     }
 
-    private Lease heldLease(ThreadHolds.Hold hold) {
-        if (!hold.lease().isHeld()) {
-            throw new LockException.Lost(key);
-        }
-        return hold.lease();
-    }
-
     private void forget(ThreadHolds.Hold hold) {
         thread().byKey.remove(key);
         hold.lease().listeners.close();
     }
 
-    private boolean acquire(long wait) {
-        return reenter() || finish(start(wait));
+    private boolean enter(long wait) {
+        if (reenter()) {
+            return true;
+        }
+        Acquisition acquisition = start(wait);
+        try {
+            return bind(acquisition.await());
+        } finally {
+            leave(acquisition);
+        }
     }
 
-    private boolean acquireInterruptibly(long wait) throws InterruptedException {
+    private boolean enterInterruptibly(long wait) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
@@ -189,20 +349,10 @@ public final class RedisLock implements Lock {
         }
         Acquisition acquisition = start(wait);
         try {
-            acquisition.caller.serveInterruptibly(acquisition.result);
-            acquisition.result.get();
-        } catch (ExecutionException failed) {
-            // Reported by finish().
-        } catch (InterruptedException interrupted) {
-            acquisition.abort(new CancellationException());
-            if (acquisition.result.isCompletedExceptionally()) {
-                leave(acquisition);
-                throw interrupted;
-            }
-            // The reply was faster, so the interrupt is for the work.
-            Thread.currentThread().interrupt();
+            return bind(acquisition.awaitInterruptibly());
+        } finally {
+            leave(acquisition);
         }
-        return finish(acquisition);
     }
 
     /**
@@ -214,7 +364,7 @@ public final class RedisLock implements Lock {
         if (hold == null) {
             return false;
         }
-        heldLease(hold);
+        hold.lease().requireHeld();
         if (options.limit() < hold.grantedLimit()) {
             throw new LockException.Deadlock(
                     "this thread would wait for its own share of " + key, null);
@@ -224,44 +374,25 @@ public final class RedisLock implements Lock {
     }
 
     private Acquisition start(long wait) {
-        if (locks.transport.adapter.isEventLoop()) {
-            throw new IllegalStateException(
-                    "a RedisLock would block Lettuce's event loop: lock it on another thread");
-        }
-        return locks.acquire(key, thread().owner(options), options, wait);
+        locks.backend.requireBlockingAllowed();
+        // A minimum hold outlasts unlock(), and would make the thread's next wait look like a
+        // deadlock.
+        String owner =
+                terms.hasMinimumHold() ? ThreadHolds.newOwner(options) : thread().owner(options);
+        return locks.acquire(key, owner, terms, wait);
     }
 
-    /** Waits for the result, and binds a grant to this thread. */
-    private boolean finish(Acquisition acquisition) {
-        acquisition.caller.serve(acquisition.result);
-        Optional<Grant> grant;
-        try {
-            grant = acquisition.result.join();
-        } catch (CompletionException failed) {
-            leave(acquisition);
-            RuntimeException cause = (RuntimeException) failed.getCause();
-            if (cause instanceof LockException) {
-                // It was created on a thread of the package, whose stack does not show the caller.
-                cause.fillInStackTrace();
-            }
-            throw cause;
-        }
+    private boolean bind(Optional<Grant> grant) {
         if (grant.isPresent()) {
-            Lease lease = new Lease(locks.transport, grant.get());
-            lease.renewWhile(Thread.currentThread()::isAlive);
-            thread().byKey
-                    .put(
-                            key,
-                            new ThreadHolds.Hold(
-                                    lease,
-                                    options.limit(),
-                                    new ArrayList<>(List.of(options.limit()))));
+            Lease lease = Lease.start(locks.backend, grant.get(), Thread.currentThread()::isAlive);
+            List<Integer> entries = new ArrayList<>(List.of(options.limit()));
+            thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), entries));
         }
         return grant.isPresent();
     }
 
-    private void leave(Acquisition failed) {
-        if (!failed.awaitSettled()) {
+    private void leave(Acquisition acquisition) {
+        if (acquisition.result.isCompletedExceptionally() && !acquisition.settled.isDone()) {
             thread().changeOwner();
         }
     }

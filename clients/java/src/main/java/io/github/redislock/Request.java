@@ -5,9 +5,21 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.OptionalLong;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
 
-/** A command about one lock. Every request can safely be sent more than once. */
-record Request(Priority priority, String command, Key key, String owner, List<Object> arguments) {
+/**
+ * A command about one lock.
+ *
+ * @param arguments everything after the key: bytes, or objects that are sent as their text
+ */
+record Request(Priority priority, String command, Key key, List<Object> arguments) {
+    private static final Set<String> SENT_ONCE =
+            Set.of("LOCK.GUARD", "LOCK.QACQUIRE", "LOCK.QRELEASE");
+    private static final Set<String> STRUCTURED =
+            Set.of("LOCK.GUARD", "LOCK.QACQUIRE", "LOCK.INFO");
+
     enum Priority {
         RENEWAL,
         RELEASE,
@@ -16,23 +28,99 @@ record Request(Priority priority, String command, Key key, String owner, List<Ob
 
     /** Asks for the lock without joining the queue. */
     static Request acquire(Key key, String owner, LockOptions options, String id) {
-        List<Object> arguments = new ArrayList<>(List.of(options.ttl().toMillis(), "REQID", id));
+        List<Object> arguments =
+                new ArrayList<>(List.of(owner, options.ttl().toMillis(), "REQID", id));
         if (options.limit() == Integer.MAX_VALUE) {
             arguments.add("SHARED");
         } else if (options.limit() > 1) {
             arguments.addAll(List.of("LIMIT", options.limit()));
         }
-        return new Request(Priority.ACQUISITION, "LOCK.ACQUIRE", key, owner, arguments);
+        return new Request(Priority.ACQUISITION, "LOCK.ACQUIRE", key, arguments);
     }
 
-    static Request renew(Grant grant) {
-        List<Object> arguments = List.of(grant.ttl().toMillis(), "TOKEN", grant.token());
-        return new Request(Priority.RENEWAL, "LOCK.RENEW", grant.key(), grant.owner(), arguments);
+    static Request acquireOverQuorum(Key key, String owner, LockOptions options) {
+        Request request =
+                new Request(
+                        Priority.ACQUISITION,
+                        "LOCK.QACQUIRE",
+                        key,
+                        List.of(owner, options.ttl().toMillis()));
+        return options.limit() == 1 ? request : request.with(Priority.ACQUISITION, "SHARED");
+    }
+
+    static Request renew(Grant grant, long length) {
+        return renew(grant.key(), grant.owner(), grant.token(), length);
+    }
+
+    static Request renew(Key key, String owner, long token, long length) {
+        return new Request(
+                Priority.RENEWAL,
+                "LOCK.RENEW",
+                key,
+                List.of(owner, Protocol.millis(length), "TOKEN", token));
     }
 
     static Request release(Grant grant) {
-        List<Object> arguments = List.of("TOKEN", grant.token());
-        return new Request(Priority.RELEASE, "LOCK.RELEASE", grant.key(), grant.owner(), arguments);
+        return release(grant.key(), grant.owner(), OptionalLong.of(grant.token()));
+    }
+
+    static Request release(Key key, Object owner, OptionalLong token) {
+        List<Object> arguments =
+                token.isPresent() ? List.of(owner, "TOKEN", token.getAsLong()) : List.of(owner);
+        return new Request(Priority.RELEASE, "LOCK.RELEASE", key, arguments);
+    }
+
+    /** Goes before acquisitions, since they may be waiting for this holder. */
+    static Request guard(Grant grant, String command, List<Key> keys, List<Object> rest) {
+        List<Object> arguments = new ArrayList<>(List.of(grant.token(), command));
+        keys.forEach(key -> arguments.add(key.encoded()));
+        arguments.addAll(rest);
+        return new Request(Priority.RELEASE, "LOCK.GUARD", grant.key(), arguments);
+    }
+
+    static Request info(Key key) {
+        return new Request(Priority.ACQUISITION, "LOCK.INFO", key, List.of());
+    }
+
+    /** Returns whether a Redis client may send the request again without the package knowing. */
+    boolean isRepeatable() {
+        return !SENT_ONCE.contains(command);
+    }
+
+    /** Throws if the reply is of no use to the sender. */
+    void check(Object reply) {
+        if (command.equals("LOCK.QINFO")) {
+            Inspection.requireQuorum(reply);
+        } else if (reply != null && !(reply instanceof Long) && !STRUCTURED.contains(command)) {
+            throw LockException.unexpectedReply();
+        }
+    }
+
+    /** Returns the nanoseconds that a renewal asks for. */
+    long renewalLength() {
+        return TimeUnit.MILLISECONDS.toNanos((Long) arguments.get(1));
+    }
+
+    Request forCoordinator() {
+        String name =
+                switch (command) {
+                    case "LOCK.RENEW" -> "LOCK.QRENEW";
+                    case "LOCK.RELEASE" -> "LOCK.QRELEASE";
+                    case "LOCK.INFO" -> "LOCK.QINFO";
+                    default -> command;
+                };
+        return new Request(priority, name, key, arguments);
+    }
+
+    /** Keeps the server from taking a release for a copy of the holder's own. */
+    Request withNewId() {
+        return with(priority, "REQID", Protocol.randomId());
+    }
+
+    /** Makes an acquire request wait on its connection for some nanoseconds. */
+    Request blocking(long wait) {
+        boolean isEndless = wait > Protocol.FOREVER / 2;
+        return with(priority, "BLOCK", isEndless ? 0 : Math.max(1, Protocol.millis(wait)));
     }
 
     /** Makes an acquire request join the queue, or keep its place. */
@@ -48,15 +136,18 @@ record Request(Priority priority, String command, Key key, String owner, List<Ob
     /** Returns everything that follows the key on the wire. */
     List<byte[]> encodeAfterKey() {
         List<byte[]> encoded = new ArrayList<>();
-        encoded.add(owner.getBytes(StandardCharsets.UTF_8));
-        arguments.forEach(
-                argument -> encoded.add(argument.toString().getBytes(StandardCharsets.UTF_8)));
+        for (Object argument : arguments) {
+            encoded.add(
+                    argument instanceof byte[] bytes
+                            ? bytes
+                            : argument.toString().getBytes(StandardCharsets.UTF_8));
+        }
         return encoded;
     }
 
     private Request with(Priority newPriority, Object... more) {
         List<Object> all = new ArrayList<>(arguments);
         Collections.addAll(all, more);
-        return new Request(newPriority, command, key, owner, all);
+        return new Request(newPriority, command, key, all);
     }
 }

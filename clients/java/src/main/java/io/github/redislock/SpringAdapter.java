@@ -14,7 +14,7 @@ import java.util.stream.Collectors;
  * Opens a client with the settings of a Spring factory on demand, and delegates to that client's
  * adapter.
  */
-abstract class SpringAdapter implements Adapter, Adapter.Server {
+abstract class SpringAdapter implements Adapter, Adapter.Server, BlockingConnection.Source {
     record Opened(Adapter adapter, Runnable closeClient) {
         void close() {
             adapter.disconnect();
@@ -93,6 +93,14 @@ abstract class SpringAdapter implements Adapter, Adapter.Server {
     @Override
     public void subscribe(Subscription subscription) {
         connect().subscribe(subscription);
+    }
+
+    @Override
+    public BlockingConnection openBlocking() {
+        if (connect() instanceof BlockingConnection.Source server) {
+            return server.openBlocking();
+        }
+        throw BlockingConnection.unsupported();
     }
 
     @Override

@@ -23,9 +23,18 @@ final class ThreadHolds {
 
     private String name;
 
+    /** Returns an owner that is no thread's. */
+    static String newOwner(LockOptions options) {
+        return options.owner() + newName();
+    }
+
+    private static String newName() {
+        return PROCESS + ":" + Protocol.randomId();
+    }
+
     String owner(LockOptions options) {
         if (name == null) {
-            name = PROCESS + ":" + Protocol.randomId();
+            name = newName();
         }
         return options.owner() + name;
     }

@@ -6,6 +6,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 
 /**
  * Sends requests through an adapter without blocking, follows the primary, and closes connections
@@ -35,6 +36,13 @@ final class Transport {
 
     /** Sends a request once. */
     Attempt send(Request request, Caller caller) {
+        Attempt attempt = prepare(request, failure -> {});
+        submit(attempt, caller);
+        return attempt;
+    }
+
+    /** Creates an attempt. The listener learns of a failure before the sender does. */
+    Attempt prepare(Request request, Consumer<Throwable> onFailure) {
         Attempt attempt = new Attempt(request);
         attempt.outcome.whenComplete(
                 (reply, failure) -> {
@@ -43,27 +51,20 @@ final class Transport {
                         attempt.reply.complete(reply);
                         return;
                     }
+                    onFailure.accept(failure);
                     attempt.reply.completeExceptionally(failure);
                     if (isUnanswered(failure) || Protocol.isNotPrimary(failure)) {
                         lookup.request();
                     }
                 });
+        return attempt;
+    }
+
+    void submit(Attempt attempt, Caller caller) {
         if (adapter.isReconnecting()) {
             lookup.request();
         }
         caller.submit(() -> sendHere(attempt), () -> enqueue(attempt));
-        return attempt;
-    }
-
-    /**
-     * Sends a request, and again after transient failures until a time by {@link
-     * System#nanoTime()}.
-     */
-    CompletableFuture<Long> retry(Request request, Caller caller, long end) {
-        CompletableFuture<Long> result = new CompletableFuture<>();
-        keepConnectedUntil(result);
-        retry(request, caller, end, 0, result);
-        return result;
     }
 
     boolean isUnanswered(Throwable failure) {
@@ -95,24 +96,6 @@ final class Transport {
     synchronized CompletableFuture<Void> close() {
         isClosing = true;
         return users == 0 ? disconnect() : CompletableFuture.completedFuture(null);
-    }
-
-    private void retry(
-            Request request, Caller caller, long end, int retries, CompletableFuture<Long> result) {
-        send(request, caller)
-                .reply
-                .whenComplete(
-                        (reply, failure) -> {
-                            if (failure == null) {
-                                result.complete(reply);
-                            } else if (isTransient(failure) && !Scheduler.isPast(end)) {
-                                Scheduler.after(
-                                        Protocol.backoff(retries),
-                                        () -> retry(request, caller, end, retries + 1, result));
-                            } else {
-                                result.completeExceptionally(failure);
-                            }
-                        });
     }
 
     /** Blocks for as long as the adapter does. */

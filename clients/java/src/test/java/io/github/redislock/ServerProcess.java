@@ -7,6 +7,7 @@ import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
@@ -20,6 +21,8 @@ class ServerProcess implements AutoCloseable {
 
     private static final Duration TIMEOUT = Duration.ofSeconds(60);
     private static final Path ROOT = Path.of("../..");
+    private static final Path MODULE =
+            setting("REDIS_LOCK_MODULE", ROOT.resolve("target/release/libredis_lock.so"));
 
     final int port;
 
@@ -29,24 +32,23 @@ class ServerProcess implements AutoCloseable {
         this(freePort());
     }
 
-    ServerProcess(int port) throws Exception {
+    ServerProcess(int port, String... settings) throws Exception {
         this.port = port;
         Path servers = setting("REDIS_LOCK_SERVERS", ROOT.resolve(".servers"));
         Path server = setting("REDIS_LOCK_SERVER", servers.resolve("default/server"));
-        Path module = setting("REDIS_LOCK_MODULE", ROOT.resolve("target/release/libredis_lock.so"));
-        process =
+        ProcessBuilder builder =
                 new ProcessBuilder(
-                                server.toString(),
-                                "--port",
-                                String.valueOf(port),
-                                "--bind",
-                                HOST,
-                                "--save",
-                                "",
-                                "--loadmodule",
-                                module.toRealPath().toString())
-                        .redirectOutput(ProcessBuilder.Redirect.DISCARD)
-                        .start();
+                        server.toString(),
+                        "--port",
+                        String.valueOf(port),
+                        "--bind",
+                        HOST,
+                        "--save",
+                        "",
+                        "--loadmodule",
+                        MODULE.toRealPath().toString());
+        builder.command().addAll(List.of(settings));
+        process = builder.redirectOutput(ProcessBuilder.Redirect.DISCARD).start();
         waitUntil(
                 "the server answers",
                 () -> {
@@ -59,6 +61,20 @@ class ServerProcess implements AutoCloseable {
                         return false;
                     }
                 });
+    }
+
+    /** Starts a coordinator for a quorum whose only node is this server. */
+    final ServerProcess startCoordinator() throws Exception {
+        call("LOCK.QUIET END");
+        Path module = MODULE.resolveSibling("libredis_quorum.so").toRealPath();
+        return new ServerProcess(
+                freePort(),
+                "--loadmodule",
+                module.toString(),
+                "--quorum.nodes",
+                HOST + ":" + port,
+                "--quorum.node-timeout",
+                "1000");
     }
 
     /** Sends an inline command, and returns the reply as it is on the wire. */
@@ -76,6 +92,10 @@ class ServerProcess implements AutoCloseable {
     /** Returns how many wait for a lock. */
     final long waiters(String key) throws IOException {
         return Long.parseLong(call("LOCK.QUEUE " + key).split("\r\n")[0].substring(1));
+    }
+
+    final long timeLeft(String key) throws IOException {
+        return Long.parseLong(call("PTTL " + key).substring(1));
     }
 
     /** Returns a number of {@code INFO}. */

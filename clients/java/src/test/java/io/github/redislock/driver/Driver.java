@@ -1,6 +1,8 @@
 package io.github.redislock.driver;
 
 import io.github.redislock.LockException;
+import io.github.redislock.LockHolder;
+import io.github.redislock.LockInfo;
 import io.github.redislock.LockOptions;
 import io.github.redislock.RedisLock;
 import io.github.redislock.RedisLocks;
@@ -25,6 +27,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
@@ -41,16 +44,25 @@ import java.util.stream.Stream;
 public final class Driver {
     private static final Map<String, Object> OK = Map.of("ok", true);
     private static final Map<String, Object> BUSY = Map.of("error", "busy");
-    private static final Executor NEW_THREAD = task -> daemon(task).start();
+    static final Executor NEW_THREAD = task -> daemon(task).start();
     private static final Map<Class<?>, String> ERRORS =
             Map.of(
-                    InterruptedException.class, "cancelled",
-                    LockException.Lost.class, "lost",
-                    LockException.Deadlock.class, "deadlock",
-                    LockException.QueueFull.class, "queue-full",
-                    LockException.Closed.class, "closed");
+                    InterruptedException.class,
+                    "cancelled",
+                    LockException.Busy.class,
+                    "busy",
+                    LockException.Lost.class,
+                    "lost",
+                    LockException.Deadlock.class,
+                    "deadlock",
+                    LockException.QueueFull.class,
+                    "queue-full",
+                    LockException.Closed.class,
+                    "closed");
 
     private final Map<Integer, Holder> holders = new HashMap<>();
+    private final Map<Integer, LockInfo> inspections = new ConcurrentHashMap<>();
+    private final List<Application> applications = new CopyOnWriteArrayList<>();
     private volatile Application application;
     private volatile RedisLocks locks;
 
@@ -64,7 +76,7 @@ public final class Driver {
             JSONObject request = new JSONObject(line);
             if (request.getString("op").equals("exit")) {
                 driver.locks.close();
-                driver.application.close();
+                driver.disconnect();
                 return;
             }
             driver.dispatch(request);
@@ -87,12 +99,38 @@ public final class Driver {
                 holders.put(id, holder);
                 run(
                         id,
-                        holder.thread,
+                        holder.executor(),
                         () ->
                                 op.equals("acquire")
                                         ? acquire(holder, request)
                                         : holdMany(holder, request));
             }
+            case "resume" -> {
+                Holder holder = new Holder();
+                holders.put(id, holder);
+                holder.endIfEmpty();
+                run(
+                        id,
+                        NEW_THREAD,
+                        () ->
+                                Map.of(
+                                        "token",
+                                        holder.adopt(locks.resume(request.getString("handle")))));
+            }
+            case "extend", "export", "guard", "reenter" -> {
+                Holder holder = holders.get(request.getInt("lock"));
+                holders.put(id, holder);
+                run(id, holder.executor(), () -> holder.use(request));
+            }
+            case "inspect" -> run(id, NEW_THREAD, () -> inspect(request));
+            case "force_release" -> {
+                LockInfo info = inspections.get(request.getInt("inspected"));
+                run(
+                        id,
+                        NEW_THREAD,
+                        () -> Map.of("released", locks.forceRelease(info.holders().get(0))));
+            }
+            case "run" -> run(id, NEW_THREAD, () -> Map.of("result", runUnderLock(request)));
             case "cancel" -> {
                 holders.get(request.getInt("acquire")).cancel();
                 answer(id, OK);
@@ -105,7 +143,7 @@ public final class Driver {
                 Holder holder = holders.get(request.getInt("lock"));
                 run(
                         id,
-                        holder.thread,
+                        holder.executor(),
                         () -> {
                             Thread.sleep(request.getLong("block"));
                             return Map.of("held", holder.isHeld());
@@ -113,11 +151,11 @@ public final class Driver {
             }
             case "release" -> {
                 Holder holder = holders.get(request.getInt("lock"));
-                run(id, holder.thread, () -> Map.of("held", holder.release() == 1));
+                run(id, holder.executor(), () -> Map.of("held", holder.release() == 1));
             }
             case "release_many" -> {
                 Holder holder = holders.get(request.getInt("locks"));
-                run(id, holder.thread, () -> Map.of("held", holder.release()));
+                run(id, holder.executor(), () -> Map.of("held", holder.release()));
             }
             case "listen" -> {
                 CompletableFuture<String> first = new CompletableFuture<>();
@@ -137,7 +175,7 @@ public final class Driver {
             case "get" -> application.get(request.getString("key"));
             case "blpop" -> application.blpop(request.getString("key"));
             case "close" -> locks.close();
-            case "disconnect" -> application.close();
+            case "disconnect" -> disconnect();
             case "misconfigure" -> {
                 Duration bad = Duration.ofNanos(1000);
                 boolean isTtl = request.getString("setting").equals("ttl");
@@ -158,24 +196,92 @@ public final class Driver {
         if (tls) {
             trust(Path.of(request.getString("tls_ca")));
         }
+        if (request.getString("kind").equals("quorum")) {
+            for (Object port : request.getJSONArray("ports")) {
+                open(request, "standalone", (Integer) port);
+            }
+            locks = RedisLocks.quorum(applications.stream().map(Application::connector).toList());
+        } else {
+            open(request, request.getString("kind"), request.getInt("port"));
+            locks = new RedisLocks(application.connector());
+        }
+    }
+
+    private void open(JSONObject request, String kind, int port) {
         Settings settings =
                 new Settings(
-                        request.getString("kind"),
+                        kind,
                         request.getString("host"),
-                        request.getInt("port"),
+                        port,
                         request.optString("password", null),
-                        tls,
+                        !request.isNull("tls_ca"),
                         request.getString("prefix"),
                         request.optInt("pool"));
-        application = Application.open(request.getString("client"), settings);
-        locks = new RedisLocks(application.connector());
+        applications.add(Application.open(request.getString("client"), settings));
+        application = applications.get(0);
+    }
+
+    private void disconnect() {
+        applications.forEach(Application::close);
+        applications.clear();
+    }
+
+    private RedisLock lockOf(JSONObject request) {
+        LockOptions options = options(request);
+        RedisLock lock =
+                locks.get(request.getString("key"), options)
+                        .withHoldAtLeast(Duration.ofMillis(request.optLong("hold_at_least")));
+        return request.optBoolean("renew", true) ? lock : lock.withFixedLease(options.ttl());
+    }
+
+    private int runUnderLock(JSONObject request) throws InterruptedException {
+        RedisLock.Work<Integer, InterruptedException> work =
+                () -> {
+                    Thread.sleep(request.getLong("work"));
+                    if (request.optBoolean("fail")) {
+                        throw new IllegalStateException("work failed");
+                    }
+                    return 42;
+                };
+        return request.isNull("wait")
+                ? lockOf(request).call(work)
+                : lockOf(request).call(Duration.ofMillis(request.getLong("wait")), work);
+    }
+
+    private Map<String, Object> inspect(JSONObject request) {
+        LockInfo info = locks.inspect(request.getString("key"));
+        inspections.put(request.getInt("id"), info);
+        return Map.of(
+                "locked",
+                info.isLocked(),
+                "waiters",
+                info.waiters(),
+                "grants",
+                info.holders().stream().map(Driver::describe).toList());
+    }
+
+    private static Map<String, Object> describe(LockHolder holder) {
+        return Map.of(
+                "owner",
+                holder.owner(),
+                "token",
+                holder.token().isPresent() ? holder.token().getAsLong() : JSONObject.NULL,
+                "ttl",
+                holder.timeLeft().<Object>map(Duration::toMillis).orElse(JSONObject.NULL));
     }
 
     private Map<String, Object> acquire(Holder holder, JSONObject request)
             throws InterruptedException {
         try {
-            RedisLock lock = locks.get(request.getString("key"), options(request));
-            return holder.acquire(lock, request) ? Map.of("token", lock.token()) : BUSY;
+            RedisLock lock = lockOf(request);
+            boolean isHeld =
+                    request.optBoolean("handle")
+                            ? holder.acquireHandle(lock, request)
+                            : holder.acquire(lock, request);
+            if (isHeld) {
+                return Map.of("token", holder.token());
+            }
+            return request.optBoolean("try") ? Map.of("token", JSONObject.NULL) : BUSY;
         } finally {
             holder.endIfEmpty();
         }

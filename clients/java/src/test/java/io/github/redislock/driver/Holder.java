@@ -1,16 +1,21 @@
 package io.github.redislock.driver;
 
 import io.github.redislock.LockException;
+import io.github.redislock.LockHandle;
 import io.github.redislock.RedisLock;
 
 import org.json.JSONObject;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 
 /** The thread that holds the locks of one request, and runs the later requests about them. */
 final class Holder {
@@ -18,6 +23,7 @@ final class Holder {
     final CompletableFuture<Void> lost = new CompletableFuture<>();
 
     private final List<RedisLock> held = new ArrayList<>();
+    private LockHandle handle;
     private Thread acquiring;
     private boolean isCancelled;
 
@@ -45,6 +51,75 @@ final class Holder {
         return true;
     }
 
+    /** Returns false if the lock is busy. */
+    boolean acquireHandle(RedisLock lock, JSONObject request) throws InterruptedException {
+        setAcquiring(Thread.currentThread());
+        try {
+            if (request.isNull("wait")) {
+                adopt(lock.acquire());
+            } else {
+                lock.tryAcquire(Duration.ofMillis(request.getLong("wait"))).ifPresent(this::adopt);
+            }
+        } finally {
+            setAcquiring(null);
+        }
+        return handle != null;
+    }
+
+    long adopt(LockHandle acquired) {
+        handle = acquired;
+        handle.onLost(() -> lost.complete(null));
+        return token();
+    }
+
+    long token() {
+        return handle == null ? held.get(0).token() : handle.token();
+    }
+
+    /** Carries out a request that needs the held lock. */
+    Map<String, Object> use(JSONObject request) {
+        try {
+            return perform(request);
+        } catch (IllegalMonitorStateException notHeld) {
+            // Thrown in place of Lost once isHeldByCurrentThread() has reported the loss.
+            if (lost.isDone()) {
+                return Map.of("error", "lost");
+            }
+            throw notHeld;
+        }
+    }
+
+    private Map<String, Object> perform(JSONObject request) {
+        return switch (request.getString("op")) {
+            case "export" -> Map.of("handle", handle.export());
+            case "guard" -> Map.of("reply", guard(request));
+            case "reenter" -> {
+                held.get(0).lock();
+                yield Map.of("token", token());
+            }
+            default -> {
+                Consumer<Duration> extend = handle == null ? held.get(0)::extend : handle::extend;
+                extend.accept(Duration.ofMillis(request.getLong("ttl")));
+                yield Map.of("ok", true);
+            }
+        };
+    }
+
+    private Object guard(JSONObject request) {
+        String command = request.getString("command");
+        List<String> keys =
+                request.getJSONArray("keys").toList().stream().map(String::valueOf).toList();
+        Object[] arguments = request.getJSONArray("args").toList().toArray();
+        return handle == null
+                ? held.get(0).guard(command, keys, arguments)
+                : handle.guard(command, keys, arguments);
+    }
+
+    /** A handle is used by other threads than the one that acquired it. */
+    Executor executor() {
+        return thread.isShutdown() ? Driver.NEW_THREAD : thread;
+    }
+
     synchronized void cancel() {
         isCancelled = true;
         if (acquiring != null) {
@@ -53,6 +128,9 @@ final class Holder {
     }
 
     boolean isHeld() {
+        if (handle != null) {
+            return handle.isHeld();
+        }
         try {
             return held.get(0).token() > 0;
         } catch (LockException.Lost | IllegalMonitorStateException lostBefore) {
@@ -62,7 +140,12 @@ final class Holder {
 
     /** Returns how many locks were held to the end. */
     int release() {
-        thread.shutdown();
+        if (handle != null) {
+            return handle.release() ? 1 : 0;
+        }
+        if (held.get(0).getHoldCount() <= 1) {
+            thread.shutdown();
+        }
         int count = 0;
         for (RedisLock lock : held) {
             try {

@@ -1,0 +1,112 @@
+package io.github.redislock;
+
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.HexFormat;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The string form of a held lock, which the packages of all languages share. */
+final class ExportedLock {
+    private static final long MAX_NUMBER = (1L << 53) - 1;
+    private static final Pattern FORMAT =
+            Pattern.compile(
+                    String.join(
+                            "\\.",
+                            "lock1",
+                            "(?<where>[sq])",
+                            "(?<lease>[rf])",
+                            "(?<key>[0-9a-f]*)",
+                            "(?<owner>[0-9a-f]+)",
+                            "(?<token>[0-9]{1,16})",
+                            "(?<ttl>[0-9]{1,16})",
+                            "(?<hold>[0-9]{1,16})",
+                            "(?<cap>[0-9]{1,16})"));
+
+    private ExportedLock() {}
+
+    static String format(Backend backend, Grant grant) {
+        LeaseTimes times = grant.times();
+        return String.join(
+                ".",
+                "lock1",
+                backend.isQuorum() ? "q" : "s",
+                times.isFixed ? "f" : "r",
+                hex(grant.key().name()),
+                hex(grant.owner()),
+                Long.toString(grant.token()),
+                millis(times.ttl()),
+                millis(times.minimumHoldLeft()),
+                millis(times.cap() == Protocol.FOREVER ? 0 : times.cap()));
+    }
+
+    /** Starts the lease anew, so that no clocks of two hosts are compared. Blocks. */
+    static Grant resume(Backend backend, String handle) {
+        Matcher fields = FORMAT.matcher(handle);
+        if (!fields.matches()) {
+            throw invalid("it is not what export() returns");
+        }
+        if (fields.group("where").equals("q") != backend.isQuorum()) {
+            throw invalid(backend.isQuorum() ? "it is not of a quorum" : "it is of a quorum");
+        }
+        Key key = backend.encode(text(fields, "key"));
+        String owner = text(fields, "owner");
+        long token = number(fields, "token", 1, MAX_NUMBER);
+        long cap = number(fields, "cap", 0, MAX_NUMBER);
+        Terms terms = terms(fields);
+
+        Retry.Result renewal = Retry.call(backend, Request.renew(key, owner, token, terms.ttl()));
+        long validity = backend.validity(renewal.reply(), terms.ttl());
+        LeaseTimes times = LeaseTimes.ofReply(terms, renewal.sent(), validity);
+        if (cap > 0) {
+            times.capAt(Protocol.nanos(Duration.ofMillis(cap)));
+            times.shorten(renewal.sent(), times.cap());
+        }
+        if (renewal.mayBeRepeated() && !backend.isQuorum()) {
+            times.capAt(terms.ttl());
+        }
+        if (times.isOver()) {
+            throw new LockException.Lost(key.name());
+        }
+        return new Grant(key, owner, token, times);
+    }
+
+    private static Terms terms(Matcher fields) {
+        long ttl = number(fields, "ttl", 1, MAX_NUMBER);
+        return new Terms(
+                LockOptions.DEFAULT.withTtl(Duration.ofMillis(ttl)),
+                fields.group("lease").equals("f"),
+                Duration.ofMillis(number(fields, "hold", 0, ttl)));
+    }
+
+    private static String millis(long nanos) {
+        return Long.toString(Protocol.millis(nanos));
+    }
+
+    private static String hex(String text) {
+        return HexFormat.of().formatHex(text.getBytes(StandardCharsets.UTF_8));
+    }
+
+    private static String text(Matcher fields, String name) {
+        try {
+            ByteBuffer bytes = ByteBuffer.wrap(HexFormat.of().parseHex(fields.group(name)));
+            return StandardCharsets.UTF_8.newDecoder().decode(bytes).toString();
+        } catch (CharacterCodingException | IllegalArgumentException malformed) {
+            throw invalid("its " + name + " is not UTF-8 in hexadecimal");
+        }
+    }
+
+    private static long number(Matcher fields, String name, long min, long max) {
+        long number = Long.parseLong(fields.group(name));
+        if (number < min || number > max) {
+            throw invalid("its " + name + " is out of range");
+        }
+        return number;
+    }
+
+    private static IllegalArgumentException invalid(String reason) {
+        return new IllegalArgumentException("cannot resume this handle: " + reason);
+    }
+}

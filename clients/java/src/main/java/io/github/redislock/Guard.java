@@ -1,0 +1,62 @@
+package io.github.redislock;
+
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletionException;
+import java.util.stream.Stream;
+
+/** Sends a command that runs only while a lock is held. */
+final class Guard {
+    private Guard() {}
+
+    static Object run(Lease lease, String command, List<String> keys, Object[] arguments) {
+        Backend backend = lease.backend;
+        if (backend.isQuorum()) {
+            throw new UnsupportedOperationException(
+                    "a quorum cannot guard a write: check the token where the data is");
+        }
+        backend.requireBuiltInConnector("guard");
+        backend.requireBlockingAllowed();
+        Request request =
+                Request.guard(
+                        lease.grant,
+                        Objects.requireNonNull(command, "command"),
+                        List.copyOf(keys).stream().map(backend::encode).toList(),
+                        Stream.of(arguments).map(Guard::checked).toList());
+        lease.requireHeld();
+        Attempt attempt = backend.send(request, Caller.NONE);
+        // The attempt's own timeout does not run while it waits for room.
+        attempt.failAfter(Protocol.CALL_TIMEOUT);
+        try {
+            return Replies.decode(attempt.reply.join());
+        } catch (CompletionException | CancellationException failed) {
+            throw explain(lease, Futures.unwrap(failed));
+        }
+    }
+
+    private static Object checked(Object argument) {
+        if (argument instanceof CharSequence
+                || argument instanceof Number
+                || argument instanceof byte[]) {
+            return argument;
+        }
+        throw new IllegalArgumentException(
+                "an argument must be a string, a number or a byte array, not "
+                        + (argument == null ? null : argument.getClass().getName()));
+    }
+
+    private static RuntimeException explain(Lease lease, Throwable failure) {
+        if (Protocol.code(failure).equals("NOTHELD")) {
+            // A release may have overtaken the write, and then only its own reply counts.
+            if (lease.isHeld()) {
+                lease.lose("the server no longer had it at a guarded write");
+            }
+            return lease.lost();
+        }
+        // An unknown command is the guarded one here, and no sign of a missing module.
+        return Protocol.code(failure).equals("ERR") && failure instanceof RuntimeException error
+                ? error
+                : lease.backend.explain(failure);
+    }
+}

@@ -1,0 +1,119 @@
+package io.github.redislock;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A held lock that belongs to no thread. Unless its lease is fixed, it is renewed until it is
+ * released or exported.
+ */
+public final class LockHandle implements AutoCloseable {
+    final Lease lease;
+
+    private final Backend backend;
+
+    LockHandle(Backend backend, Grant grant) {
+        this(Lease.start(backend, grant, () -> true));
+    }
+
+    LockHandle(Lease lease) {
+        this.lease = lease;
+        backend = lease.backend;
+    }
+
+    /**
+     * Returns the fencing token.
+     *
+     * @throws LockException.Lost if the lock is no longer held
+     */
+    public long token() {
+        lease.requireHeld();
+        return lease.grant.token();
+    }
+
+    /** Returns whether the lock is held, by this process's clock and without a request. */
+    public boolean isHeld() {
+        return lease.isHeld();
+    }
+
+    /** Runs a task in another thread if the lock is lost before it is released or exported. */
+    public void onLost(Runnable task) {
+        lease.listeners.add(Objects.requireNonNull(task, "task"));
+    }
+
+    /**
+     * Makes the lease end this long from now, which may be sooner than before, but not within the
+     * minimum hold. A renewed lock goes on with this ttl.
+     *
+     * @throws LockException.Lost if the lock is no longer held
+     */
+    public void extend(Duration ttl) {
+        LockOptions.requireMillisecond("ttl", ttl);
+        backend.requireBlockingAllowed();
+        Futures.await(backend, caller -> lease.extend(Protocol.nanos(ttl), caller));
+    }
+
+    /**
+     * Runs a command on the lock's server, in one step with the check that the lock is held. It is
+     * sent once: after a timeout or a broken connection it may or may not have run.
+     *
+     * @param keys follow the command and get the client's prefix. In a cluster they must be in the
+     *     slot of the lock
+     * @param arguments follow the keys: strings, numbers or byte arrays
+     * @return the command's reply: null, a Long, a Double, a String, or a List of these
+     * @throws LockException.Lost if the lock is no longer held. The command has not run then
+     * @throws UnsupportedOperationException over a quorum, or with an application's own connector
+     */
+    public Object guard(String command, List<String> keys, Object... arguments) {
+        return Guard.run(lease, command, keys, arguments);
+    }
+
+    /**
+     * Ends this process's hold without releasing the lock. Pass the result to {@link
+     * RedisLocks#resume} once, before the lease ends. Closing this handle afterwards does nothing.
+     *
+     * @throws LockException.Lost if the lock is no longer held
+     */
+    public String export() {
+        backend.requireBlockingAllowed();
+        Futures.await(backend, lease::export);
+        return ExportedLock.format(backend, lease.grant);
+    }
+
+    /**
+     * Releases the lock, and returns whether it was held until then. Further calls send nothing.
+     */
+    public boolean release() {
+        backend.requireBlockingAllowed();
+        lease.listeners.close();
+        return Futures.await(backend, lease::release);
+    }
+
+    /** As {@link #release()}, without blocking. */
+    public CompletableFuture<Boolean> releaseAsync() {
+        lease.listeners.discard();
+        return lease.release(Caller.NONE)
+                .handleAsync(
+                        (wasHeld, failure) -> {
+                            if (failure != null) {
+                                throw backend.explain(failure);
+                            }
+                            return wasHeld;
+                        });
+    }
+
+    /**
+     * Releases the lock.
+     *
+     * @throws LockException.Lost if it was lost before, so that somebody else may have worked at
+     *     the same time
+     */
+    @Override
+    public void close() {
+        if (!release()) {
+            throw lease.lost();
+        }
+    }
+}
