@@ -1,10 +1,13 @@
 package io.github.redislock;
 
+import java.time.Duration;
 import java.util.Objects;
-import org.springframework.integration.support.locks.LockRegistry;
+import org.springframework.integration.support.locks.ExpirableLockRegistry;
+import org.springframework.integration.support.locks.RenewableLockRegistry;
+import org.springframework.scheduling.TaskScheduler;
 
 /** The locks of a process for Spring Integration, in place of its {@code RedisLockRegistry}. */
-public final class SpringLockRegistry implements LockRegistry<RedisLock> {
+public final class SpringLockRegistry implements RenewableLockRegistry<RedisLock>, ExpirableLockRegistry<RedisLock> {
     private final RedisLocks locks;
     private final String registryKey;
     private final LockOptions options;
@@ -24,4 +27,31 @@ public final class SpringLockRegistry implements LockRegistry<RedisLock> {
     public RedisLock obtain(Object lockKey) {
         return locks.get(registryKey + ':' + lockKey, options);
     }
+
+    @Override
+    public void renewLock(Object lockKey) {
+        renewLock(lockKey, options.ttl());
+    }
+
+    /**
+     * Extends the lease of this thread's lock.
+     *
+     * @throws IllegalStateException if this thread does not hold the lock
+     */
+    @Override
+    public void renewLock(Object lockKey, Duration ttl) {
+        try {
+            obtain(lockKey).extend(ttl);
+        } catch (IllegalMonitorStateException | LockException.Lost notHeld) {
+            throw new IllegalStateException("cannot renew: " + notHeld.getMessage(), notHeld);
+        }
+    }
+
+    /** Does nothing: these locks are always renewed, on the package's timer. */
+    @Override
+    public void setRenewalTaskScheduler(TaskScheduler scheduler) {}
+
+    /** Does nothing: the registry keeps nothing of a lock that is not held. */
+    @Override
+    public void expireUnusedOlderThan(long age) {}
 }

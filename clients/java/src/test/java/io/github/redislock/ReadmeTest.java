@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.net.URL;
@@ -20,7 +21,11 @@ class ReadmeTest {
             """
             import io.github.redislock.*;
             import io.lettuce.core.RedisClient;
+            import io.lettuce.core.RedisURI;
             import java.time.Duration;
+            import java.util.List;
+            import java.util.concurrent.CompletableFuture;
+            import java.util.stream.Stream;
             import java.util.concurrent.TimeUnit;
             import org.springframework.integration.support.locks.LockRegistry;
 
@@ -53,14 +58,28 @@ class ReadmeTest {
                 .map(piece -> piece.group(1))
                 .collect(Collectors.joining());
         try (TestServer server = new TestServer();
+                ServerProcess first = server.startCoordinator();
+                ServerProcess second = server.startCoordinator();
                 URLClassLoader loader = new URLClassLoader(new URL[] {folder.toUri().toURL()})) {
+            loader.setDefaultAssertionStatus(true);
+            code = code.replace("7001, 7002", first.port + ", " + second.port);
             Path source = folder.resolve("Example.java");
-            Files.writeString(source, EXAMPLE.formatted(code.replace("6379", String.valueOf(server.port))));
+            Files.writeString(source, EXAMPLE.formatted(code.replace(":6379", ":" + server.port)));
             String classPath = System.getProperty("java.class.path");
             assertEquals(0, ToolProvider.getSystemJavaCompiler()
                     .run(null, null, null, "-cp", classPath, "-d", folder.toString(), source.toString()));
             Callable<?> example = (Callable<?>) loader.loadClass("Example").getConstructor().newInstance();
-            assertEquals("17 shipped, report written, report written, 17 shipped, 17 shipped, ", example.call());
+            assertEquals(
+                    "17 shipped, report written, 18 shipped, report written, 17 shipped, 19 shipped, 21 shipped, "
+                            + "20 shipped, report written, report written, 17 shipped, 17 shipped, ",
+                    example.call());
         }
+    }
+
+    @Test
+    void theSpringPageQuotesTheExample() throws Exception {
+        String quoted = Files.readString(Path.of("SPRING.md")).split("```(java\n)?")[1];
+        Path example = Path.of("../../examples/spring-boot/src/main/java/shop/OrderController.java");
+        assertTrue(Files.readString(example).contains(quoted.indent(4)), quoted);
     }
 }

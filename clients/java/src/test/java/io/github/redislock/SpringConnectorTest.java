@@ -17,7 +17,9 @@ import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.RedisStaticMasterReplicaConfiguration;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.integration.support.locks.ExpirableLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
+import org.springframework.integration.support.locks.RenewableLockRegistry;
 
 import java.time.Duration;
 import java.util.concurrent.ExecutionException;
@@ -118,7 +120,13 @@ class SpringConnectorTest {
         Lock lock = context.getBean(Orders.class).registry().obtain(17);
         lock.lock();
         assertEquals(":1", server.call("EXISTS orders:17"));
+        RenewableLockRegistry<?> renewable = context.getBean(RenewableLockRegistry.class);
+        server.call("PEXPIRE orders:17 600000");
+        renewable.renewLock(17);
+        assertTrue(server.timeLeft("orders:17") <= 30_000);
+        context.getBean(ExpirableLockRegistry.class).expireUnusedOlderThan(0);
         lock.unlock();
+        assertThrows(IllegalStateException.class, () -> renewable.renewLock(17));
     }
 
     @SuppressWarnings("rawtypes")

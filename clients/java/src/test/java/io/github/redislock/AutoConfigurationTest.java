@@ -1,0 +1,124 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import net.javacrumbs.shedlock.core.LockExtender;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.data.redis.connection.RedisConnectionFactory;
+
+import java.lang.reflect.Proxy;
+import java.time.Duration;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** Runs with every version of the table. */
+@Timeout(120)
+class AutoConfigurationTest {
+    private final ServerProcess server = new ServerProcess();
+    private final AnnotationConfigApplicationContext context =
+            new AnnotationConfigApplicationContext();
+
+    AutoConfigurationTest() throws Exception {}
+
+    @EnableAutoConfiguration
+    static class Application {}
+
+    @EnableSchedulerLock(defaultLockAtMostFor = "10m")
+    static class Scheduling {}
+
+    static class Jobs {
+        @SchedulerLock(name = "report", lockAtLeastFor = "5m")
+        public void report(Runnable work) {
+            work.run();
+        }
+    }
+
+    @AfterEach
+    void close() {
+        context.close();
+        server.close();
+    }
+
+    @Test
+    void aScheduledJobRunsOncePerPeriodAndCanExtendItsLock() throws Exception {
+        context.register(Scheduling.class, Jobs.class);
+        start();
+        RedisLocks locks = context.getBean(RedisLocks.class);
+        locks.get("k").run(() -> assertEquals(":1", server.call("EXISTS k")));
+
+        Jobs jobs = context.getBean(Jobs.class);
+        String key = "job-lock:default:report";
+        AtomicInteger runs = new AtomicInteger();
+        jobs.report(runs::incrementAndGet);
+        jobs.report(runs::incrementAndGet);
+        assertEquals(1, runs.get());
+        assertEquals(240_000, server.timeLeft(key), 60_000);
+
+        assertTrue(locks.forceRelease(locks.inspect(key).holders().get(0)));
+        jobs.report(() -> LockExtender.extendActiveLock(Duration.ofHours(2), Duration.ofHours(1)));
+        assertEquals(3_540_000, server.timeLeft(key), 60_000);
+    }
+
+    @Test
+    void theApplicationsOwnBeansWin() {
+        LockProvider provider = job -> Optional.empty();
+        context.registerBean(LockProvider.class, () -> provider);
+        context.registerBean(
+                "own",
+                RedisLocks.class,
+                () ->
+                        new RedisLocks(
+                                new SpringConnector(
+                                        context.getBean(RedisConnectionFactory.class))));
+        start();
+        assertSame(provider, context.getBean(LockProvider.class));
+        assertSame(context.getBean("own"), context.getBean(RedisLocks.class));
+    }
+
+    @Test
+    void anotherKindOfFactoryFailsOnlyWhenLocksAreWanted() {
+        Object identity = new Object();
+        Object factory =
+                Proxy.newProxyInstance(
+                        getClass().getClassLoader(),
+                        new Class<?>[] {RedisConnectionFactory.class},
+                        (proxy, method, arguments) -> method.invoke(identity, arguments));
+        context.registerBean(RedisConnectionFactory.class, () -> (RedisConnectionFactory) factory);
+        start();
+        RuntimeException failure =
+                assertThrows(RuntimeException.class, () -> context.getBean(RedisLocks.class));
+        assertTrue(
+                failure.getMessage().contains("must be a LettuceConnectionFactory"),
+                failure::toString);
+    }
+
+    private void start() {
+        // Boot 2 has the shorter name.
+        Map<String, Object> settings =
+                Map.of(
+                        "spring.redis.port",
+                        server.port,
+                        "spring.data.redis.port",
+                        server.port,
+                        "spring.data.redis.repositories.enabled",
+                        false);
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(new MapPropertySource("test", settings));
+        context.register(Application.class);
+        context.refresh();
+    }
+}
