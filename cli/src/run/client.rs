@@ -44,7 +44,7 @@ pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
 }
 
 /// Fails if the server refuses to grant at all. The package's last request gives up its place, and
-/// gets nil also from a server that is quiet or out of memory; a plain request gets the reason.
+/// gets nil also from a server that is quiet; a plain request gets the reason.
 pub(super) fn ensure_granting(target: &Target, key: &str) -> Result<()> {
     // If the lock has just been released, this holds it for a millisecond.
     cluster::route(

@@ -156,7 +156,7 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
     let end = lock.expires_at().ok_or_else(lost)?;
     let deadline = timing.kill_at(end).min(Instant::now() + TIMEOUT);
     let release = async {
-        // After an operator's release, a server takes ours for a copy and confirms it. A renewal tells.
+        // After an operator's release without REQID, the server would confirm ours as a copy.
         if !options.quorum && matches!(lock.extend(options.lease()).await, Err(Error::Lost)) {
             return Err(Error::Lost);
         }

@@ -34,6 +34,16 @@ fn saved_primary(server: &Server) -> Option<u16> {
 on_servers! {
     [redis_7_0, valkey_9_1]
 
+    fn it_moves_the_primary_carries_the_proof_and_saves_the_roles(flavour) needs(replicaof, own_config) {
+        let [old, new, other] = protected(flavour);
+        other.call("CONFIG SET replica-priority 0");
+        let token = old.call("LOCK.ACQUIRE a alice 600000").as_int();
+        redis_lock(&old, "failover").envs(login("maintainer")).succeeds();
+        assert!(new.call("LOCK.ACQUIRE a bob 600000").is_nil());
+        assert!(new.call("LOCK.ACQUIRE b bob 600000").as_int() > token);
+        assert_eq!([&old, &new, &other].map(saved_primary), [Some(new.port()), None, Some(new.port())]);
+    }
+
     fn without_a_proof_the_quiet_time_stays_and_the_roles_are_saved(flavour) needs(replicaof, own_config) {
         let [old, new, _other] = protected(flavour);
         old.call("ACL SETUSER maintainer -lock.quiet");
