@@ -10,6 +10,7 @@ import redis
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "clients/python"))
 from redis_lock_client import Lock  # noqa: E402
+from redis_lock_client.compat import RedisPyLock  # noqa: E402
 
 client = redis.Redis(port=int(os.environ["REDIS_PORT"]))
 ORDERS = 10
@@ -26,8 +27,13 @@ def with_redis_py(name):
         ship(name)
 
 
+def with_lock_class(name):
+    with client.lock(name, timeout=30, lock_class=RedisPyLock):
+        ship(name)
+
+
 def with_package(name):
-    with Lock(client, name):
+    with Lock(client, name, ttl=30, renew=False):
         ship(name)
 
 
@@ -36,7 +42,7 @@ def work(way):
         way("python")
 
 
-ways = [with_redis_py, with_package] * 2
+ways = [with_redis_py, with_lock_class, with_package] * 2
 with ThreadPoolExecutor(len(ways)) as threads:
     list(threads.map(work, ways))
 shipped = int(client.getdel("shipped:python"))

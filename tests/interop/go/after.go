@@ -1,11 +1,15 @@
 package main
 
-import "redislock"
+import (
+	"time"
+
+	"redislock"
+)
 
 func shipWithPackage(name string) error {
 	locks := redislock.New(client)
 
-	lock, err := locks.Acquire(ctx, name)
+	lock, err := locks.Acquire(ctx, name, redislock.TTL(8*time.Second), redislock.Fixed())
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ async function withRedlock(name) {
 }
 
 async function withPackage(name) {
-  const lock = await acquire(redis, name);
+  const lock = await acquire(redis, name, { ttl: 30_000, renew: false });
   try {
     await ship(name);
   } finally {

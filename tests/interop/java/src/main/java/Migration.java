@@ -1,8 +1,7 @@
 import io.github.redislock.LettuceConnector;
-import io.github.redislock.LockOptions;
 import io.github.redislock.RedisLock;
 import io.github.redislock.RedisLocks;
-import io.github.redislock.SpringLockRegistry;
+import io.github.redislock.SpringDistributedLockRegistry;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.api.sync.RedisCommands;
 import java.util.ArrayList;
@@ -90,7 +89,7 @@ final class Migration {
     }
 
     private void withSpringLockRegistry(String name) throws Exception {
-        var registry = new SpringLockRegistry(locks, "orders", LockOptions.DEFAULT);
+        var registry = new SpringDistributedLockRegistry(locks, "orders");
         registry.executeLocked(name, () -> ship(name));
     }
 
