@@ -34,8 +34,8 @@ pub(crate) enum Error {
     #[error("ERR ttl is longer than lock.quorum-max-ttl allows")]
     TtlOverMax,
     #[error(
-        "NOVOTE this server restarted without appendfsync always, or was a replica, less than \
-         lock.quorum-max-ttl ago and may have forgotten locks"
+        "NOVOTE this node may have forgotten locks and waits for lock.quorum-max-ttl; \
+         if all are new, send LOCK.QUIET END"
     )]
     MayNotVote,
     #[error("ERR REQID needs an owner of yours, not '*'")]

@@ -46,3 +46,7 @@ def missing_right(trial):
 def module_is_not_loaded(trial):
     driver = trial.driver(trial.server(modules=()))
     assert_cause(driver.acquire("k"), "the redis-lock module is not loaded")
+    driver.send("disconnect").ok()
+    node = trial.server()
+    driver.connect(node, kind="quorum", ports=[node.port]).ok()
+    assert_cause(driver.acquire("k"), "libredis_quorum.so")

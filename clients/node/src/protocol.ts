@@ -147,7 +147,9 @@ export function explain(cause: unknown): unknown {
   if (codeOf(cause) === "QUEUEFULL") return new LockError("queue-full", message, { cause });
   // The unknown command can also be one that LOCK.GUARD was to run.
   if (!/^ERR unknown command.*LOCK\./i.test(message)) return cause;
-  return new Error(`the redis-lock module is not loaded: ${message}`, { cause });
+  const isQuorum = /unknown command .LOCK\.Q/i.test(message);
+  const hint = isQuorum ? "a coordinator needs libredis_quorum.so: " : "";
+  return new Error(`the redis-lock module is not loaded: ${hint}${message}`, { cause });
 }
 
 /** The code of an error reply; undefined for an error of the client or the network. */

@@ -158,6 +158,8 @@ def decode_acquire(reply: object) -> Granted | NotGranted:
 def explain(error: Exception) -> Exception:
     # The unknown command can also be one that LOCK.GUARD was to run.
     if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
-        return type(error)(f"the redis-lock module is not loaded: {error}")
+        is_quorum = "unknown command 'LOCK.Q" in str(error)
+        hint = "a coordinator needs libredis_quorum.so: " if is_quorum else ""
+        return type(error)(f"the redis-lock module is not loaded: {hint}{error}")
     # The error of a connection is shared by its requests, whose tracebacks would add up.
     return error.with_traceback(None)
