@@ -65,6 +65,7 @@ test-clients-long: servers ## Run every scenario on every version of the Redis c
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build
 	python3 clients/conformance/run.py --long $(PACKAGES)
+	python3 tests/clients/run.py --long $(CLIENTS)
 
 .PHONY: test-monitoring
 test-monitoring: servers ## Check the alerts and the dashboard with a real Prometheus and redis_exporter

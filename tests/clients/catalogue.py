@@ -71,7 +71,8 @@ NPM_REDLOCK = (
 GO_FLEET = "../../target/clients/go-fleet"
 GO_BUILD = ("go", "build", "-C", "go", "-o", f"../{GO_FLEET}", ".")
 
-JAVA = ("java", "-cp", "java/target/classes:java/target/dependency/*")
+# The runs are too short to repay the optimising compiler.
+JAVA = ("java", "-XX:TieredStopAtLevel=1", "-cp", "java/target/classes:java/target/dependency/*")
 MAVEN = ("mvn", "--quiet", "--batch-mode", "--file")
 JAVA_BUILD = (
     (*MAVEN, "../../clients/java/pom.xml", "install", "-DskipTests"),

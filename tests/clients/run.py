@@ -1,11 +1,12 @@
 """Runs the programs of the catalogue, each against real servers.
 
-usage: python3 tests/clients/run.py [NAME...]
+usage: python3 tests/clients/run.py [--long] [NAME...]
 
 Each client is run in every version of the protocol that it speaks, and with its cluster client if
 it has one, on a Redis and on a Valkey of .servers. Names select clients. What they need is put
 under target/clients, in the versions that the lock file of the client names. REDIS_LOCK_MODULE
-names the module; the default is the release build.
+names the module; the default is the release build. Without --long, Valkey runs only the programs that
+have a cluster client.
 """
 
 import concurrent.futures
@@ -103,14 +104,16 @@ def run_flavour(flavour, clients):
 
 
 def main():
-    names = sys.argv[1:]
+    names = [name for name in sys.argv[1:] if name != "--long"]
     clients = [client for client in CLIENTS if not names or client.name in names]
     unknown = set(names) - {client.name for client in CLIENTS}
     if unknown:
         sys.exit(f"there is no {', '.join(unknown)}; there are {[c.name for c in CLIENTS]}")
     (ROOT / "target/clients").mkdir(parents=True, exist_ok=True)
     prepare(clients)
-    failures = [line for each in FLAVOURS for line in run_flavour(each, clients)]
+    redis, valkey = FLAVOURS
+    again = [client for client in clients if client.has_cluster or "--long" in sys.argv]
+    failures = run_flavour(redis, clients) + run_flavour(valkey, again)
     if failures:
         sys.exit("\n\n".join(failures))
     print(f"{len(clients)} clients: ok")

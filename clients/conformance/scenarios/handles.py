@@ -2,8 +2,7 @@
 
 import time
 
-from quorum import Quorum
-
+from .nodes import Quorum
 from .registry import Reach, scenario
 from .steps import (
     FOR_EVER_MS,

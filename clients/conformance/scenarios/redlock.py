@@ -2,9 +2,9 @@
 
 import time
 
-from quorum import MAX_TTL_MS, Quorum, blocked
 from testkit import TIMEOUT_S, wait_until
 
+from .nodes import MAX_TTL_MS, Quorum, blocked
 from .registry import Load, Reach, scenario
 from .steps import (
     CANCELLATION_GRACE_S,

@@ -6,9 +6,9 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from quorum import Quorum, blocked
 from testkit import wait_until
 
+from .nodes import Quorum, blocked
 from .registry import Load, Reach, scenario
 from .steps import (
     ATTEMPT_TIMEOUT_S,

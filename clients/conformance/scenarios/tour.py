@@ -1,8 +1,8 @@
 """Each path through an adapter once, in one process: cheap enough for all versions."""
 
-from quorum import Quorum
 from testkit import TlsServer
 
+from .nodes import Quorum
 from .registry import Reach, scenario
 from .steps import (
     ANY_KEEP,
