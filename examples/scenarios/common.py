@@ -6,7 +6,9 @@ import sys
 
 import redis
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "clients/python"))
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+# The package, and the test kit for scenarios that break a server or a network.
+sys.path[:0] = [str(ROOT / "clients/python"), str(ROOT / "tools")]
 
 WITH_LOCK = "--without-lock" not in sys.argv
 TTL_S = 3
@@ -15,7 +17,7 @@ PATIENCE_S = 60
 
 
 def connect():
-    """A client. Each thread that waits for a lock takes a connection of its own from it."""
+    """A client of the server or cluster that the environment names."""
     make = redis.RedisCluster if os.environ.get("REDIS_CLUSTER") else redis.Redis
     return make(
         host="127.0.0.1",

@@ -2,9 +2,9 @@
 
 usage: flash_sale.py [--without-lock]
 
-The stock is in a database. A seller reads it, and writes what is left together with the token of
-its lock. The database refuses a write with a token that is lower than one that it has seen, so a
-seller that is late sells nothing either.
+The stock is in a database. A seller marks the row with the token of its lock, reads the stock, and
+writes what is left. The database refuses a write with a token that is lower than one that it has
+seen, so a seller that is late sells nothing, even between the next one's read and write.
 """
 
 import contextlib
@@ -30,11 +30,17 @@ all_have_read = threading.Barrier(CUSTOMERS)
 def buy(path, customer):
     lock = Lock(client, KEY, ttl=TTL_S, wait=PATIENCE_S) if WITH_LOCK else NoLock()
     with contextlib.closing(sqlite3.connect(path, timeout=PATIENCE_S)) as database, lock:
-        (left,) = database.execute("SELECT left FROM stock").fetchone()
+        left = claim_and_read(database, lock.token)
         if not WITH_LOCK:
             all_have_read.wait()
         if left > 0 and write(database, left - 1, lock.token):
             sold.append(customer)
+
+
+def claim_and_read(database, token):
+    with database:
+        database.execute("UPDATE stock SET fence = ?1 WHERE fence < ?1", (token,))
+    return database.execute("SELECT left FROM stock").fetchone()[0]
 
 
 def write(database, left, token):
@@ -57,8 +63,9 @@ with tempfile.TemporaryDirectory() as folder:
         for customer in customers:
             customer.join()
         (left, fence) = database.execute("SELECT left, fence FROM stock").fetchone()
-        # A seller that slept through the end of its lease writes now.
-        is_late_refused = not WITH_LOCK or not write(database, STOCK, fence - 1)
+        # A seller that slept through the end of its lease writes just after the next one has read.
+        claim_and_read(database, fence + 1)
+        is_late_refused = not WITH_LOCK or not write(database, STOCK, fence)
 
 conclude(
     f"{len(sold)} of {STOCK} pieces were sold, {left} are left",

@@ -43,10 +43,17 @@ def fleet(library, driver, *preparation):
     )
 
 
-def scenario(name):
+def scenario(name, has_cluster=True):
     """A task that needs a lock, which fails without one."""
     command = (PYTHON, "run.py", name)
-    return Client(f"scenario-{name}", "examples/scenarios", command, PYTHON_PACKAGES, protocols=(3,))
+    return Client(
+        f"scenario-{name}",
+        "examples/scenarios",
+        command,
+        PYTHON_PACKAGES,
+        protocols=(3,),
+        has_cluster=has_cluster,
+    )
 
 
 def migration(language, command, *preparation):
@@ -117,4 +124,6 @@ CLIENTS = (
     scenario("cache_rebuild"),
     scenario("hot_lock"),
     scenario("nested_calls"),
+    scenario("leader_election", has_cluster=False),
+    scenario("server_loss", has_cluster=False),
 )
