@@ -10,6 +10,7 @@ import contextlib
 
 import redis
 from common import PATIENCE_S, WITH_LOCK, conclude
+
 from redis_lock_client import Lock, Quorum
 from testkit import MODULE, Server, temporary
 

@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 from situations import ALERTS, SETTINGS
 from stack import PACKAGING, Exporter, Prometheus
+
 from testkit import MODULE, Server, temporary, wait_until
 
 LIMIT_S = 480

@@ -11,7 +11,7 @@ from .steps import ANY_KEEP, FOR_EVER_MS, hold, pass_on_in_order, queue_up, subs
 
 def restrict(servers, *roles):
     """Leaves the drivers' user with these rules. The runner goes on as an administrator."""
-    rules = documented_rules("application", *roles)
+    rules = documented_rules(*roles)
     for server in servers:
         server.call("ACL", "SETUSER", "admin", "on", "nopass", "~*", "&*", "+@all")
         server.call("AUTH", "admin", "any")
@@ -36,10 +36,10 @@ def use_a_lock(driver, home, servers):
     assert_nothing_denied(servers)
 
 
-@scenario()
+@scenario(reach=Reach.PACKAGES)
 def documented_acl_on_one_server(trial):
     server = trial.server(*ANY_KEEP)
-    restrict([server], "with guarded writes")
+    restrict([server], "application", "with guarded writes")
     server.call("ACL", "SETUSER", "default", "+incrby")
     driver = trial.driver(server)
     assert hold(driver, "order:2").guard("INCRBY", ["order:2:sold"], "5").field("reply") == 5
@@ -49,7 +49,7 @@ def documented_acl_on_one_server(trial):
 @scenario(needs="cluster")
 def documented_acl_in_a_cluster(trial):
     cluster = trial.start(Cluster, *ANY_KEEP)
-    restrict(cluster.nodes, "in a cluster")
+    restrict(cluster.nodes, "application", "in a cluster")
     driver = trial.driver(cluster)
     assert hold(driver, "order:1").release()
     cluster.move("order:1")
@@ -66,14 +66,14 @@ def documented_acl_with_sentinel(trial):
     primary.call("ACL", "SETUSER", "sentinel", "on", "nopass", "&*", "+@all")
     sentinel.call("SENTINEL", "SET", "main", "auth-user", "sentinel", "auth-pass", "any")
     primary.call("CLIENT", "KILL", "USER", "default")
-    restrict([primary], "with Sentinel")
+    restrict([primary], "application", "with Sentinel")
     use_a_lock(trial.driver(sentinel), primary, [primary])
 
 
 @scenario(reach=Reach.PACKAGES)
 def documented_acl_with_a_quorum(trial):
     quorum = Quorum(trial)
-    restrict(quorum.coordinators, "with a quorum")
+    restrict(quorum.coordinators, "application, on a coordinator")
     driver = trial.driver(quorum)
     lock = hold(driver, "order:1")
     waiter = driver.acquire("order:1")
