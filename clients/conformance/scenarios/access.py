@@ -1,10 +1,10 @@
 """The ACL rules of docs/operations.md are enough for each client."""
 
-from quorum import Quorum
 from testkit import Cluster, Sentinel, wait_until
 from testkit.access import documented_rules
 from testkit.server import fields_of
 
+from .nodes import Quorum
 from .registry import Reach, scenario
 from .steps import ANY_KEEP, FOR_EVER_MS, hold, pass_on_in_order, queue_up, subscribers
 

@@ -103,8 +103,10 @@ on_every_server! {
         assert!(lines[0].contains("lock.max-ttl") && lines[1].contains("min-replicas-to-write"), "{lines:?}");
         let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000";
         assert_eq!(server.call(settings), "OK");
-        // The primary counts its replica a moment after that has loaded the data.
-        wait_until("writes to be accepted", || server.call("DEL k") == 0);
-        assert_eq!(advice(&server, flavour), healthy);
+        // The primary counts its replica a moment after that has loaded the data, and a stall makes it quiet.
+        wait_until("the doctor to find nothing", || {
+            server.call("LOCK.QUIET END");
+            advice(&server, flavour) == healthy
+        });
     }
 }
