@@ -4,10 +4,9 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from inspect import iscoroutinefunction
 from typing import Any, ParamSpec, TypeVar
 
-from . import _guard, _inspection
+from . import _decorators, _guard, _inspection
 from ._asyncio_runtime import AsyncioRuntime
 from ._cancellation import Canceller
 from ._coordinators import Quorum
@@ -62,7 +61,7 @@ class AsyncLock(BaseLock):
         return await self._export()
 
     @classmethod
-    async def resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+    async def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
         """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
         return await cls._resume(client, handle)
 
@@ -76,14 +75,13 @@ class AsyncLock(BaseLock):
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
+        _decorators.check_async(function)
 
         @functools.wraps(function)
         async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
             async with self:
                 return await function(*arguments, **keywords)
 
-        if not iscoroutinefunction(function):
-            raise TypeError("AsyncLock can only decorate an async function")
         return locked
 
     async def __aenter__(self: Self) -> Self:

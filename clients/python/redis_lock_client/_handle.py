@@ -23,9 +23,11 @@ async def export(lease: Lease) -> str:
     return ".".join(["lock1", *kinds, claim.key.hex(), claim.owner.hex(), *map(str, numbers)])
 
 
-async def resume(link: Link, handle: str) -> Lease:
+async def resume(link: Link, handle: str | bytes) -> Lease:
+    if isinstance(handle, bytes):
+        handle = handle.decode(errors="replace")
     if not isinstance(handle, str):
-        raise TypeError(f"handle must be a str, not {type(handle).__name__}")
+        raise TypeError(f"handle must be str or bytes, not {type(handle).__name__}")
     if not (match := FORMAT.fullmatch(handle)):
         raise ValueError("handle must be a string that export() returned")
     where, kind, key, owner, *numbers = match.groups()

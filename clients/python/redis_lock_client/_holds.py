@@ -5,11 +5,13 @@ deadlocks. A lock from `acquire()` may be handed to another thread, and has an o
 """
 
 import os
+import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from ._lease import Lease
+from ._link import Link
 from ._protocol import Name, default_owner
 from ._settings import Settings
 
@@ -37,17 +39,26 @@ class Hold:
 
 
 @dataclass(eq=False)
+class Block:
+    # Weak, so that the lock of a block which was dropped without its end expires.
+    lease: weakref.ref[Lease]
+    # None if no other block may use its owner.
+    owner: Owner | None
+    may_be_share: bool
+
+
+@dataclass(eq=False)
 class Scope:
     """The open blocks of one thread or task."""
 
     caller: object
     pid: int = field(default_factory=os.getpid)
     owner: Owner = field(default_factory=Owner)
-    # By key: the owner of each block, and whether it holds a share.
-    blocks: dict[bytes, list[tuple[Owner, bool]]] = field(default_factory=dict)
+    blocks: dict[bytes, list[Block]] = field(default_factory=dict)
 
     def owner_for(self, key: bytes, settings: Settings) -> Owner:
-        if same_lock := self.blocks.get(key):
+        blocks = self.blocks.get(key, [])
+        if same_lock := [(block.owner, block.may_be_share) for block in blocks if block.owner]:
             owner, is_share = same_lock[0]
             has_room = settings.limit is None or len(same_lock) < settings.limit
             # One more share is no deadlock, but an owner can have only one.
@@ -56,9 +67,22 @@ class Scope:
             self.owner = Owner()
         return self.owner
 
-    def enter(self, key: bytes, owner: Owner, settings: Settings) -> Callable[[], None]:
+    def has_hidden_deadlock(self, link: Link, owner: Owner, settings: Settings) -> bool:
+        """Whether a new block would wait for an open one, without the server finding out."""
+        if link.may_change_keys:
+            return False
+        for block in self.blocks.get(link.encode(settings.key), []):
+            lease = block.lease()
+            if not lease or lease.link is not link or not lease.is_held:
+                continue
+            is_hidden = lease.claim.is_quorum or block.owner is not owner
+            if is_hidden and not (block.may_be_share and settings.mode):
+                return True
+        return False
+
+    def enter(self, lease: Lease, owner: Owner | None, may_be_share: bool) -> Callable[[], None]:
         """Notes a block, and returns the function that ends it."""
-        block = (owner, bool(settings.mode))
+        key, block = lease.claim.key, Block(weakref.ref(lease), owner, may_be_share)
         same_lock = self.blocks.setdefault(key, [])
         same_lock.append(block)
 

@@ -143,6 +143,9 @@ class BaseLock:
                 if hold.caller is NOBODY:
                     hold.lease.check()
                     hold.caller, hold.is_block = self._runtime.caller(), True
+                    # A handle does not say whether its lock is shared.
+                    scope = scope_of(hold.caller)
+                    hold.leave_scope = scope.enter(hold.lease, None, may_be_share=True)
                     self._blocks.append(hold)
                     return hold
         return await self._acquire(self._settings, is_block=True)
@@ -196,7 +199,12 @@ class BaseLock:
         if hold and hold.lease.link.is_inherited:
             self._holds.pop(self._slot(caller), None)
         elif hold and hold.caller is caller:
-            raise Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
+            if hold.lease.is_held:
+                raise self._acquired_already()
+            raise Deadlock(f"{self._settings.key!r} was lost: release it before acquiring it again")
+
+    def _acquired_already(self) -> Deadlock:
+        return Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
 
     async def _try_to_hold(
         self,
@@ -207,13 +215,15 @@ class BaseLock:
         deadline: float,
     ) -> Hold | None:
         """Returns None if a caller that has lost the lock is still inside this object."""
-        key = link.encode(settings.key)
+        scope = scope_of(caller) if is_block and not settings.owner else None
         # The owner of a minimum hold outlasts its block, and would seem to wait for itself.
-        scope = scope_of(caller) if is_block and not (settings.owner or settings.hold_ms) else None
-        if scope:
-            owner = scope.owner_for(key, settings)
+        common_owner = None
+        if scope and not settings.hold_ms:
+            owner = common_owner = scope.owner_for(link.encode(settings.key), settings)
         else:
             owner = Owner(settings.owner) if settings.owner else Owner()
+        if scope and settings.wait and scope.has_hidden_deadlock(link, owner, settings):
+            raise self._acquired_already()
         acquisition: Acquisition
         if isinstance(link, QuorumLink):
             acquisition = QuorumAcquisition(link, settings, owner.name, deadline)
@@ -230,7 +240,7 @@ class BaseLock:
             if settings.reentrant:
                 _reentry.remember(caller, hold.lease, settings)
             if scope:
-                hold.leave_scope = scope.enter(key, owner, settings)
+                hold.leave_scope = scope.enter(hold.lease, common_owner, bool(settings.mode))
             if is_block:
                 self._blocks.append(hold)
             return hold
@@ -296,7 +306,7 @@ class BaseLock:
         return handle
 
     @classmethod
-    async def _resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+    async def _resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
         lease = await _handle.resume(link_of(client, cls._runtime), handle)
         key = lease.claim.name if isinstance(lease.claim.name, str) else lease.claim.key
         lock = cls(client, key, ttl=lease.claim.ttl, renew=not lease.term.is_fixed)

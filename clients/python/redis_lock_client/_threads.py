@@ -3,10 +3,9 @@
 import functools
 from collections.abc import Callable, Coroutine
 from datetime import timedelta
-from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
 from typing import Any, ParamSpec, TypeVar
 
-from . import _guard, _inspection
+from . import _decorators, _guard, _inspection
 from ._coordinators import Quorum
 from ._info import Grant, LockInfo
 from ._library import Client
@@ -72,7 +71,7 @@ class Lock(BaseLock):
         return run(self._export())
 
     @classmethod
-    def resume(cls: type[Self], client: Client | Quorum, handle: str) -> Self:
+    def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
         """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
         return run(cls._resume(client, handle))
 
@@ -86,15 +85,14 @@ class Lock(BaseLock):
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """As a decorator, runs each call of a function under the lock."""
-        if iscoroutinefunction(function):
-            raise TypeError("Lock cannot decorate an async function: use AsyncLock")
-        if isgeneratorfunction(function) or isasyncgenfunction(function):
-            raise TypeError("Lock cannot decorate a generator, which runs after the call has ended")
+        _decorators.check_blocking(function)
 
         @functools.wraps(function)
         def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
             with self:
-                return function(*arguments, **keywords)
+                result = function(*arguments, **keywords)
+                _decorators.check_result(function, result)
+                return result
 
         return locked
 

@@ -1,7 +1,9 @@
 """Try, re-entry, handles, guards and decorators, where Python differs from the other packages."""
 
 import asyncio
+import contextlib
 import contextvars
+import functools
 import pathlib
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -30,13 +32,22 @@ def as_tenant(prefix, function):
         tenant.reset(before)
 
 
-def test_the_redlock_of_the_readme_runs(capsys):
-    readme = (pathlib.Path(__file__).parents[1] / "README.md").read_text()
-    [example] = re.findall(r"```py\n(.*?)```", readme, re.DOTALL)
+def traced(function):
+    return functools.wraps(function)(lambda: function())
+
+
+@pytest.fixture
+def coordinator():
     with temporary(Server, modules=[MODULE, MODULE.with_name("libredis_quorum.so")]) as server:
         server.call("CONFIG", "SET", "quorum.nodes", f"127.0.0.1:{server.port}")
         server.call("LOCK.QUIET", "END")
-        exec(re.sub(r"700\d", str(server.port), example), {})
+        yield server
+
+
+def test_the_redlock_of_the_readme_runs(capsys, coordinator):
+    readme = (pathlib.Path(__file__).parents[1] / "README.md").read_text()
+    [example] = re.findall(r"```py\n(.*?)```", readme, re.DOTALL)
+    exec(re.sub(r"700\d", str(coordinator.port), example), {})
     assert int(capsys.readouterr().out) > 0
 
 
@@ -102,6 +113,61 @@ def test_a_decorator_refuses_work_that_would_run_after_the_release():
             Lock(redis.Redis(), "k")(function)
     with pytest.raises(TypeError, match="decorate"):
         AsyncLock(redis.asyncio.Redis(), "k")(generator)
+
+
+def test_another_decorator_does_not_hide_work_that_runs_later(server, client):
+    def generator():
+        yield client.exists("k")
+
+    async def coroutine():
+        return client.exists("k")
+
+    lock = Lock(client, "k")
+    for function in traced(generator), traced(coroutine), contextlib.contextmanager(generator):
+        with pytest.raises(TypeError, match="decorate"):
+            lock(function)()
+    assert lock(functools.wraps(generator)(lambda: list(generator())))() == [1]
+    async_lock = AsyncLock(redis.asyncio.Redis(port=server.port), "k")
+    assert asyncio.run(async_lock(traced(coroutine))()) == 1
+
+
+def test_nested_blocks_of_every_kind_raise_a_deadlock(client, coordinator):
+    quorum = Quorum([redis.Redis(port=coordinator.port)])
+    with Lock(client, "resumed") as sender:
+        handle = sender.export()
+    for outer, inner in [
+        (Lock.resume(client, handle), Lock(client, "resumed", wait=5, reentrant=True)),
+        (Lock(quorum, "k"), Lock(quorum, "k", wait=5)),
+        (Lock(client, "outer", hold_at_least=1), Lock(client, "outer", wait=5)),
+        (Lock(client, "inner"), Lock(client, "inner", wait=5, hold_at_least=1)),
+    ]:
+        with outer, pytest.raises(Deadlock), inner:
+            pass
+    with Lock(client, "k"), Lock(quorum, "k", shared=True), Lock(quorum, "k", shared=True) as last:
+        assert last.held
+
+
+def test_a_handle_can_travel_through_a_redis_list(client):
+    with Lock(client, "k") as lock:
+        client.rpush("jobs", lock.export())
+    assert Lock.resume(client, client.lpop("jobs")).release()
+
+
+def test_a_lost_lock_asks_for_its_release(client):
+    lock = Lock(client, "k", renew=False)
+    lock.acquire()
+    client.delete("k")
+    with pytest.raises(LockLost):
+        lock.extend(30)
+    with pytest.raises(Deadlock, match="was lost: release it"):
+        lock.try_acquire()
+    assert not lock.release()
+    assert lock.try_acquire()
+
+
+def test_a_node_in_place_of_a_coordinator_names_the_missing_module(client):
+    with pytest.raises(redis.ResponseError, match="a coordinator needs libredis_quorum"):
+        Lock(Quorum([client]), "k").acquire()
 
 
 def test_a_loss_after_a_reentry_cancels_the_outer_block(server):
