@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import type { Client } from "./clients.js";
 import { LockError } from "./errors.js";
 import { resumeLease } from "./handle.js";
@@ -56,6 +57,11 @@ export async function withLock<T>(
   let result: T;
   try {
     result = await work(lock);
+    if (types.isGeneratorObject(result)) {
+      throw new TypeError(
+        "work must not be a generator, which runs after the release: lock inside it",
+      );
+    }
   } catch (error) {
     // The error of the work says more than one of the release.
     await lock.release().catch(() => {});

@@ -89,3 +89,24 @@ test("bad arguments are named", async () => {
   const prefixed = new Redis(server.port, { keyPrefix: "shop:", lazyConnect: true });
   await assert.rejects(acquire(new Quorum([redis, prefixed]), "k"), /same key prefix/);
 });
+
+test("withLock refuses a generator, which would run without the lock", async () => {
+  async function* pages() {
+    yield 1;
+  }
+  for (const work of [pages, () => pages()]) {
+    await assert.rejects(withLock(redis, "pages", work), /generator/);
+  }
+  assert.equal(await redis.exists("pages"), 0);
+});
+
+test("a node in place of a coordinator names the missing module", async () => {
+  const node = await Server.start();
+  const client = new Redis(node.port);
+  try {
+    await assert.rejects(acquire(new Quorum([client]), "k"), /a coordinator needs libredis_quorum/);
+  } finally {
+    client.disconnect();
+    await node.stop();
+  }
+});
