@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -58,6 +59,12 @@ func (l *Lock) guardCommand(name string, keys []string, args []any) (command, er
 			return nil, fmt.Errorf("redislock: in a Ring, key %q needs the hash tag of lock %q", key, lockKey)
 		}
 		c = append(c, key)
+	}
+	for _, arg := range args {
+		// go-redis would send nanoseconds, which makes "EX", time.Second last 31 years.
+		if duration, ok := arg.(time.Duration); ok {
+			return nil, fmt.Errorf("redislock: Guard needs a number in the command's unit, not the Duration %v", duration)
+		}
 	}
 	return append(c, args...), nil
 }

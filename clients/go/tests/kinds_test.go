@@ -94,3 +94,13 @@ func TestRingFindsWhatWasGuarded(t *testing.T) {
 		check(t, lock.Release(ctx))
 	}
 }
+
+func TestGuardRefusesADuration(t *testing.T) {
+	ctx, client, key := t.Context(), newClient(t), t.Name()+":data"
+	err := redislock.New(client).Run(ctx, t.Name(), func(ctx context.Context, lock *redislock.Lock) error {
+		return lock.Guard(ctx, "SET", []string{key}, 1, "EX", time.Second).Err()
+	})
+	if !strings.Contains(fmt.Sprint(err), "Duration 1s") || client.Exists(ctx, key).Val() != 0 {
+		t.Error("the Duration was sent:", err)
+	}
+}
