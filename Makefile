@@ -13,7 +13,7 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
 on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
-.PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls sharing bench package clean
+.PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls bench package clean
 
 help: ## List what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -163,16 +163,12 @@ instructions: servers ## Compare the instructions of the hot commands with those
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py instruction-counts $(if $(UPDATE),--update)
 
-sharing: servers ## Compare workers that share a connection with a connection for each lock
-	$(MAKE) --no-print-directory build
-	python3 benches/run.py sharing
-
 # UPDATE=1 writes what is measured to benches/baselines/stalls.json.
 stalls: servers ## Measure for how long the module keeps a server from answering others
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py stalls $(if $(UPDATE),--update)
 
-# PARTS="handover rivals" measures only these and keeps the other figures.
+# PARTS="contention free --language Java" measures only these and keeps the other figures.
 bench: servers ## Measure the module beside other locks and write docs/benchmarks
 	scripts/install-deps --valgrind --bench
 	$(MAKE) --no-print-directory build
@@ -184,7 +180,7 @@ bench-smoke: servers ## Run every benchmark for one tiny round
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py --smoke $(PARTS)
 
-instructions sharing stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 
 .PHONY: checksums test-package test-oldest test-upgrade sbom lint-package
 
@@ -243,7 +239,7 @@ sbom: ## Write the parts list of the module and the command to dist/, in the for
 	.tools/bin/cargo-cyclonedx cyclonedx --format json --spec-version 1.5 --override-filename sbom
 	install -D -m 644 sbom.json dist/redis-lock.cdx.json
 	install -D -m 644 cli/sbom.json dist/redis-lock-cli.cdx.json
-	rm sbom.json */sbom.json */*/sbom.json benches/server/floor/sbom.json
+	rm sbom.json */sbom.json */*/sbom.json
 
 lint-package: ## Check the files under packaging/ and .github/ with the tools that read them
 	scripts/install-deps --lint

@@ -11,26 +11,21 @@ from testkit import MODULE, ROOT, flavours
 
 
 @functools.cache
-def artifact(name: str, kind: str, *selection: str) -> Path:
-    """Builds a target and returns its file. A smoke run shares the debug build of the tests."""
-    options = sized(["--release", *selection], ["--workspace", "--lib", "--bench=*"])
+def artifact(name: str) -> Path:
+    """Builds a benchmark and returns its file. A smoke run shares the debug build of the tests."""
+    options = sized(["--release", "--bench", name], ["--workspace", "--lib", "--bench=*"])
     command = ["cargo", "build", "--locked", "--message-format=json-render-diagnostics", *options]
     for message in map(json.loads, subprocess.check_output(command, cwd=ROOT).splitlines()):
         target = message.get("target", {})
-        if target.get("name") == name and target["kind"] == [kind]:
+        if target.get("name") == name and target["kind"] == ["bench"]:
             return Path(message["filenames"][0])
-    raise LookupError(f"cargo built no {kind} named {name}")
+    raise LookupError(f"cargo built no benchmark named {name}")
 
 
-def floor() -> Path:
-    """The module that makes a lock's calls of the module API and decides nothing."""
-    return artifact("redis_lock_floor", "cdylib", "--package", "redis-lock-floor")
-
-
-def bench(name: str, servers: list[str], *parts: str, **variables: str) -> None:
+def bench(name: str, servers: list[str], *parts: str) -> None:
     """Runs parts of a benchmark on each server."""
-    program = artifact(name, "bench", "--bench", name)
-    environment = {**os.environ, **variables, "REDIS_LOCK_MODULE": str(MODULE)}
+    program = artifact(name)
+    environment = {**os.environ, "REDIS_LOCK_MODULE": str(MODULE)}
     for server in servers:
         environment["REDIS_LOCK_SERVER"] = str(flavours.program(server))
         subprocess.run([program, *parts], check=True, cwd=ROOT, env=environment)

@@ -1,43 +1,49 @@
 """Every benchmark, by the name that run.py takes."""
 
 from collections.abc import Callable
-from pathlib import Path
 
 import cargo
 from clients import cpu_per_lock
 from clients import measure as clients
 from quorum import measure as quorum
-from server import count_instructions, joining, stalls
-from server import measure as server
+from server import bus, count_instructions, handover, joining, memory, stalls
+from testkit import MODULE
 
-# The parts of the page. Each takes a server and the paths of the module and the floor, and
-# returns its figures.
-PARTS: dict[str, Callable[[str, list[Path]], object]] = {
-    "commands": server.measured_commands,
-    "uncontended": server.measured_uncontended,
-    "libraries": clients.uncontended,
-    "contention": clients.contended,
-    "quorum": quorum.beside_libraries,
-    "coordinator": quorum.coordinator,
-    "memory": server.measured_memory,
-    "handover": server.measured_handover,
-    "rivals": server.measured_rivals,
-    "expiry": server.measured_expiry,
-    "others": server.measured_others,
-    "instructions": server.measured_instructions,
-    "stores": clients.beside_stores,
+# The parts of the pages return their figures. These take the first server and a language.
+BY_LANGUAGE: dict[str, Callable[[str, str], object]] = {
+    "contention": clients.contention,
+    "free": clients.free,
+    "killed": clients.killed,
 }
-# These parts compare clients, for which one server is enough.
-ON_FIRST_SERVER = ("libraries", "contention")
+BY_SERVER: dict[str, Callable[[str], object]] = {
+    "bus": bus.measure,
+    "memory": memory.measure,
+    "handover": handover.by_queue_length,
+    "expiry": handover.after_expiry,
+    "quorum": quorum.beside_redlock,
+    "stores": clients.beside_stores,
+    "others": lambda _: count_instructions.measure_others(MODULE),
+}
 
 # Benchmarks that print their figures. Each takes the servers, and whether to record a baseline.
 STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
     "joining": lambda servers, _: joining.main(servers),
-    "sharing": lambda servers, _: clients.sharing(servers),
     "cpu-per-lock": lambda servers, _: cpu_per_lock.main(servers[0]),
-    "quorum-load": lambda servers, _: quorum.under_load(servers),
+    "coordinator": lambda servers, _: cargo.bench(
+        "quorum", servers, "waiting", "distance", "clocks", "stalls"
+    ),
+    "quorum-load": lambda servers, _: cargo.bench(
+        "quorum", servers, "pair", "many", "stopped", "kills"
+    ),
     "soak": lambda servers, _: cargo.bench("soak", servers, "operations"),
     "watchdog": lambda servers, _: cargo.bench("soak", servers, "watchdog"),
 }
+
+
+def servers_of(part: str, chosen: list[str]) -> list[str]:
+    if part == "others":
+        return [count_instructions.flavour()]
+    # These compare clients, for which one server is enough.
+    return chosen[:1] if part in ("quorum", "stores") else chosen

@@ -1,6 +1,6 @@
-"""Runs the benchmarks. docs/benchmarks/README.md says what each one measures.
+"""Runs the benchmarks. docs/benchmarks says what each one measures.
 
-Without names it measures every part of that page and rewrites it. REDIS_LOCK_MODULE names the
+Without names it measures every part of those pages and rewrites them. REDIS_LOCK_MODULE names the
 module; the default is the release build.
 """
 
@@ -9,7 +9,6 @@ import os
 import resource
 import sys
 import time
-import traceback
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tools"))
@@ -24,12 +23,16 @@ def parse_options() -> argparse.Namespace:
         action="append",
         help="a server's name or path, or `all`; default: the newest Redis and the newest Valkey",
     )
+    parser.add_argument("--language", action="append", help="such as Java; default: all five")
+    parser.add_argument(
+        "--no-build", action="store_true", help="use the client programs of the last run"
+    )
     modes = parser.add_mutually_exclusive_group()
     for mode, text in {
         "--smoke": "run every benchmark for one tiny round; judge no speed and write no file",
         "--update": "record instruction-counts or stalls in benches/baselines",
-        "--render": "write the page from the recorded results",
-        "--check": "fail if the page differs from the recorded results",
+        "--render": "write the pages from the recorded results",
+        "--check": "fail if a page differs from the recorded results",
     }.items():
         modes.add_argument(mode, action="store_true", help=text)
     return parser.parse_args()
@@ -47,38 +50,42 @@ def main() -> None:
     options = parse_options()
     if options.smoke:
         os.environ["REDIS_LOCK_SMOKE"] = "1"
+    if options.no_build:
+        os.environ["REDIS_LOCK_NO_BUILD"] = "1"
     # The benchmarks choose their sizes when they are imported.
-    from catalogue import PARTS, STANDALONE
-    from report import compare
-    from scale import sized
+    from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE
+    from clients.languages import LANGUAGES
+    from report import pages, results
+    from runner import Runner
 
     if options.render or options.check:
-        compare.render(check=options.check)
+        (pages.check if options.check else pages.write)(results.load())
         return
-    known = [*PARTS, *STANDALONE]
+    names = [*BY_LANGUAGE, *BY_SERVER]
+    known = [*names, *STANDALONE]
     if unknown := [name for name in options.names if name not in known]:
         sys.exit(f"unknown benchmark: {', '.join(unknown)} (known: {', '.join(known)})")
-    servers = chosen_servers(options)
+    languages = options.language or list(LANGUAGES)
+    if unknown := [name for name in languages if name not in LANGUAGES]:
+        sys.exit(f"unknown language: {', '.join(unknown)} (known: {', '.join(LANGUAGES)})")
+    runner = Runner(chosen_servers(options), languages, options.update)
     if options.smoke:
         print("Smoke run: loads are far smaller than their labels say, and no figure counts.")
+        runner.check_arithmetic()
+        # `make instructions` runs that one in full.
+        names = [name for name in known if name != "instruction-counts"]
     # Some loads open 10,000 connections, and the usual soft limit is 1,024 files.
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    failed = []
-    for name in options.names or sized(list(PARTS), known):
-        started = time.monotonic()
-        try:
-            if name in PARTS:
-                compare.run(name, servers)
-            else:
-                STANDALONE[name](servers, options.update)
-        except Exception:
-            traceback.print_exc()
-            failed.append(name)
-        verdict = "FAILED" if name in failed else "ok"
-        print(f"{verdict:7}{name}  {time.monotonic() - started:.1f} s", flush=True)
-    if failed:
-        sys.exit(f"failed: {', '.join(failed)}")
+    started = time.monotonic()
+    for name in options.names or (BY_LANGUAGE if options.language else names):
+        runner.run(name)
+    if options.update:
+        # The page shows ratios of the instruction counts.
+        pages.write(runner.recorded)
+    print(f"{time.monotonic() - started:.0f} s in all")
+    if runner.failed:
+        sys.exit(f"failed: {', '.join(runner.failed)}")
 
 
 if __name__ == "__main__":

@@ -1,78 +1,123 @@
-"""Measures the client packages beside other libraries and other stores."""
+"""The workloads of the client packages and their rivals."""
 
 import contextlib
-import subprocess
-from pathlib import Path
+import time
+from typing import Any
 
-from clients import libraries, stores
+from clients import stores
+from clients.languages import LANGUAGES, OURS
+from clients.race import KEYS, Entrant, Workload, race
+from clients.workers import Child, Order, Pool, after, delayed, now
 from scale import sized
-from server.measure import RIVAL_ROUNDS, TAKEN, rounded, taken, turned
-from testkit import Server, SocketServer, temporary
+from testkit import TIMEOUT_S, Server, temporary, wait_until
 
-# How many clients contend for one lock.
-CONTENDERS = sized([2, 100, 1000], [2])
+FREE = Workload(1, 1, delay_us=0, hold_us=0, rounds=5, seconds=0.2, lead_in_s=0.02)
+LOOPBACK = Workload(8, 1, delay_us=0, hold_us=0, rounds=3, seconds=1, lead_in_s=0.1)
+NETWORK = Workload(10, 10, delay_us=500, hold_us=1000, rounds=3, seconds=2, lead_in_s=0.3)
+DISTANT = Workload(8, 1, delay_us=10_000, hold_us=1000, rounds=3, seconds=1.2, lead_in_s=0.25)
 
-PROGRAMS = {
-    f"{language}: {name}": program
-    for language, programs in libraries.WAYS.items()
-    for name, program in programs.items()
-}
+KILLED_WAITERS, KILLED_PROCESSES, KILL_ROUNDS = sized((50, 2, 3), (2, 1, 1))
 
 
-def url(server: Server) -> str:
-    """Libraries connect by TCP, because not all of them support Unix sockets."""
-    return f"redis://127.0.0.1:{server.port}"
+class Stage(contextlib.ExitStack):
+    """Starts what a benchmark needs, and stops it at the end of the block."""
+
+    def __init__(self, flavour: str) -> None:
+        super().__init__()
+        self.flavour = flavour
+
+    def server(self, *settings: object, **options: Any) -> Server:
+        return self.enter_context(temporary(Server, *settings, flavour=self.flavour, **options))
+
+    def server_for(self, library: str) -> Server:
+        return self.server() if library in (OURS, "BLOCK") else self.server(modules=())
+
+    def pool(self, language: str, size: int) -> Pool:
+        """Call this after `server`, so that the workers stop before their servers do."""
+        return self.enter_context(contextlib.closing(Pool(LANGUAGES[language], size)))
 
 
-def uncontended(flavour: str, _modules: list[Path]) -> object:
-    """Each library acquires and releases a free lock, on a server of its own."""
-    libraries.install()
-    with contextlib.ExitStack() as stack:
-        ready = {}
-        for name, command in PROGRAMS.items():
-            server = stack.enter_context(temporary(SocketServer, flavour=flavour))
-            program = stack.enter_context(libraries.opened(*command, url(server)))
-            # Give JIT compilers time to work.
-            program.turn(libraries.WARM_UP)
-            ready[name] = libraries.Watched(program, [server.socket])
-        return taken(ready, RIVAL_ROUNDS)
+def free(flavour: str, language: str) -> object:
+    """One client acquires and releases a lock that nobody else wants."""
+    with Stage(flavour) as stage:
+        servers = {name: stage.server_for(name) for name in LANGUAGES[language].libraries}
+        pool = stage.pool(language, 1)
+        entrants = {name: Entrant(pool, name, [own.port], [own]) for name, own in servers.items()}
+        return {"free": race(FREE, entrants)}
 
 
-def contended(flavour: str, _modules: list[Path]) -> object:
-    """Clients of one library contend for a lock. There is one round, because it takes seconds."""
-    libraries.install()
-    columns = ("rate", "passed_over", "cpu", "commands")
-    found = {}
-    for clients in CONTENDERS:
-        for name, command in PROGRAMS.items():
-            with temporary(SocketServer, flavour=flavour) as server:
-                figures = libraries.race(command, server.socket, url(server), clients)
-            found[f"{name}, {clients}"] = dict(zip(columns, rounded(figures), strict=True))
-    return found
+def contention(flavour: str, language: str) -> object:
+    """Clients contend for one lock. The workloads share processes, which are slow to warm up."""
+    libraries = LANGUAGES[language].libraries
+    with Stage(flavour) as stage:
+        servers = {name: stage.server_for(name) for name in [*libraries, "BLOCK"]}
+        proxies = stage.enter_context(contextlib.ExitStack())
+        pool, raw = (
+            stage.pool(language, sized(NETWORK.processes, 1)),
+            stage.pool("Python", sized(DISTANT.processes, 1)),
+        )
+
+        def entrant(name: str, load: Workload) -> Entrant:
+            port = proxies.enter_context(delayed(servers[name].port, load.delay_us))
+            return Entrant(raw if name == "BLOCK" else pool, name, [port], [servers[name]])
+
+        return {
+            title: race(load, {name: entrant(name, load) for name in names})
+            for title, load, names in (
+                ("loopback", LOOPBACK, libraries),
+                ("network", NETWORK, libraries),
+                ("distant", DISTANT, [OURS, "BLOCK"]),
+            )
+        }
 
 
-def beside_stores(flavour: str, _modules: list[Path]) -> object:
-    """Microseconds to acquire and release, by store. The module also runs as durably as they do."""
-    libraries.install()
+def idle_seconds(server: Server, victims: list[Child], survivor: Child) -> float:
+    """The time from a release to the grant of a waiter, when all before it were just killed."""
+    key, deadline = next(KEYS), after(TIMEOUT_S)
+
+    def enqueue(worker: Child, clients: int) -> None:
+        worker.send(Order(OURS, str(server.port), key, clients, 0, 0, deadline))
+
+    server.call("LOCK.ACQUIRE", key, "holder", 600_000)
+    for victim in victims:
+        enqueue(victim, KILLED_WAITERS // len(victims))
+    wait_until("the victims wait", lambda: len(server.waited(key)) >= KILLED_WAITERS)
+    enqueue(survivor, 1)
+    wait_until("the survivor waits", lambda: len(server.waited(key)) > KILLED_WAITERS)
+    # A package may still be subscribing when its first request is in the queue.
+    time.sleep(sized(0.2, 0))
+    for victim in victims:
+        victim.kill()
+        victim.wait()
+    released = now()
+    server.call("LOCK.RELEASE", key, "holder")
+    [times] = survivor.receive(deadline)["times"]
+    if len(times) < 2:
+        raise RuntimeError("the waiter behind the killed ones was not granted the lock")
+    return float(times[1] - released) / 1e6
+
+
+def killed(flavour: str, language: str) -> object:
+    with Stage(flavour) as stage:
+        server = stage.server()
+        survivor, *victims = stage.pool(language, 1 + KILLED_PROCESSES * KILL_ROUNDS).workers
+        return [idle_seconds(server, victims[n::KILL_ROUNDS], survivor) for n in range(KILL_ROUNDS)]
+
+
+def beside_stores(flavour: str) -> object:
+    """A free lock in other stores, from Python. The module also runs as durably as they do."""
     durable = ("--appendonly", "yes", "--appendfsync", "always")
-    with contextlib.ExitStack() as stack:
-        ready = {}
-        for name, settings in (("the module", ()), ("the module, appendfsync always", durable)):
-            server = stack.enter_context(temporary(Server, *settings, flavour=flavour))
-            program = libraries.opened(*libraries.PYTHON, "module", url(server))
-            ready[name] = stack.enter_context(program)
+    with Stage(flavour) as stage:
+        ports = {
+            OURS: (OURS, stage.server().port),
+            f"{OURS}, `appendfsync always`": (OURS, stage.server(*durable).port),
+        }
         for name, (title, _, is_installed, _) in stores.STORES.items():
             if is_installed():
-                ready[title] = stack.enter_context(libraries.store(name))
+                ports[title] = (name, stage.enter_context(stores.started(name)))
             else:
                 print(f"{name} is left out: scripts/install-deps --bench installs it")
-        return {name: rounded(rounds) for name, rounds in turned(ready, TAKEN).items()}
-
-
-def sharing(flavours: list[str]) -> None:
-    """Compares workers that share a connection with a connection for each lock."""
-    libraries.install_node()
-    for flavour in flavours:
-        with temporary(Server, flavour=flavour) as server:
-            script = libraries.HOME / "node/sharing.mjs"
-            subprocess.run(["node", script, str(server.port), flavour], check=True)
+        pool = stage.pool("Python", 1)
+        return race(
+            FREE, {title: Entrant(pool, name, [port]) for title, (name, port) in ports.items()}
+        )

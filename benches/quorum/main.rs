@@ -19,9 +19,8 @@
 //!   started again. A number says how many.
 //!
 //! `pair`, `many` and `stopped` run without an append only file and with one that is written at every command.
-//! `REDIS_LOCK_RESULTS` names a file that gets what `waiting`, `distance`, `clocks` and `stalls` find, for `make
-//! bench`. Machines differ and are shared: only figures of one run can be compared, so ratios are printed. Every answer
-//! is checked.
+//! Machines differ and are shared: only figures of one run can be compared, so ratios are printed. Every answer is
+//! checked.
 
 #![allow(
     missing_docs,
@@ -115,7 +114,7 @@ fn main() {
     }
 }
 
-/// Prints what was found, and writes it to the file that is asked for.
+/// Prints what was found.
 fn report(flavour: Flavour, figures: &Figures) {
     if figures.is_empty() {
         return;
@@ -123,9 +122,6 @@ fn report(flavour: Flavour, figures: &Figures) {
     println!("{}, {}", flavour.name(), aof_name(false));
     for (name, found) in figures {
         println!("  {name}: {found}");
-    }
-    if let Some(file) = std::env::var_os("REDIS_LOCK_RESULTS") {
-        std::fs::write(file, serde_json::json!(figures).to_string()).expect("a file");
     }
 }
 

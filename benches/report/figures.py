@@ -1,58 +1,73 @@
 """What the rounds of a measurement say together."""
 
-import math
 import statistics
-import typing
+from typing import Any, NamedTuple
 
-# How likely it is at most that an interval misses the true median.
-DOUBT = 0.05
+from clients.languages import LANGUAGES, OURS
+from report.results import Results
+
+# By library: each figure by round, or why it "failed".
+Race = dict[str, dict[str, Any]]
+
+TITLES = {
+    "rate": "acquisitions a second",
+    "p99_ms": "p99 wait, ms",
+    "longest_ms": "longest wait, ms",
+    "cpu_us": "server CPU each, µs",
+}
 
 
-class Figure(typing.NamedTuple):
-    """A figure, and the least and the most that it may really be."""
+class Figure(NamedTuple):
+    """The median of the rounds, and their range."""
 
     value: float
     low: float
     high: float
 
-    @classmethod
-    def exact(cls, value):
-        return cls(value, value, value)
-
-    @classmethod
-    def median(cls, rounds):
-        """The median of the rounds, and its confidence interval by the sign test, which holds however the
-        rounds are spread. With fewer than six rounds there is none, and all of them are in it.
-
-        A round is below the true median as often as a coin shows heads. The interval from the k-th least
-        round to the k-th largest misses it only if fewer than k of all rounds are on one side, so it
-        misses it as often as that many coins show fewer than k heads, or fewer than k tails. k is the
-        largest number for which this is `DOUBT` at most.
-        """
-        ordered, k = sorted(rounds), 0
-        missed = 2 / 2 ** len(ordered)
-        while missed <= DOUBT:
-            k += 1
-            missed += 2 * math.comb(len(ordered), k) / 2 ** len(ordered)
-        k = max(1, k)
-        return cls(statistics.median(ordered), ordered[k - 1], ordered[-k])
-
-    @classmethod
-    def ratio(cls, rounds, others):
-        """The median of the ratios between two ways that took turns. Both ways of a round were measured
-        one shortly after the other, so what else the machine did is in both and not in their ratio."""
-        return cls.median([one / other for one, other in zip(rounds, others, strict=True)])
-
-    def shown(self, number, unit=""):
-        """The figure, with its interval unless it is exact. `number` puts a number into words."""
-        found = number(self.value) + unit
-        if self.low == self.high:
-            return found
-        return f"{found} ({number(self.low)} to {number(self.high)})"
+    def overlaps(self, other: "Figure") -> bool:
+        return self.low <= other.high and other.low <= self.high
 
 
-def digits(value):
-    """Three digits, or all that stand before the point, or what there is up to a millionth."""
-    if abs(value) >= 100:
-        return f"{value:,.0f}"
-    return f"{value:#.3g}" if abs(value) >= 0.001 else f"{value:.6f}"
+def races(results: Results, workload: str) -> dict[str, Race]:
+    """The results of a workload, for each language that has been measured."""
+    part = results.get("free" if workload == "free" else "contention", {})
+    return {name: part[name]["figures"][workload] for name in LANGUAGES if name in part}
+
+
+def figure(race: Race, library: str, metric: str) -> Figure | None:
+    rounds = race.get(library, {}).get(metric)
+    if not rounds:
+        return None
+    value = max(rounds) if metric == "longest_ms" else statistics.median(rounds)
+    return Figure(value, min(rounds), max(rounds))
+
+
+def ratio(one: Figure | None, other: Figure | None) -> float | None:
+    return one.value / other.value if one and other and other.value else None
+
+
+def best_rival(race: Race, metric: str) -> str:
+    """The rival with the highest rate or the lowest cost, or "" if none has the figure.
+
+    >>> race = {OURS: {"rate": [9]}, "a": {"rate": [1], "cpu_us": [1]}, "c": {"failed": "hung"}}
+    >>> race["b"] = {"rate": [2], "cpu_us": [2]}
+    >>> [best_rival(race, metric) for metric in ("rate", "cpu_us", "p99_ms")]
+    ['b', 'a', '']
+    """
+    rivals = {
+        name: found for name in race if name != OURS and (found := figure(race, name, metric))
+    }
+    return (max if metric == "rate" else min)(rivals, key=lambda name: rivals[name], default="")
+
+
+def digits(value: float | Figure | None) -> str:
+    """Three significant digits, or all before the point.
+
+    >>> [digits(value) for value in (12345.6, 99.97, 1.0, 0.04567, 0, None)]
+    ['12,346', '100', '1.00', '0.0457', '0', 'n/a']
+    """
+    if value is None:
+        return "n/a"
+    if isinstance(value, Figure):
+        value = value.value
+    return f"{value:#.3g}" if 0 < abs(value) < 99.95 else f"{value:,.0f}"

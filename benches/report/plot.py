@@ -1,82 +1,58 @@
-"""Plots as SVG."""
+"""A bar chart as SVG: a row for each library, and a panel for each figure."""
 
-import math
+from collections.abc import Iterator
 from xml.sax.saxutils import escape
 
-from report.figures import digits
+from clients.languages import OURS
+from report.figures import TITLES, Figure, Race, digits, figure
 
-WIDTH, HEIGHT, NAMES, BAR, GAP = 720, 380, 230, 18, 8
-
-
-def coloured(name):
-    """The colour of a way: the module stands out."""
-    return "#2f6fb0" if name.startswith(("LOCK.", "redis-lock")) else "#9aa5b1"
+WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 880, 72, 196, 62
+HEADER, ROW, GROUP_GAP = 62, 16, 8
+BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
 
 
-def picture(title, height, parts):
-    head = f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" '
-    style = 'font-family="sans-serif" font-size="13" role="img">'
-    ground = '<rect width="100%" height="100%" fill="#ffffff"/>'
-    heading = f'<text x="10" y="24" font-weight="bold">{escape(title)}</text>'
-    parts = [head + style, f"<title>{escape(title)}</title>", ground, heading, *parts, "</svg>"]
-    return "\n".join(parts) + "\n"
+def text(x: float, y: float, content: str, bold: bool = False, colour: str = INK) -> str:
+    weight = ' font-weight="bold"' if bold else ""
+    return f'<text x="{x:.0f}" y="{y:.0f}" fill="{colour}"{weight}>{escape(content)}</text>'
 
 
-def bars(title, groups):
-    """A bar for each figure of each group, with its interval as a line."""
-    longest = max(figure.high for group in groups.values() for figure in group.values())
-    scale = (WIDTH - NAMES - 70) / longest
-    parts, y = [], 40
-    for group, ways in groups.items():
-        y += BAR + GAP
-        parts.append(f'<text x="10" y="{y - GAP}" font-weight="bold">{escape(group)}</text>')
-        for name, figure in ways.items():
-            low, end, high = (value * scale for value in (figure.low, figure.value, figure.high))
-            middle = y + BAR / 2
-            parts += [
-                f'<text x="10" y="{y + BAR - 4}">{escape(name)}</text>',
-                f'<rect x="{NAMES}" y="{y}" width="{end:.1f}" height="{BAR}" fill="{coloured(name)}"/>',
-                f'<path d="M{NAMES + low:.1f} {middle}H{NAMES + high:.1f}" stroke="#202020" stroke-width="2"/>',
-                f'<text x="{NAMES + high + 6:.1f}" y="{y + BAR - 4}">{digits(figure.value)}</text>',
-            ]
-            y += BAR + GAP
-    return picture(title, y + 10, parts)
+def box(x: float, y: float, width: float, height: float, colour: str) -> str:
+    return f'<rect x="{x:.1f}" y="{y}" width="{width:.1f}" height="{height}" fill="{colour}"/>'
 
 
-def lines(title, ways):
-    """A line for each way through its figures, by number, both on logarithmic scales. The last figure of
-    each is written beside it, with its number if it is not the last of all."""
-    numbers = sorted({number for figures in ways.values() for number in figures})
-    values = [value for figures in ways.values() for value in figures.values()]
-    lowest, highest = math.floor(math.log10(min(values))), math.ceil(math.log10(max(values)))
-    left, right, top, bottom = 85, WIDTH - 250, 50, HEIGHT - 40
+def bar(x: float, y: int, found: Figure, scale: float, is_ours: bool) -> Iterator[str]:
+    yield box(x, y - 10, max(1, found.value * scale), 11, BLUE if is_ours else GREY)
+    yield box(x + found.low * scale, y - 5, (found.high - found.low) * scale, 1, INK)
+    yield text(x + found.high * scale + 5, y, digits(found), is_ours)
 
-    def x(number):
-        return left + (right - left) * math.log(number / numbers[0]) / math.log(numbers[-1] / numbers[0])
 
-    def y(value):
-        return bottom - (bottom - top) * (math.log10(value) - lowest) / (highest - lowest)
-
-    parts = []
-    for power in range(lowest, highest + 1):
-        height = y(10**power)
-        parts += [
-            f'<path d="M{left} {height:.1f}H{right}" stroke="#e3e7eb"/>',
-            f'<text x="{left - 8}" y="{height + 4:.1f}" text-anchor="end">{10**power:,}</text>',
-        ]
-    parts += [
-        f'<text x="{x(number):.1f}" y="{bottom + 22}" text-anchor="middle">{number:,}</text>' for number in numbers
-    ]
-    # From the highest end down, so that names which would meet are put below each other.
-    free = 0
-    for name, figures in sorted(ways.items(), key=lambda way: -way[1][max(way[1])]):
-        points = [(x(number), y(value)) for number, value in sorted(figures.items())]
-        path = "L".join(f"{across:.1f} {up:.1f}" for across, up in points)
-        free = max(points[-1][1] + 4, free + 16)
-        last = max(figures)
-        label = f"{name}{'' if last == numbers[-1] else f', {last:,}'}: {digits(figures[last])}"
-        parts += [
-            f'<path d="M{path}" fill="none" stroke="{coloured(name)}" stroke-width="3"/>',
-            f'<text x="{right + 8}" y="{free:.1f}">{escape(label)}</text>',
-        ]
-    return picture(title, HEIGHT, parts)
+def bars(title: str, races: dict[str, Race], metrics: list[str]) -> str:
+    parts = [text(10, 20, title, bold=True)]
+    width = (WIDTH - PANELS_X) / len(metrics)
+    panels = []
+    for index, metric in enumerate(metrics):
+        x = PANELS_X + index * width
+        rounds = (
+            v for race in races.values() for own in race.values() for v in own.get(metric, ())
+        )
+        panels.append((metric, x, (width - LABEL_WIDTH) / (max(rounds, default=0) or 1)))
+        hint = "more is better" if metric == "rate" else "less is better"
+        parts += [text(x, 42, TITLES[metric]), text(x, 56, hint, colour=FAINT)]
+    y = HEADER
+    for language, race in races.items():
+        parts += [box(10, y, WIDTH - 20, 1, "#e3e7eb"), text(10, y + ROW, language, bold=True)]
+        for library, own in race.items():
+            y += ROW
+            parts.append(text(LIBRARY_X, y, library, library == OURS))
+            if "failed" in own:
+                parts.append(text(PANELS_X, y, f"failed: {own['failed']}", colour=FAINT))
+            for metric, x, scale in panels:
+                if found := figure(race, library, metric):
+                    parts += bar(x, y, found, scale, library == OURS)
+        y += GROUP_GAP
+    head = (
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" '
+        f'viewBox="0 0 {WIDTH} {y}" font-family="sans-serif" font-size="12" role="img">'
+    )
+    ground = box(0, 0, WIDTH, y, "#ffffff")
+    return "\n".join([head, f"<title>{escape(title)}</title>", ground, *parts, "</svg>", ""])

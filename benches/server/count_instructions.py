@@ -13,7 +13,6 @@ tolerance holds for any other. The server is pinned; what it costs
 without the module is counted as well, to tell a change of the module from one of the machine.
 """
 
-import collections
 import concurrent.futures
 import contextlib
 import fcntl
@@ -49,14 +48,6 @@ COUNTED = ("readQueryFromClient", "moduleHandleBlockedClients")
 ALLOCATOR = {"JE_MALLOC_CONF": f"tcache_gc_incr_bytes:{1 << 40}"}
 # On a loaded machine commands would enter the slow log, which costs instructions.
 NO_SLOW_LOG = ("--slowlog-log-slower-than", 10**9)
-
-# The cache that is simulated where what counts is how much of the memory is not in it: as large as one that
-# a processor has for itself. And how many clients there may be.
-CACHE_BYTES, CACHE_WAYS, CACHE_LINE = 2 << 20, 16, 64
-MAX_CLIENTS = 10_100
-
-# The function of the module that the server calls for each of its commands.
-HANDLER = "module_api::command::handle"
 
 # By how many turns the two runs of a load differ.
 TURNS = sized(2000, 40)
@@ -265,13 +256,13 @@ STATES = {
 
 
 @contextlib.contextmanager
-def counted(modules, load, turns, options=(), settings=()):
+def counted(modules, load, turns):
     """Gives the file of what a server executed for its clients in so many turns of a load and around
-    them, while the block runs. `options` are callgrind's, and `settings` the server's."""
-    callgrind = ["valgrind", "--tool=callgrind", "--callgrind-out-file=counts", *options]
+    them, while the block runs."""
+    callgrind = ["valgrind", "--tool=callgrind", "--callgrind-out-file=counts"]
     callgrind += [f"--toggle-collect={function}" for function in COUNTED]
     with temporary(
-        SocketServer, *NO_SLOW_LOG, *settings, flavour=flavour(), modules=modules, wrapper=callgrind, environment=ALLOCATOR
+        SocketServer, *NO_SLOW_LOG, flavour=flavour(), modules=modules, wrapper=callgrind, environment=ALLOCATOR
     ) as server:
         load(server.socket, turns)
         server.shut_down(save=False)
@@ -294,38 +285,15 @@ def instructions(modules, load, turns):
         return totals(counts)["Ir"]
 
 
-def fetches(modules, load, turns):
-    """How many lines of memory it reads or writes that are not in the cache."""
-    options = ("--cache-sim=yes", f"--D1={CACHE_BYTES},{CACHE_WAYS},{CACHE_LINE}")
-    with counted(modules, load, turns, options, ("--maxclients", str(MAX_CLIENTS))) as counts:
-        found = totals(counts)
-        return found["D1mr"] + found["D1mw"]
-
-
-def by_function(module, load):
-    """What a turn of a load executes in some functions and in those that they call: in `call`, which is
-    a command as INFO commandstats measures it, in the handlers of the module, and in the functions of
-    the module API."""
-    with counted([module], LOADS[load], TURNS) as counts:
-        command = ["callgrind_annotate", "--inclusive=yes", "--threshold=100", counts]
-        shown = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    found = collections.Counter()
-    for count, name in re.findall(r"^ *([\d,]+) .*?:([\w:]+)(?: \[|$)", shown, re.MULTILINE):
-        if name in ("call", HANDLER) or name.startswith("VM_"):
-            # A function has a line for each file that it is made of, the largest of which has all.
-            found[name] = max(found[name], round(int(count.replace(",", "")) / TURNS))
-    return dict(found)
-
-
-def of_a_turn(loads, count=instructions, at_once=os.cpu_count()):
+def of_a_turn(loads):
     """What one turn of each load counts, which is given with the modules of its server."""
     if SMOKE:
         # Starting a server under callgrind is most of the cost, so the short runs are left out.
         with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-            return dict(zip(loads, pool.map(lambda load: count(*load, TURNS) // TURNS, loads.values())))
+            return dict(zip(loads, pool.map(lambda load: instructions(*load, TURNS) // TURNS, loads.values())))
     runs = [(*load, turns) for load in loads.values() for turns in (BATCH, BATCH + TURNS)]
-    with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
-        found = list(pool.map(lambda run: count(*run), runs))
+    with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+        found = list(pool.map(lambda run: instructions(*run), runs))
     return {
         name: round((long - short) / TURNS)
         for name, short, long in zip(loads, found[::2], found[1::2])
@@ -335,23 +303,6 @@ def of_a_turn(loads, count=instructions, at_once=os.cpu_count()):
 @functools.cache
 def measure(module):
     return of_a_turn({name: ([module], load) for name, load in LOADS.items()})
-
-
-def fetched(queues):
-    """The lines of memory that a hand-over fetches, by way: each is given with the modules of its server,
-    what makes the queue, and how many wait."""
-
-    def hand_overs(make, waiters):
-        def run(path, turns):
-            queue = make(path, waiters)
-            while turns > 0:
-                turns -= len(queue.turn(turns))
-
-        return run
-
-    loads = {name: (modules, hand_overs(*queue)) for name, (modules, *queue) in queues.items()}
-    # Two of them would have more connections than a process may.
-    return of_a_turn(loads, fetches, at_once=1)
 
 
 def measure_others(module):

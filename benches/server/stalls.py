@@ -16,6 +16,7 @@ import select
 import socket
 import sys
 import time
+from collections.abc import Callable
 
 from replies import is_token
 from scale import sized
@@ -98,6 +99,14 @@ def many_places_end(client):
         return not left
 
     return "PING", are_gone
+
+
+def many_waiters_die(client: Client) -> tuple[str, Callable[[], bool]]:
+    client.call(f"LOCK.ACQUIRE k o {LONG}")
+    # Kept on `client`, so that the connection stays open until the measurement begins.
+    client.doomed = Client(pathlib.Path(client.socket.getpeername()))
+    places(client.doomed, lambda _: "k", "NOTIFY c+grant")
+    return f"CLIENT KILL ID {client.doomed.call('CLIENT ID')}", lambda: figure(client, "waiters") == 0
 
 
 def many_shares_expire(client):
@@ -210,6 +219,7 @@ CASES = {
     "100,000 locks that somebody waits for are deleted at once": many_locks_are_free_at_once,
     "100,000 readers get the lock that they wait for": many_readers_are_granted,
     "100,000 places that nobody asks for any more end": many_places_end,
+    "the connection of 100,000 places of a package closes": many_waiters_die,
     "100,000 shares of one lock expire at once": many_shares_expire,
     "100,000 leases are renewed by the watchdog": many_leases_are_renewed,
     "100,000 watched locks are deleted at once": many_watched_locks_are_lost,

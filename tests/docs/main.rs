@@ -753,28 +753,6 @@ fn code_is_part_of_what_is_run() {
     }
 }
 
-/// Times that the front pages name are medians of the benchmarks, as their page shows them.
-#[test]
-fn figures_were_measured() {
-    let measured = Page::read("docs/benchmarks/README.md").text;
-    for name in ["README.md", "README.zh-CN.md"] {
-        let text = Page::read(name).text;
-        let words: Vec<&str> = text.split([' ', '*']).collect();
-        let figures: Vec<&str> = words
-            .windows(2)
-            .filter(|pair| pair[1] == "µs")
-            .map(|pair| pair[0])
-            .collect();
-        assert!(!figures.is_empty(), "{name}");
-        for figure in figures {
-            let is_median = [format!("| {figure} ("), format!("| {figure}.00 (")]
-                .iter()
-                .any(|cell| measured.contains(cell));
-            assert!(is_median, "{name}: {figure} µs");
-        }
-    }
-}
-
 #[test]
 fn trees_show_what_is_there() {
     for block in blocks_in("tree") {

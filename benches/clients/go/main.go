@@ -1,105 +1,147 @@
-// Locks of Go libraries, as ../python/locks.py has them: main WAY URL.
+// Runs rounds with the Go libraries. ../workers.py describes the input and the output.
 package main
 
 import (
-	"bufio"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"log"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
-	bsm "github.com/bsm/redislock"
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidislock"
+	"golang.org/x/sys/unix"
 
 	"redislock"
 )
 
-const key = "bench"
-
 var ctx = context.Background()
 
-// An acquire returns what releases the lock.
-type acquire func() (release func() error, err error)
+type acquire func(key string) (release func() error, err error)
 
-// ways returns the libraries by name. Where one does not wait by itself, it does as its README has it.
-func ways(client *redis.Client) map[string]acquire {
-	locks := redislock.New(client)
-	mutexes := redsync.New(goredis.NewPool(client))
-	locker := bsm.New(client)
-	return map[string]acquire{
-		"package": func() (func() error, error) {
+var libraries = map[string]func(address string) acquire{
+	"redis-lock": func(address string) acquire {
+		locks := redislock.New(redis.NewClient(&redis.Options{Addr: address}))
+		return func(key string) (func() error, error) {
 			lock, err := locks.Acquire(ctx, key)
 			return func() error { return lock.Release(ctx) }, err
-		},
-		"redsync": func() (func() error, error) {
+		}
+	},
+	"redsync": func(address string) acquire {
+		mutexes := redsync.New(goredis.NewPool(redis.NewClient(&redis.Options{Addr: address})))
+		return func(key string) (func() error, error) {
 			mutex := mutexes.NewMutex(key)
-			return func() error { _, err := mutex.Unlock(); return err }, mutex.Lock()
-		},
-		"redislock": func() (func() error, error) {
-			options := &bsm.Options{RetryStrategy: bsm.LinearBackoff(100 * time.Millisecond)}
-			lock, err := locker.Obtain(ctx, key, 30*time.Second, options)
-			return func() error { return lock.Release(ctx) }, err
-		},
+			err := mutex.Lock()
+			var taken *redsync.ErrTaken
+			for errors.Is(err, redsync.ErrFailed) || errors.As(err, &taken) {
+				err = mutex.Lock()
+			}
+			return func() error { _, err := mutex.Unlock(); return err }, err
+		}
+	},
+	"rueidislock": func(address string) acquire {
+		// Its README recommends these two options for a single, recent server.
+		locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
+			ClientOption:   rueidis.ClientOption{InitAddress: []string{address}},
+			KeyMajority:    1,
+			NoLoopTracking: true,
+		})
+		check(err)
+		return func(key string) (func() error, error) {
+			_, release, err := locker.WithContext(ctx, key)
+			return func() error { release(); return nil }, err
+		}
+	},
+}
+
+type round struct {
+	key                          string
+	clients, hold, end, deadline int64
+
+	mu       sync.Mutex
+	Times    [][]int64 `json:"times"`
+	Failures int       `json:"failures"`
+}
+
+func (r *round) note(client int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Times[client] = append(r.Times[client], now())
+}
+
+func (r *round) contend(lock acquire, client int) error {
+	for {
+		r.note(client)
+		release, err := lock(r.key)
+		if err != nil {
+			return err
+		}
+		r.note(client)
+		time.Sleep(time.Duration(r.hold) * time.Microsecond)
+		r.note(client)
+		if err := release(); err != nil || now() >= r.end {
+			return err
+		}
+	}
+}
+
+func (r *round) run(lock acquire) {
+	r.Times = make([][]int64, r.clients)
+	done := make(chan error, r.clients)
+	for client := range r.Times {
+		r.Times[client] = []int64{}
+		go func() { done <- r.contend(lock, client) }()
+	}
+	timeout := time.After(time.Duration(r.deadline-now()) * time.Microsecond)
+	for range r.clients {
+		select {
+		case err := <-done:
+			if err != nil {
+				log.Print(err)
+				r.Failures++
+			}
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// now reads the clock directly, because package time does not expose its monotonic reading.
+func now() int64 {
+	var reading unix.Timespec
+	check(unix.ClockGettime(unix.CLOCK_MONOTONIC, &reading))
+	return reading.Nano() / 1000
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
 	}
 }
 
 func main() {
-	options, err := redis.ParseURL(os.Args[2])
-	if err != nil {
-		log.Fatal(err)
-	}
-	take := ways(redis.NewClient(options))[os.Args[1]]
-	lines := bufio.NewScanner(os.Stdin)
-	for lines.Scan() {
-		var count, until int64
-		if n, _ := fmt.Sscanf(lines.Text(), "%d %d", &count, &until); n == 2 {
-			contend(take, count, time.UnixMicro(until))
+	opened := map[string]acquire{}
+	for {
+		var name, port string
+		var r round
+		_, err := fmt.Scanln(&name, &port, &r.key, &r.clients, &r.hold, &r.end, &r.deadline)
+		if err == io.EOF {
+			return
 		}
-		start := time.Now()
-		for range count {
-			release, err := take()
-			if err == nil {
-				err = release()
-			}
-			if err != nil {
-				log.Fatal(err)
-			}
+		check(err)
+		if opened[name+port] == nil {
+			opened[name+port] = libraries[name]("127.0.0.1:" + port)
 		}
-		fmt.Println(time.Since(start).Nanoseconds())
+		r.run(opened[name+port])
+		r.mu.Lock()
+		check(json.NewEncoder(os.Stdout).Encode(&r))
+		r.mu.Unlock()
 	}
-}
-
-// contend lets waiters take the lock in turns until a time. It prints who and when, for each moment at which
-// one asks for the lock, gets it, asks again, and so on.
-func contend(take acquire, waiters int64, until time.Time) {
-	var mu sync.Mutex
-	var events strings.Builder
-	note := func(waiter int64) {
-		mu.Lock()
-		defer mu.Unlock()
-		fmt.Fprint(&events, waiter, " ", time.Now().UnixMicro(), " ")
-	}
-	for waiter := range waiters {
-		go func() {
-			for {
-				note(waiter)
-				release, err := take()
-				// Some give up after a while. Whoever needs the lock asks again.
-				for err != nil {
-					release, err = take()
-				}
-				note(waiter)
-				release()
-			}
-		}()
-	}
-	time.Sleep(time.Until(until))
-	mu.Lock()
-	fmt.Println(events.String())
-	os.Exit(0)
 }

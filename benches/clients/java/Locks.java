@@ -1,100 +1,118 @@
-import io.github.redislock.JedisConnector;
 import io.github.redislock.LettuceConnector;
 import io.github.redislock.RedisLocks;
 import io.lettuce.core.RedisClient;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
-import java.io.PrintStream;
-import java.net.URI;
-import java.time.Instant;
-import java.time.temporal.ChronoUnit;
+import java.lang.management.ManagementFactory;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
+import java.util.function.Function;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.integration.redis.util.RedisLockRegistry;
 
-/** Locks of Java libraries, as ../python/locks.py has them: {@code Locks WAY URL}. */
+/** Runs rounds with the Java libraries. ../workers.py describes the input and the output. */
 final class Locks {
-    private static final String KEY = "bench";
-
-    private static Lock open(String way, String url) {
-        return switch (way) {
-            case "lettuce" -> {
+    private static Function<String, Lock> open(String name, int port) {
+        String url = "redis://127.0.0.1:" + port;
+        return switch (name) {
+            case "redis-lock" -> {
                 RedisClient client = RedisClient.create(url);
-                yield new RedisLocks(new LettuceConnector(client.connect(), client::connectPubSub)).get(KEY);
+                yield new RedisLocks(new LettuceConnector(client.connect(), client::connectPubSub))::get;
             }
-            case "jedis" ->
-                new RedisLocks(new JedisConnector(redis.clients.jedis.RedisClient.create(url))).get(KEY);
-            case "spring" -> {
-                URI address = URI.create(url);
-                LettuceConnectionFactory factory =
-                        new LettuceConnectionFactory(address.getHost(), address.getPort());
+            case "Redisson" -> redisson(url)::getLock;
+            case "Redisson fair" -> redisson(url)::getFairLock;
+            case "Spring Integration" -> {
+                var factory = new LettuceConnectionFactory("127.0.0.1", port);
                 factory.start();
-                yield new RedisLockRegistry(factory, "registry").obtain(KEY);
+                yield new RedisLockRegistry(factory, "registry")::obtain;
             }
-            default -> {
-                Config config = new Config();
-                config.useSingleServer().setAddress(url);
-                RedissonClient redisson = Redisson.create(config);
-                yield switch (way) {
-                    case "plain" -> redisson.getLock(KEY);
-                    case "fair" -> redisson.getFairLock(KEY);
-                    case "fenced" -> redisson.getFencedLock(KEY);
-                    case "write" -> redisson.getReadWriteLock(KEY).writeLock();
-                    default -> throw new IllegalArgumentException(way);
-                };
-            }
+            default -> throw new IllegalArgumentException(name);
         };
     }
 
-    public static void main(String[] words) throws Exception {
-        Lock lock = open(words[0], words[1]);
-        BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
-        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
-            String[] numbers = line.split(" ");
-            int count = Integer.parseInt(numbers[0]);
-            if (numbers.length == 2) {
-                contend(lock, count, Long.parseLong(numbers[1]));
-            }
-            long start = System.nanoTime();
-            for (int taken = 0; taken < count; taken++) {
-                lock.lock();
-                lock.unlock();
-            }
-            System.out.println(System.nanoTime() - start);
-        }
-        Runtime.getRuntime().halt(0);
+    private static RedissonClient redisson(String url) {
+        Config config = new Config();
+        config.useSingleServer().setAddress(url);
+        return Redisson.create(config);
     }
 
-    /**
-     * Lets waiters take the lock in turns until a time. Prints who and when, for each moment at which one asks for the
-     * lock, gets it, asks again, and so on.
-     */
-    private static void contend(Lock lock, int waiters, long until) throws InterruptedException {
-        StringBuffer events = new StringBuffer();
-        for (int number = 0; number < waiters; number++) {
-            int waiter = number;
-            Thread thread = new Thread(() -> {
-                while (true) {
-                    events.append(waiter + " " + now() + " ");
-                    lock.lock();
-                    events.append(waiter + " " + now() + " ");
-                    lock.unlock();
-                }
-            });
-            thread.setDaemon(true);
-            thread.start();
+    private static final class Round {
+        private final int clients;
+        private final long hold;
+        private final long end;
+        private final long deadline;
+        private final CountDownLatch running;
+        private final AtomicInteger failures = new AtomicInteger();
+
+        Round(String[] fields) {
+            clients = Integer.parseInt(fields[3]);
+            hold = Long.parseLong(fields[4]);
+            end = Long.parseLong(fields[5]);
+            deadline = Long.parseLong(fields[6]);
+            running = new CountDownLatch(clients);
         }
-        Thread.sleep(Math.max(0, (until - now()) / 1000));
-        PrintStream out = System.out;
-        out.println(events);
-        out.flush();
-        Runtime.getRuntime().halt(0);
+
+        String run(Lock lock) throws InterruptedException {
+            var compiler = ManagementFactory.getCompilationMXBean();
+            long compiled = compiler.getTotalCompilationTime();
+            List<List<Long>> times = new ArrayList<>();
+            for (int client = 0; client < clients; client++) {
+                List<Long> own = Collections.synchronizedList(new ArrayList<>());
+                times.add(own);
+                new Thread(() -> contend(lock, own)).start();
+            }
+            running.await(deadline - now(), TimeUnit.MICROSECONDS);
+            return "{\"times\": %s, \"failures\": %s, \"jit_ms\": %s}"
+                    .formatted(times, failures, compiler.getTotalCompilationTime() - compiled);
+        }
+
+        private void contend(Lock lock, List<Long> own) {
+            try {
+                do {
+                    own.add(now());
+                    lock.lock();
+                    own.add(now());
+                    TimeUnit.MICROSECONDS.sleep(hold);
+                    own.add(now());
+                    lock.unlock();
+                } while (now() < end);
+            } catch (Throwable error) {
+                error.printStackTrace();
+                failures.incrementAndGet();
+            } finally {
+                running.countDown();
+            }
+        }
     }
 
     private static long now() {
-        return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
+        return System.nanoTime() / 1000;
+    }
+
+    public static void main(String[] arguments) {
+        Map<String, Function<String, Lock>> opened = new HashMap<>();
+        // The libraries' threads would keep the process alive after main.
+        try (var lines = new BufferedReader(new InputStreamReader(System.in))) {
+            for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+                String[] fields = line.split("\t");
+                int port = Integer.parseInt(fields[1]);
+                var locks = opened.computeIfAbsent(fields[0] + port, id -> open(fields[0], port));
+                System.out.println(new Round(fields).run(locks.apply(fields[2])));
+            }
+            System.exit(0);
+        } catch (Throwable error) {
+            error.printStackTrace();
+            System.exit(1);
+        }
     }
 }

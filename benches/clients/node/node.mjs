@@ -1,75 +1,77 @@
-// Locks of Node libraries, as ../python/locks.py has them: node.mjs WAY SERVER... The servers are URLs.
+// Runs rounds with the Node.js libraries. ../workers.py describes the input and the output.
 
+import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { acquire } from "redis-lock-client";
-import Redlock4 from "redlock4";
-import Redlock5 from "redlock5";
+import { Mutex } from "redis-semaphore";
+import Redlock, { ExecutionError } from "redlock5";
 
-const KEY = "bench";
-const LEASE_MS = 10_000;
-const [way, ...urls] = process.argv.slice(2);
-const servers = urls.map((url) => new Redis(url));
+// For the locks that have no default lease.
+const LEASE_MS = 30_000;
 
-async function commands(acquire, release) {
-  // The token, or a list that begins with it.
-  const granted = await servers[0].call(acquire, KEY, "node", LEASE_MS);
-  if (!([granted].flat()[0] > 0)) throw new Error(`${granted}`);
-  return async () => {
-    const released = await servers[0].call(release, KEY, "node");
-    if (released !== 1) throw new Error(`${released}`);
-  };
-}
-
-/** Each takes a lock, and gives what releases it. */
-const ways = {
-  module: () => () => commands("LOCK.ACQUIRE", "LOCK.RELEASE"),
-  quorum: () => () => commands("LOCK.QACQUIRE", "LOCK.QRELEASE"),
-  package: () => async () => {
-    const lock = await acquire(servers[0], KEY);
+/** Each takes its connections, and returns a function that acquires a key and returns its release. */
+const libraries = {
+  "redis-lock": (redis) => async (key) => {
+    const lock = await acquire(redis, key);
     return () => lock.release();
   },
-  redlock4() {
-    const redlock = new Redlock4(servers);
-    return async () => {
-      const lock = await redlock.lock(KEY, LEASE_MS);
-      return () => lock.unlock();
+  "redis-semaphore": (redis) => async (key) => {
+    const mutex = new Mutex(redis, key);
+    for (;;) {
+      if (await mutex.tryAcquire()) return () => mutex.release();
+    }
+  },
+  redlock(...nodes) {
+    const redlock = new Redlock(nodes);
+    return async (key) => {
+      for (;;) {
+        try {
+          const lock = await redlock.acquire([key], LEASE_MS);
+          return () => lock.release();
+        } catch (error) {
+          if (!(error instanceof ExecutionError)) throw error;
+        }
+      }
     };
   },
-  redlock5() {
-    const redlock = new Redlock5(servers);
-    return async () => {
-      const lock = await redlock.acquire([KEY], LEASE_MS);
-      return () => lock.release();
-    };
+  "LOCK.QACQUIRE": (coordinator) => async (key) => {
+    const [token] = await coordinator.call("LOCK.QACQUIRE", key, "node", LEASE_MS);
+    assert(token > 0);
+    return async () => assert.equal(await coordinator.call("LOCK.QRELEASE", key, "node"), 1);
   },
 };
-const take = ways[way]();
 
-async function contend(waiters, until) {
-  const events = [];
-  const now = () => Math.round((performance.timeOrigin + performance.now()) * 1000);
-  const waitInTurns = async (waiter) => {
-    for (;;) {
-      events.push(waiter, now());
-      let release;
-      // Some give up after a while. Whoever needs the lock asks again.
-      while (!release) release = await take().catch(() => undefined);
-      events.push(waiter, now());
-      await release().catch(() => undefined);
+const now = () => Number(process.hrtime.bigint() / 1000n);
+
+async function runRound(lock, key, clients, hold, end, deadline) {
+  const times = Array.from({ length: clients }, () => []);
+  let failures = 0;
+  async function contend(own) {
+    try {
+      do {
+        own.push(now());
+        const release = await lock(key);
+        own.push(now());
+        if (hold) await sleep(hold / 1000);
+        own.push(now());
+        await release();
+      } while (now() < end);
+    } catch (error) {
+      console.error(error);
+      failures += 1;
     }
-  };
-  for (let waiter = 0; waiter < waiters; waiter += 1) waitInTurns(waiter);
-  await sleep((until - now()) / 1000);
-  process.stdout.write(`${events.join(" ")}\n`, () => process.exit());
+  }
+  await Promise.race([Promise.all(times.map(contend)), sleep((deadline - now()) / 1000)]);
+  return { times, failures };
 }
 
+const opened = {};
+const connect = (port) => new Redis(Number(port), "127.0.0.1");
 for await (const line of createInterface({ input: process.stdin })) {
-  const [count, until] = line.split(" ").map(Number);
-  if (until) await contend(count, until);
-  const start = process.hrtime.bigint();
-  for (let left = count; left > 0; left -= 1) await (await take())();
-  console.log(String(process.hrtime.bigint() - start));
+  const [name, ports, key, ...numbers] = line.split("\t");
+  opened[name + ports] ??= libraries[name](...ports.split(",").map(connect));
+  console.log(JSON.stringify(await runRound(opened[name + ports], key, ...numbers.map(Number))));
 }
-servers.forEach((server) => server.disconnect());
+process.exit();

@@ -1,152 +1,150 @@
-"""Locks of Python libraries: locks.py WAY ADDRESS. The address is the URL of a server, or the port of
-another store.
-
-For a line with a number it takes and releases as many locks, and prints how many nanoseconds that took.
-For `WAITERS UNTIL` so many threads take one lock in turns until that time, in microseconds. Then it prints
-who and when, for each moment at which one asked for the lock, got it, asked again, and so on, and ends."""
+"""Runs rounds with the Python libraries. ../workers.py describes the input and the output."""
 
 import base64
 import contextlib
+import functools
 import http.client
 import json
-import os
-import pathlib
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from pathlib import Path
+from typing import Any
 
-OWNER, KEY = "python", "bench"
+ROOT = Path(__file__).resolve().parents[3]
+sys.path += [str(ROOT / "clients/python"), str(ROOT / "tools")]
+
+# Makes the lock of a key. Libraries are imported on demand, so that a process starts quickly.
+Locks = Callable[[str], contextlib.AbstractContextManager[object]]
 
 
-def module(address):
-    import redis
+def connect(port: int) -> Any:
+    return import_module("redis").Redis("127.0.0.1", port)
 
-    client = redis.Redis.from_url(address)
+
+def package(port: int) -> Locks:
+    return functools.partial(import_module("redis_lock_client").Lock, connect(port))
+
+
+def redis_py(port: int) -> Locks:
+    locks: Locks = connect(port).lock
+    return locks
+
+
+def python_redis_lock(port: int) -> Locks:
+    return functools.partial(import_module("redis_lock").Lock, connect(port))
+
+
+def block(port: int) -> Locks:
+    """No library: each thread waits with BLOCK on a socket of its own."""
+    client_type = import_module("testkit").Client
+    local = threading.local()
 
     @contextlib.contextmanager
-    def take():
-        assert client.execute_command("LOCK.ACQUIRE", KEY, OWNER, 600000) > 0
+    def lock(key: str) -> Iterator[None]:
+        if not hasattr(local, "client"):
+            local.client = client_type(port)
+        owner = local.client.socket.getsockname()[1]
+        assert local.client.call(f"LOCK.ACQUIRE {key} {owner} 600000 BLOCK 0") > 0
         yield
-        assert client.execute_command("LOCK.RELEASE", KEY, OWNER) == 1
+        assert local.client.call(f"LOCK.RELEASE {key} {owner}") == 1
 
-    return take
-
-
-def package(address):
-    import redis
-
-    sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "clients/python"))
-    from redis_lock_client import Lock
-
-    client = redis.Redis.from_url(address)
-    return lambda: Lock(client, KEY)
+    return lock
 
 
-def redis_py(address):
-    import redis
+def etcd(port: int) -> Locks:
+    """JSON over HTTP, on one connection. All locks share a lease, as those of a session do."""
+    connection = http.client.HTTPConnection("127.0.0.1", port)
 
-    client = redis.Redis.from_url(address)
-    return lambda: client.lock(KEY)
-
-
-def python_redis_lock(address):
-    import redis
-    import redis_lock
-
-    client = redis.Redis.from_url(address)
-    return lambda: redis_lock.Lock(client, KEY)
-
-
-def etcd(port):
-    """By JSON over HTTP, on one connection. The locks are tied to a lease, as a session has one."""
-    connection = http.client.HTTPConnection("127.0.0.1", int(port))
-
-    def ask(path, **fields):
+    def post(path: str, **fields: object) -> Any:
         connection.request("POST", path, json.dumps(fields))
-        answer = connection.getresponse()
-        text = answer.read()
-        assert answer.status == 200, text
+        reply = connection.getresponse()
+        text = reply.read()
+        assert reply.status == 200, text
         return json.loads(text)
 
-    lease = ask("/v3/lease/grant", TTL=600)["ID"]
-    name = base64.b64encode(KEY.encode()).decode()
+    lease = post("/v3/lease/grant", TTL=600)["ID"]
 
     @contextlib.contextmanager
-    def take():
-        key = ask("/v3/lock/lock", name=name, lease=lease)["key"]
+    def lock(key: str) -> Iterator[None]:
+        held = post("/v3/lock/lock", name=base64.b64encode(key.encode()).decode(), lease=lease)
         yield
-        ask("/v3/lock/unlock", key=key)
+        post("/v3/lock/unlock", key=held["key"])
 
-    return take
+    return lock
 
 
-def zookeeper(port):
-    from kazoo.client import KazooClient
-
-    client = KazooClient(f"127.0.0.1:{port}", timeout=60)
+def zookeeper(port: int) -> Locks:
+    client = import_module("kazoo.client").KazooClient(f"127.0.0.1:{port}", timeout=60)
     client.start(60)
-    return lambda: client.Lock(f"/{KEY}", OWNER)
+    return lambda key: client.Lock(f"/{key}")
 
 
-def postgresql(port):
-    import psycopg
-
-    connection = psycopg.connect(f"host=127.0.0.1 port={port} user=bench dbname=postgres", autocommit=True)
+def postgresql(port: int) -> Locks:
+    address = f"host=127.0.0.1 port={port} user=bench dbname=postgres"
+    connection = import_module("psycopg").connect(address, autocommit=True)
 
     @contextlib.contextmanager
-    def take():
+    def lock(_key: str) -> Iterator[None]:
         assert connection.execute("SELECT pg_try_advisory_lock(1)").fetchone() == (True,)
         yield
         assert connection.execute("SELECT pg_advisory_unlock(1)").fetchone() == (True,)
 
-    return take
+    return lock
 
 
-WAYS = {
-    "module": module,
-    "package": package,
+LIBRARIES = {
+    "redis-lock": package,
     "redis-py": redis_py,
     "python-redis-lock": python_redis_lock,
+    "BLOCK": block,
     "etcd": etcd,
     "zookeeper": zookeeper,
     "postgresql": postgresql,
 }
 
 
-def contend(take, waiters, until):
-    events = []
-
-    def note(waiter):
-        events.append(f"{waiter} {time.time_ns() // 1000}")
-
-    def wait_in_turns(waiter):
-        while True:
-            note(waiter)
-            is_granted = False
-            while not is_granted:
-                # Some give up after a while. Whoever needs the lock asks again.
-                with contextlib.suppress(Exception), take():
-                    is_granted = True
-                    note(waiter)
-
-    for waiter in range(waiters):
-        threading.Thread(target=wait_in_turns, args=(waiter,), daemon=True).start()
-    time.sleep(max(0, until / 1e6 - time.time()))
-    print(*events, flush=True)
-    os._exit(0)
+@functools.cache
+def open_library(name: str, port: int) -> Locks:
+    return LIBRARIES[name](port)
 
 
-def main(way, address):
-    take = WAYS[way](address)
+def now() -> int:
+    return time.monotonic_ns() // 1000
+
+
+def run_round(locks: Locks, key: str, clients: int, hold: int, end: int, deadline: int) -> str:
+    times: list[list[int]] = [[] for _ in range(clients)]
+    failures: list[Exception] = []
+
+    def contend(own: list[int]) -> None:
+        try:
+            while not own or now() < end:
+                own.append(now())
+                with locks(key):
+                    own.append(now())
+                    if hold:
+                        time.sleep(hold / 1e6)
+                    own.append(now())
+        except Exception as error:
+            failures.append(error)
+            raise
+
+    threads = [threading.Thread(target=contend, args=(own,), daemon=True) for own in times]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(0, deadline - now()) / 1e6)
+    return json.dumps({"times": times, "failures": len(failures)})
+
+
+def main() -> None:
     for line in sys.stdin:
-        count, *until = map(int, line.split())
-        if until:
-            contend(take, count, *until)
-        start = time.perf_counter_ns()
-        for _ in range(count):
-            with take():
-                pass
-        print(time.perf_counter_ns() - start, flush=True)
+        name, port, key, *numbers = line.rstrip().split("\t")
+        print(run_round(open_library(name, int(port)), key, *map(int, numbers)), flush=True)
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,119 @@
+"""The libraries of each language, and how to build and start the program that runs them."""
+
+import dataclasses
+import functools
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+
+from scale import sized
+from testkit import ROOT
+
+SOURCES = ROOT / "benches/clients"
+HOME = ROOT / "target/libraries"
+PYTHON = HOME / "python/bin/python"
+CLASS_PATH = f"{HOME}/java:{HOME}/java/*:{ROOT}/clients/java/target/classes"
+# The workspace has built many of the same crates in this folder.
+RUST_PROGRAMS = ROOT / "target" / sized("release", "debug")
+QUICK_JIT = "-XX:TieredStopAtLevel=1"
+
+# The name of our package in every language.
+OURS = "redis-lock"
+
+
+def run(*command: object, **variables: str) -> None:
+    subprocess.run(list(map(str, command)), check=True, env={**variables, **os.environ})
+
+
+def build_python() -> None:
+    run("python3", "-m", "venv", "--without-pip", HOME / "python")
+    pip = ("python3", "-m", "pip", "--python", PYTHON, "--quiet", "--disable-pip-version-check")
+    run(*pip, "install", "--require-hashes", "--requirement", SOURCES / "python/requirements.txt")
+
+
+def build_node() -> None:
+    shutil.copytree(SOURCES / "node", HOME / "node", dirs_exist_ok=True)
+    package = ROOT / "clients/node"
+    for folder in (HOME / "node", package):
+        run("npm", "ci", "--silent", "--no-audit", "--ignore-scripts", "--prefix", folder)
+    run("npm", "run", "build", "--silent", "--prefix", package)
+    (HOME / "node/node_modules/redis-lock-client").symlink_to(package)
+
+
+def build_go() -> None:
+    run("go", "build", "-C", SOURCES / "go", "-o", HOME / "go", ".")
+
+
+def build_java() -> None:
+    # Jars of other versions must not stay on the class path.
+    folder = HOME / "java"
+    shutil.rmtree(folder, ignore_errors=True)
+    shutil.copytree(SOURCES / "java", folder)
+    maven = functools.partial(run, "mvn", "--quiet", "--batch-mode", "--file", MAVEN_OPTS=QUICK_JIT)
+    maven(ROOT / "clients/java/pom.xml", "compile")
+    maven(folder / "pom.xml", "dependency:copy-dependencies", f"-DoutputDirectory={folder}")
+    run("javac", f"-J{QUICK_JIT}", "-cp", CLASS_PATH, folder / "Locks.java")
+
+
+def build_rust() -> None:
+    profile = sized(["--release"], ["--config", "profile.dev.debug=false"])
+    paths = ["--manifest-path", SOURCES / "rust/Cargo.toml", "--target-dir", ROOT / "target"]
+    run("cargo", "build", "--quiet", "--locked", *profile, *paths)
+
+
+@functools.cache
+def built(build: Callable[[], None]) -> None:
+    """Runs a build once, or not at all under `run.py --no-build`."""
+    if "REDIS_LOCK_NO_BUILD" not in os.environ:
+        build()
+
+
+@dataclasses.dataclass(frozen=True)
+class Language:
+    rivals: list[str]
+    build: Callable[[], None]
+    command: list[object]
+    # Prints the version of the runtime.
+    version: list[str]
+    # For how long each library runs at full speed before it is measured.
+    warm_up_s: float = 0.2
+    # Options of the runtime when many processes share the machine.
+    crowded: tuple[str, ...] = ()
+
+    @property
+    def libraries(self) -> list[str]:
+        return [OURS, *self.rivals]
+
+
+LANGUAGES = {
+    "Python": Language(
+        ["redis-py", "python-redis-lock"],
+        build_python,
+        [PYTHON, SOURCES / "python/locks.py"],
+        ["python3", "--version"],
+    ),
+    "Node.js": Language(
+        ["redlock", "redis-semaphore"],
+        build_node,
+        ["node", HOME / "node/node.mjs"],
+        ["node", "--version"],
+        warm_up_s=2,
+    ),
+    "Java": Language(
+        ["Redisson", "Redisson fair", "Spring Integration"],
+        build_java,
+        # The JVM logs its warnings to the standard output, which carries the results.
+        ["java", "-Xlog:disable", "-Dslf4j.internal.verbosity=ERROR", "-cp", CLASS_PATH, "Locks"],
+        ["java", "--version"],
+        warm_up_s=6,
+        # The optimising compilers of ten JVMs would keep a small machine busy for minutes.
+        crowded=(QUICK_JIT, "-XX:+UseSerialGC"),
+    ),
+    "Go": Language(
+        ["redsync", "rueidislock"], build_go, [HOME / "go"], ["go", "version", str(HOME / "go")]
+    ),
+    "Rust": Language(
+        ["rslock"], build_rust, [RUST_PROGRAMS / "redis-lock-bench-rust"], ["rustc", "--version"]
+    ),
+}
