@@ -47,11 +47,11 @@ var libraries = map[string]func(address string) acquire{
 		}
 	},
 	"rueidislock": func(address string) acquire {
-		// Its README recommends these two options for a single, recent server.
+		// Its README asks for one key on a single server. NoLoopTracking, which it also suggests,
+		// leaves waiters asleep under contention.
 		locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
-			ClientOption:   rueidis.ClientOption{InitAddress: []string{address}},
-			KeyMajority:    1,
-			NoLoopTracking: true,
+			ClientOption: rueidis.ClientOption{InitAddress: []string{address}},
+			KeyMajority:  1,
 		})
 		check(err)
 		return func(key string) (func() error, error) {

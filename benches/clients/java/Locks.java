@@ -1,6 +1,13 @@
 import io.github.redislock.LettuceConnector;
 import io.github.redislock.RedisLocks;
 import io.lettuce.core.RedisClient;
+
+import org.redisson.Redisson;
+import org.redisson.api.RedissonClient;
+import org.redisson.config.Config;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.integration.redis.util.RedisLockRegistry;
+
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.lang.management.ManagementFactory;
@@ -14,11 +21,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
 import java.util.function.Function;
-import org.redisson.Redisson;
-import org.redisson.api.RedissonClient;
-import org.redisson.config.Config;
-import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
-import org.springframework.integration.redis.util.RedisLockRegistry;
 
 /** Runs rounds with the Java libraries. ../workers.py describes the input and the output. */
 final class Locks {
@@ -27,7 +29,8 @@ final class Locks {
         return switch (name) {
             case "redis-lock" -> {
                 RedisClient client = RedisClient.create(url);
-                yield new RedisLocks(new LettuceConnector(client.connect(), client::connectPubSub))::get;
+                yield new RedisLocks(new LettuceConnector(client.connect(), client::connectPubSub))
+                        ::get;
             }
             case "Redisson" -> redisson(url)::getLock;
             case "Redisson fair" -> redisson(url)::getFairLock;
