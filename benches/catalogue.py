@@ -1,13 +1,15 @@
 """Every benchmark, by the name that run.py takes."""
 
+import os
+import subprocess
+import sys
 from collections.abc import Callable
 
 import cargo
-from clients import cpu_per_lock
 from clients import measure as clients
 from quorum import measure as quorum
 from server import bus, count_instructions, handover, joining, memory, stalls
-from testkit import MODULE
+from testkit import MODULE, ROOT
 
 # The parts of the pages return their figures. These take the first server and a language.
 BY_LANGUAGE: dict[str, Callable[[str, str], object]] = {
@@ -30,7 +32,7 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
     "joining": lambda servers, _: joining.main(servers),
-    "cpu-per-lock": lambda servers, _: cpu_per_lock.main(servers[0]),
+    "cpu-per-lock": lambda servers, _: cpu_per_lock(servers[0]),
     "coordinator": lambda servers, _: cargo.bench(
         "quorum", servers, "waiting", "distance", "clocks", "stalls"
     ),
@@ -40,6 +42,13 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "soak": lambda servers, _: cargo.bench("soak", servers, "operations"),
     "watchdog": lambda servers, _: cargo.bench("soak", servers, "watchdog"),
 }
+
+
+def cpu_per_lock(server: str) -> None:
+    """Runs in its own process, because the conformance runner's module names clash with ours."""
+    path = os.pathsep.join(str(ROOT / name) for name in ("clients/conformance", "tools", "benches"))
+    command = [sys.executable, "-P", "-m", "clients.cpu_per_lock", server]
+    subprocess.run(command, check=True, env={**os.environ, "PYTHONPATH": path})
 
 
 def servers_of(part: str, chosen: list[str]) -> list[str]:

@@ -11,9 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from scale import SMOKE, sized
-from testkit import ROOT, Server, wait_until
-
-sys.path.append(str(ROOT / "clients/conformance"))
+from testkit import Server, wait_until
 from scenarios import steps
 from trial import Trial
 from versions import NEWEST, all_targets
@@ -73,3 +71,7 @@ def main(flavour: str) -> None:
                 too_steep.append(name)
     if too_steep and not SMOKE:
         raise RuntimeError(f"the ratio is above {MAX_RATIO}: {', '.join(too_steep)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
