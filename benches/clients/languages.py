@@ -106,7 +106,7 @@ LANGUAGES = {
         # The JVM logs its warnings to the standard output, which carries the results.
         ["java", "-Xlog:disable", "-Dslf4j.internal.verbosity=ERROR", "-cp", CLASS_PATH, "Locks"],
         ["java", "--version"],
-        warm_up_s=6,
+        warm_up_s=8,
         # The optimising compilers of ten JVMs would keep a small machine busy for minutes.
         crowded=(QUICK_JIT, "-XX:+UseSerialGC"),
     ),

@@ -6,10 +6,10 @@ from typing import Any
 
 from clients import stores
 from clients.languages import LANGUAGES, OURS
-from clients.race import KEYS, Entrant, Workload, race
+from clients.race import CONNECT_S, KEYS, Entrant, Workload, race
 from clients.workers import Child, Order, Pool, after, delayed, now
 from scale import sized
-from testkit import TIMEOUT_S, Server, temporary, wait_until
+from testkit import Server, temporary, wait_until
 
 FREE = Workload(1, 1, delay_us=0, hold_us=0, rounds=5, seconds=0.2, lead_in_s=0.02)
 LOOPBACK = Workload(8, 1, delay_us=0, hold_us=0, rounds=3, seconds=1, lead_in_s=0.1)
@@ -73,17 +73,21 @@ def contention(flavour: str, language: str) -> object:
 
 def idle_seconds(server: Server, victims: list[Child], survivor: Child) -> float:
     """The time from a release to the grant of a waiter, when all before it were just killed."""
-    key, deadline = next(KEYS), after(TIMEOUT_S)
+    key, deadline = next(KEYS), after(2 * CONNECT_S)
 
     def enqueue(worker: Child, clients: int) -> None:
         worker.send(Order(OURS, str(server.port), key, clients, 0, 0, deadline))
 
+    def wait_for_queue(length: int) -> None:
+        command = ("LOCK.QUEUE", key, "COUNT", length)
+        wait_until(f"{length} wait", lambda: len(server.call(*command)) == length, CONNECT_S)
+
     server.call("LOCK.ACQUIRE", key, "holder", 600_000)
     for victim in victims:
         enqueue(victim, KILLED_WAITERS // len(victims))
-    wait_until("the victims wait", lambda: len(server.waited(key)) >= KILLED_WAITERS)
+    wait_for_queue(KILLED_WAITERS)
     enqueue(survivor, 1)
-    wait_until("the survivor waits", lambda: len(server.waited(key)) > KILLED_WAITERS)
+    wait_for_queue(KILLED_WAITERS + 1)
     # A package may still be subscribing when its first request is in the queue.
     time.sleep(sized(0.2, 0))
     for victim in victims:

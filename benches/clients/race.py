@@ -66,12 +66,11 @@ class Entrant:
         processes = len(self.pool.workers)
         connect = dataclasses.replace(load, processes=processes, clients_each=1, hold_us=0)
         self.finish(connect, self.start(connect, KEYS, now(), CONNECT_S))
-        if self.library not in self.pool.warm:
-            # Where clients will wait, the code that waits has to run too.
-            busy = dataclasses.replace(connect, clients_each=min(processes, 3))
-            end = after(self.pool.language.warm_up_s)
-            self.finish(busy, self.start(busy, KEYS, end, GRACE_S))
-            self.pool.warm.add(self.library)
+        # Where clients will wait, the code that waits has to run too, and to subscribe.
+        busy = dataclasses.replace(connect, clients_each=min(processes, 3))
+        end = after(0 if self.library in self.pool.warm else self.pool.language.warm_up_s)
+        self.finish(busy, self.start(busy, KEYS, end, GRACE_S))
+        self.pool.warm.add(self.library)
 
     def round_trip_ms(self, end: int) -> float:
         """The median time of a PING on the clients' route, sampled until `end`."""
