@@ -45,7 +45,7 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
 
 
 def cpu_per_lock(server: str) -> None:
-    """Runs in its own process, because the conformance runner's module names clash with ours."""
+    """Runs in its own process, because the conformance runner's module names can shadow ours."""
     path = os.pathsep.join(str(ROOT / name) for name in ("clients/conformance", "tools", "benches"))
     command = [sys.executable, "-P", "-m", "clients.cpu_per_lock", server]
     subprocess.run(command, check=True, env={**os.environ, "PYTHONPATH": path})

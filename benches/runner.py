@@ -10,7 +10,7 @@ from typing import Any
 
 from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE, servers_of
 from clients import timeline
-from clients.languages import OURS
+from clients.languages import OURS, build_side_by_side
 from report import figures, pages, results
 from scale import SMOKE
 
@@ -34,7 +34,10 @@ class Runner:
 
     def run(self, name: str) -> None:
         if name in BY_LANGUAGE:
-            for language in self.languages:
+            # `contention` already runs every worker.
+            languages = self.languages[:1] if SMOKE and name != "contention" else self.languages
+            build_side_by_side(languages)
+            for language in languages:
                 measure = functools.partial(BY_LANGUAGE[name], self.servers[0], language)
                 self.attempt(f"{name} {language}", self.record, name, language, measure)
         elif name in BY_SERVER:

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from scale import sized
 from testkit import ROOT
@@ -117,3 +118,10 @@ LANGUAGES = {
         ["rslock"], build_rust, [RUST_PROGRAMS / "redis-lock-bench-rust"], ["rustc", "--version"]
     ),
 }
+
+
+def build_side_by_side(languages: list[str]) -> None:
+    """A build that fails is repeated, and reported, by the benchmark that needs it."""
+    with ThreadPoolExecutor() as pool:
+        for name in languages:
+            pool.submit(built, LANGUAGES[name].build)

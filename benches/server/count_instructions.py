@@ -314,7 +314,7 @@ def measure_others(module):
                 for state, (is_loaded, beside) in STATES.items()
             }
         )
-        for name, load in OTHERS.items()
+        for name, load in list(OTHERS.items())[: sized(None, 1)]
     }
 
 
