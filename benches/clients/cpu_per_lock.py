@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Any
 
 from scale import SMOKE, sized
-from testkit import Server, wait_until
 from scenarios import steps
+from testkit import Server, wait_until
 from trial import Trial
 from versions import NEWEST, all_targets
 
