@@ -62,10 +62,17 @@ impl From<RedisError> for Failure {
             | (_, Some("ERR" | "NOAUTH" | "NOPERM" | "WRONGPASS" | "WRONGTYPE" | "DENIED")) => {
                 status::REFUSED
             }
+            (_, Some("NOQUORUM")) if error.to_string().contains("lock.quorum-max-ttl allows") => {
+                status::REFUSED
+            }
             _ => status::UNREACHABLE,
         };
         match (error.code(), error.detail()) {
             (Some("NOAUTH"), _) => Self::new(status, "NOAUTH the server needs a password"),
+            (_, Some(detail)) if lacks_coordinator(detail) => Self::new(
+                status,
+                "--quorum needs a coordinator, and this server has not loaded libredis_quorum.so",
+            ),
             (_, Some(detail)) if detail.contains("unknown command 'LOCK.") => Self::new(
                 status,
                 format!("the redis-lock module is not loaded, or too old: {detail}"),
@@ -75,6 +82,12 @@ impl From<RedisError> for Failure {
             _ => Self::new(status, error),
         }
     }
+}
+
+fn lacks_coordinator(error: &str) -> bool {
+    ["QACQUIRE", "QRENEW", "QRELEASE", "QINFO"]
+        .iter()
+        .any(|name| error.contains(&format!("unknown command 'LOCK.{name}'")))
 }
 
 impl From<io::Error> for Failure {

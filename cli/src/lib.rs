@@ -8,6 +8,7 @@ mod duration;
 mod failover;
 mod failure;
 mod inspect;
+mod key;
 mod list;
 mod output;
 mod release;

@@ -2,15 +2,18 @@
 
 use crate::connect::{Connection, Target, cluster};
 use crate::failure::{Failure, Result, status};
+use crate::key;
 use crate::output::{print, print_json};
-use crate::reply::{bytes, field, list_field, number, number_field, pairs};
+use crate::reply::{bytes, field, info_field, list_field, number, number_field, pairs};
 use crate::text::escape;
 use clap::Args;
 use redis::cmd;
 use serde_json::json;
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
-use std::os::unix::ffi::OsStrExt;
+
+/// The highest `COUNT` that every release of the module accepts.
+const PORTABLE_COUNT: i64 = 1_000;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -22,19 +25,26 @@ pub(crate) struct Options {
     /// The lock is held over a quorum, and the URLs are those of coordinators
     #[arg(long)]
     quorum: bool,
+    /// Release on this server alone, although it is a node of a quorum
+    #[arg(long, conflicts_with = "quorum")]
+    local: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
-    let (key, token) = (options.key.as_bytes(), options.token);
+    let (mut server, key) = key::connect(target, &options.key, options.quorum)?;
+    let token = options.token;
     let owner = if options.quorum {
-        release_over_quorum(&mut target.connect_to_coordinator()?, key, token)?
+        release_over_quorum(&mut server, &key, token)?
     } else {
-        release(&mut target.connect()?, key, token)?
+        if !options.local {
+            ensure_no_quorum(&mut server)?;
+        }
+        release(&mut server, &key, token)?
     };
-    let key = escape(key);
+    let key = escape(&key);
     if options.json {
         print_json(
             &json!({ "key": key, "token": token, "released": owner.is_some(), "owner": owner }),
@@ -46,6 +56,19 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         print([format!("released {key}, which {owner} held")])?;
     }
     Ok(status::OK)
+}
+
+/// A vote looks like any other lock, and removing one frees nothing.
+fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
+    let info = server.send(cmd("INFO").arg("lock"))?;
+    if info_field(&info, "lock_votes").is_some_and(|votes| votes != "0") {
+        return Err(Failure::usage(format!(
+            "{} is a node of a quorum: use --quorum with the URL of a coordinator, \
+             or --local for a lock on this server alone",
+            server.node
+        )));
+    }
+    Ok(())
 }
 
 /// Releases a grant with all its re-entries, and returns its owner.
@@ -75,7 +98,11 @@ fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<Str
 
 /// Returns the owner that has this token, and how often it has acquired the lock.
 fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<(Vec<u8>, i64)>> {
-    let info = cluster::route(server, cmd("LOCK.INFO").arg(key).arg("COUNT").arg(u32::MAX))?;
+    let mut read = |count: i64| cluster::route(server, cmd("LOCK.INFO").arg((key, "COUNT", count)));
+    let mut info = read(PORTABLE_COUNT)?;
+    if number_field(&info, "holders") > Some(PORTABLE_COUNT) {
+        info = read(u32::MAX.into())?;
+    }
     let owners = field(&info, "owners").into_iter().flat_map(pairs);
     Ok(list_field(&info, "grants")
         .iter()

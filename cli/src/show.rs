@@ -1,9 +1,10 @@
 //! `redis-lock show`
 
-use crate::connect::{Target, cluster};
+use crate::connect::{Connection, Target, cluster};
 use crate::failure::{Result, status};
 use crate::inspect::slowlog::SlowLog;
 use crate::inspect::{Lock, table, waiters_of};
+use crate::key;
 use crate::output::{columns, print, print_json};
 use crate::reply::{list_field, number_field, text, text_field};
 use crate::text::escape;
@@ -12,7 +13,6 @@ use redis::{Value, cmd};
 use serde::Serialize;
 use serde_json::json;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -31,12 +31,12 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
+    let (mut server, key) = key::connect(target, &options.key, options.quorum)?;
+    let key = key.as_slice();
     if options.quorum {
-        return show_quorum(target, options);
+        return show_quorum(&mut server, key, options);
     }
-    let key = options.key.as_bytes();
     let arguments = (key, "COUNT", options.count);
-    let mut server = target.connect()?;
     let info = cluster::route(&mut server, cmd("LOCK.INFO").arg(arguments))?;
     let queue = cluster::route(&mut server, cmd("LOCK.QUEUE").arg(arguments))?;
     let lock = Lock::new(&server.node, key, &info, waiters_of(&queue), Vec::new());
@@ -94,11 +94,8 @@ impl Vote {
     }
 }
 
-fn show_quorum(target: &Target, options: &Options) -> Result<u8> {
-    let key = options.key.as_bytes();
-    let info = target
-        .connect_to_coordinator()?
-        .call(cmd("LOCK.QINFO").arg(key))?;
+fn show_quorum(server: &mut Connection, key: &[u8], options: &Options) -> Result<u8> {
+    let info = server.call(cmd("LOCK.QINFO").arg(key))?;
     let key = escape(key);
     let state = text_field(&info, "state").unwrap_or_default();
     let majority = Vote::new(&info);

@@ -22,6 +22,36 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
     text
 }
 
+/// The inverse of [`escape`]. Returns `None` for text that it cannot have written.
+pub(crate) fn unescape(text: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut rest = text;
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        bytes.extend(plain.bytes());
+        let (kind, digits);
+        (kind, rest) = escaped.split_at_checked(1)?;
+        match kind {
+            "\\" => bytes.push(b'\\'),
+            "0" => bytes.push(0),
+            "n" => bytes.push(b'\n'),
+            "r" => bytes.push(b'\r'),
+            "t" => bytes.push(b'\t'),
+            "x" => {
+                (digits, rest) = rest.split_at_checked(2)?;
+                bytes.push(u8::from_str_radix(digits, 16).ok()?);
+            }
+            "u" => {
+                (digits, rest) = rest.strip_prefix('{')?.split_once('}')?;
+                let char = char::from_u32(u32::from_str_radix(digits, 16).ok()?)?;
+                bytes.extend(char.to_string().bytes());
+            }
+            _ => return None,
+        }
+    }
+    bytes.extend(rest.bytes());
+    (escape(&bytes) == text).then_some(bytes)
+}
+
 /// Like [`escape`], for a message whose parts may be escaped already.
 pub(crate) fn printable(message: &str) -> String {
     let parts: Vec<String> = message
@@ -61,6 +91,10 @@ mod tests {
             (b"a\\x1b", "a\\\\x1b"),
         ] {
             assert_eq!(escape(bytes), expected);
+            assert_eq!(unescape(expected).as_deref(), Some(bytes));
+        }
+        for text in [r"App\Job", r"a\", r"\x41", r"\u{d800}", r"\x订"] {
+            assert_eq!(unescape(text), None, "{text}");
         }
     }
 

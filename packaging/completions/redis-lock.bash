@@ -136,7 +136,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__failover)
-            opts="-u -h --to --timeout --url --user --sentinel --sentinel-user --cacert --cert --key --help"
+            opts="-u -h --to --timeout --accept-quiet-time --url --user --sentinel --sentinel-user --cacert --cert --key --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -240,7 +240,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__release)
-            opts="-u -h --token --quorum --json --url --user --sentinel --sentinel-user --cacert --cert --key --help"
+            opts="-u -h --token --quorum --local --json --url --user --sentinel --sentinel-user --cacert --cert --key --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -90,6 +90,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l cacert
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l quorum -d 'The lock is held over a quorum, and the URLs are those of coordinators'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l local -d 'Release on this server alone, although it is a node of a quorum'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l json -d 'Print JSON'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s h -l help -d 'Print help'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
@@ -125,4 +126,5 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l senti
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l key -d 'The private key of the client certificate' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if a server is too old for proofs, so that the new primary stays quiet'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s h -l help -d 'Print help'

@@ -148,9 +148,7 @@ fn complete(
     }
     let password = env::var(password_variable).unwrap_or_default();
     // Without any password, redis-rs would skip AUTH and act as the default user.
-    if login.password().is_none()
-        && (!password.is_empty() || user.is_some_and(|user| !user.is_empty()))
-    {
+    if login.password().is_none() && (!password.is_empty() || login.username().is_some()) {
         login = login.set_password(password);
     }
     // CLIENT SETINFO would fill the ACL log for users with few rights.

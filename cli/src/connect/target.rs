@@ -47,7 +47,8 @@ impl Target {
             ))),
             // Two callers that chose different servers would both get the lock.
             Mode::Standalone if self.seeds.len() > 1 => Err(Failure::usage(
-                "several URLs need a cluster, --sentinel or --quorum",
+                "several URLs name independent servers: give one at a time \
+                 (only run, show and release can use them as a quorum)",
             )),
             _ => Ok(server),
         }

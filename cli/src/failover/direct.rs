@@ -9,13 +9,17 @@ use crate::reply::number_field;
 /// Every Sentinel subscribes to this on the servers that it monitors.
 const SENTINEL_CHANNEL: &str = "__sentinel__:hello";
 
-pub(super) fn promote(shard: &mut Shard, wanted: Option<&Address>) -> Result<Address> {
+pub(super) fn ensure_no_sentinels(shard: &mut Shard) -> Result<()> {
     let subscribers = shard.old.send(("PUBSUB", "NUMSUB", SENTINEL_CHANNEL))?;
     if number_field(&subscribers, SENTINEL_CHANNEL) > Some(0) {
         return Err(Failure::usage(
             "Sentinels monitor this primary, and would undo the failover: use --sentinel",
         ));
     }
+    Ok(())
+}
+
+pub(super) fn promote(shard: &mut Shard, wanted: Option<&Address>) -> Result<Address> {
     let address = shard.choose(wanted)?;
     let mut new = shard.server_at(&address);
     let old = &mut shard.old;

@@ -24,6 +24,9 @@ pub(crate) struct Options {
     /// How long each step may take
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::seconds_by_default)]
     timeout: Duration,
+    /// Go ahead even if a server is too old for proofs, so that the new primary stays quiet
+    #[arg(long)]
+    accept_quiet_time: bool,
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
@@ -38,6 +41,12 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let mut sentinel = service
         .map(|service| Sentinel::connect(target, service))
         .transpose()?;
+    if sentinel.is_none() && !is_cluster {
+        direct::ensure_no_sentinels(&mut shard)?;
+    }
+    if !options.accept_quiet_time {
+        proof::ensure_supported(&mut shard, options.to.as_ref(), sentinel.is_some())?;
+    }
     let address = match &mut sentinel {
         Some(sentinel) => sentinel::promote(&mut shard, sentinel)?,
         None if is_cluster => direct::promote_in_cluster(&mut shard, options.to.as_ref())?,

@@ -1,12 +1,44 @@
 //! Carries the old primary's proof to the new one.
 
 use super::server::{Server, wait_for};
-use super::shard::{Shard, announce};
+use super::shard::{Replica, Shard, announce};
 use crate::connect::Address;
 use crate::failure::{Failure, Result, status};
-use crate::reply::{bytes, error};
+use crate::reply::{bytes, error, text_field};
 use crate::text::duration;
 use redis::{ToRedisArgs, Value};
+
+const MAX_TTL: &str = "lock.max-ttl";
+
+/// Fails if a replica that may be promoted would have a quiet time that no proof can end.
+pub(super) fn ensure_supported(
+    shard: &mut Shard,
+    wanted: Option<&Address>,
+    sentinel_chooses: bool,
+) -> Result<()> {
+    let chosen = shard.choose(wanted)?;
+    let primary_knows = shard.old.info()?.knows_proofs();
+    let may_be_promoted = |replica: &&mut Replica| {
+        replica.address == chosen || sentinel_chooses && replica.is_candidate()
+    };
+    for replica in shard.replicas.iter_mut().filter(may_be_promoted) {
+        replica.check()?;
+        let outdated = match (primary_knows, replica.info.knows_proofs()) {
+            (true, true) => continue,
+            (true, false) => replica.address.to_string(),
+            (false, _) => shard.old.node.to_string(),
+        };
+        let settings = replica.server.send(("CONFIG", "GET", MAX_TTL))?;
+        if text_field(&settings, MAX_TTL).as_deref() != Some("0") {
+            return Err(Failure::failed(format!(
+                "{outdated} is too old for proofs, so the new primary would grant no locks during \
+                 its quiet time. Nothing was changed: follow \"Step 2 with redis-cli\" in the \
+                 runbooks, or use --accept-quiet-time"
+            )));
+        }
+    }
+    Ok(())
+}
 
 /// Fails with the status `BUSY` if the new primary stays quiet.
 pub(super) fn carry(shard: &mut Shard, address: &Address) -> Result<()> {

@@ -79,6 +79,11 @@ impl Info {
         info_lines(&self.0).any(|(name, _)| name.starts_with("lock_"))
     }
 
+    /// This field came with the proofs.
+    pub(super) fn knows_proofs(&self) -> bool {
+        !self.field("lock_quiet_reason").is_empty()
+    }
+
     pub(super) fn offset(&self) -> u64 {
         self.field("master_repl_offset").parse().unwrap_or_default()
     }

@@ -99,6 +99,8 @@ impl Scanner {
             let problem = format!("{}: {command} failed: {refusal}", self.node);
             match command {
                 "SCAN" | "LOCK.INFO" => snapshot.add_gap(problem),
+                // Without keys, no LOCK.INFO is sent that would show the module to be missing.
+                "LOCK.WATCHED" if refusal.contains("unknown command") => snapshot.add_gap(problem),
                 _ => snapshot.problems.push(problem),
             }
         }

@@ -1,10 +1,11 @@
 //! Connects the client package to the servers that the user named.
 
-use crate::connect::{Mode, Node, TIMEOUT, Target, cluster};
-use crate::failure::Result;
+use super::options::Options;
+use crate::connect::{Connection, Mode, Node, TIMEOUT, Target, cluster};
+use crate::failure::{Failure, Result, status};
 use redis::aio::{MultiplexedConnection, PubSub};
 use redis::cluster::ClusterClient;
-use redis::{AsyncConnectionConfig, Client, RedisResult, cmd};
+use redis::{AsyncConnectionConfig, Client, RedisResult, Value, cmd};
 use redis_lock_client::{Locks, Source};
 use std::io;
 use tokio::task::spawn_blocking;
@@ -19,6 +20,7 @@ pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
         return Ok(Locks::quorum(coordinators?));
     }
     let server = target.connect()?;
+    ensure_primary(&server)?;
     let client = server.node.client()?;
     if server.mode == Mode::Cluster {
         let mut cluster = ClusterClient::builder([server.node.0]).connection_timeout(TIMEOUT);
@@ -43,15 +45,45 @@ pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
     })
 }
 
+/// Only the replicas of a cluster redirect to their primary.
+pub(super) fn ensure_primary(server: &Connection) -> Result<()> {
+    if server.is_replica && server.mode != Mode::Cluster {
+        let message = format!("{} is a replica: give the URL of its primary", server.node);
+        return Err(Failure::new(status::UNREACHABLE, message));
+    }
+    Ok(())
+}
+
+pub(super) enum Probe {
+    Busy,
+    /// The probe has held the lock for a millisecond.
+    Granted,
+}
+
 /// Fails if the server refuses to grant at all. The package's last request gives up its place, and
 /// gets nil also from a server that is quiet; a plain request gets the reason.
-pub(super) fn ensure_granting(target: &Target, key: &str) -> Result<()> {
-    // If the lock has just been released, this holds it for a millisecond.
-    cluster::route(
-        &mut target.connect()?,
-        cmd("LOCK.ACQUIRE").arg((key, "redis-lock:probe", 1)),
-    )
-    .map(drop)
+pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
+    let mut request = cmd("LOCK.ACQUIRE");
+    request
+        .arg((&options.key, "*", 1))
+        .arg(options.shared.then_some("SHARED"))
+        .arg(options.limit.map(|limit| ("LIMIT", limit)));
+    let send = move |target: &Target| cluster::route(&mut target.connect()?, &request);
+    Ok(match in_thread(target, send).await? {
+        Value::Nil => Probe::Busy,
+        _ => Probe::Granted,
+    })
+}
+
+/// Keeps blocking requests from delaying signals and renewals.
+pub(super) async fn in_thread<T: Send + 'static>(
+    target: &Target,
+    work: impl FnOnce(&Target) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let target = target.clone();
+    spawn_blocking(move || work(&target))
+        .await
+        .map_err(io::Error::from)?
 }
 
 /// Asks the Sentinels again for each new connection, in the same way as for the first.
@@ -59,11 +91,8 @@ struct Sentinels(Target);
 
 impl Sentinels {
     async fn primary(&self) -> RedisResult<Client> {
-        let target = self.0.clone();
-        let found = spawn_blocking(move || target.connect())
+        in_thread(&self.0, Target::connect)
             .await
-            .map_err(io::Error::from)?;
-        found
             .map_err(|failure| io::Error::other(failure.to_string()))?
             .node
             .client()

@@ -1,5 +1,6 @@
 //! `redis-lock run`: acquires a lock, runs a job under it, and releases it.
 
+mod acquire;
 mod client;
 pub(crate) mod guard;
 mod job;
@@ -15,17 +16,14 @@ use crate::connect::{TIMEOUT, Target};
 use crate::failure::{Failure, Result, report, status};
 use job::Job;
 use nix::sys::signal::Signal;
-use redis_lock_client::{Error, Lock, LockGuard, Locks};
+use redis_lock_client::{Error, LockGuard, Locks};
 use signals::Signals;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use supervisor::Supervisor;
 use timing::Timing;
 use tokio::runtime;
-use tokio::time::{sleep, timeout_at};
-
-const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
-const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
+use tokio::time::timeout_at;
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let timing = options.timing()?;
@@ -34,7 +32,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         .build()?;
     let outcome = runtime.block_on(async {
         let start = Instant::now();
-        let locks = connect(target, options).await?;
+        let locks = acquire::connect(target, options).await?;
         let outcome = run_locked(target, &locks, options, timing, start).await;
         // Gives up the place in the queue, or the lock, after an early return.
         locks.close().await;
@@ -43,19 +41,6 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     // A name lookup that hangs must not delay the exit.
     runtime.shutdown_background();
     outcome.map_err(|failure| failure.context(&options.key))
-}
-
-/// Retries only within `--wait`. Without a limit, a wrong address would hang for ever.
-async fn connect(target: &Target, options: &Options) -> Result<Locks> {
-    let deadline = Instant::now() + options.wait().unwrap_or_default();
-    loop {
-        match client::connect(target, options.quorum).await {
-            Err(failure) if failure.status == status::UNREACHABLE && Instant::now() < deadline => {
-                sleep(RECONNECT_INTERVAL).await;
-            }
-            outcome => return outcome,
-        }
-    }
 }
 
 async fn run_locked(
@@ -71,12 +56,14 @@ async fn run_locked(
     let outcome = tokio::select! {
         biased;
         signal = signals.next() => return Ok(signals::exit_status(signal as i32)),
-        outcome = acquire(locks, options.lock(start.elapsed()), timing) => outcome,
+        outcome = acquire::acquire(target, locks, options, timing, start) => outcome?,
     };
-    let (lock, lease_end) = match outcome {
-        Ok(grant) => grant,
-        Err(Error::Busy) => return busy(target, options),
-        Err(error) => return Err(failure(error, options)),
+    let Some((lock, lease_end)) = outcome else {
+        // Silent by default, since cron mails all output.
+        if options.verbose {
+            report(format!("{}: the lock is busy", options.key));
+        }
+        return Ok(options.conflict_exit_code);
     };
     if options.verbose {
         let (key, token) = (&options.key, lock.token());
@@ -93,47 +80,6 @@ async fn run_locked(
         .await?;
     release(lock, options, timing).await?;
     Ok(status)
-}
-
-/// Returns the lock and the end of its lease, once that leaves time to stop a job. A grant from the
-/// queue is shorter than the ttl until the package has claimed it.
-async fn acquire(
-    locks: &Locks,
-    lock: Lock,
-    timing: Timing,
-) -> std::result::Result<(LockGuard, Instant), Error> {
-    let lock = lock.acquire(locks).await?;
-    loop {
-        let end = lock.expires_at().ok_or(Error::Lost)?;
-        if Instant::now() + timing.margin * 2 < timing.term_at(end) {
-            return Ok((lock, end));
-        }
-        sleep(CLAIM_POLL_INTERVAL).await;
-    }
-}
-
-/// "Busy" tells cron that another machine runs the job, so an outage must not pass for it.
-fn busy(target: &Target, options: &Options) -> Result<u8> {
-    if !options.quorum {
-        client::ensure_granting(target, &options.key)?;
-    }
-    // Silent by default, since cron mails all output.
-    if options.verbose {
-        report(format!("{}: the lock is busy", options.key));
-    }
-    Ok(options.conflict_exit_code)
-}
-
-fn failure(error: Error, options: &Options) -> Failure {
-    match error {
-        Error::QueueFull(_) => Failure::new(options.conflict_exit_code, error),
-        Error::Lost => Failure::new(
-            status::UNREACHABLE,
-            "the grant expired before the job could start",
-        ),
-        Error::Redis(error) => error.into(),
-        _ => Failure::new(status::REFUSED, error),
-    }
 }
 
 fn command(options: &Options, lock: &LockGuard) -> Result<Command> {

@@ -26,14 +26,14 @@ pub(crate) struct Options {
     wait: Option<Duration>,
     /// Share the lock with other jobs that share it
     #[arg(short, long, group = "mode")]
-    shared: bool,
+    pub(super) shared: bool,
     /// Hold the lock alone, which is the default
     #[arg(short = 'x', short_alias = 'e', long, group = "mode")]
     exclusive: bool,
     /// Share the lock among this many jobs at most
     #[arg(long, value_name = "N", group = "mode", conflicts_with = "quorum",
           value_parser = clap::value_parser!(u32).range(1..))]
-    limit: Option<u32>,
+    pub(super) limit: Option<u32>,
     /// The exit status if the lock is busy
     #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::BUSY)]
     pub(super) conflict_exit_code: u8,

@@ -184,6 +184,31 @@ on_servers! {
         assert_eq!(server.dbsize(), 0);
     }
 
+    fn mistakes_with_a_quorum_are_named(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let node = &quorum[0];
+        let token = node.call("LOCK.QACQUIRE a alice 600000").items()[0].as_int();
+        redis_lock(node, &format!("release a --token {token}")).fails(64, "--quorum");
+        assert_eq!(node.call("EXISTS a"), 1);
+        let token = node.call("LOCK.ACQUIRE b alice 600000").as_int();
+        redis_lock(node, &format!("release b --local --token {token}")).succeeds();
+        redis_lock(node, "run --quorum --ttl 1h c -- true").fails(77, "lock.quorum-max-ttl");
+
+        let plain = Server::build(flavour).without_coordinator().start();
+        for arguments in ["run --quorum a -- true", "show --quorum a", "release --quorum a --token 1"] {
+            redis_lock(&plain, arguments).fails(77, "libredis_quorum.so");
+        }
+        redis_lock_at(&urls([node.port(), plain.port()]), "doctor").fails(64, "one at a time");
+    }
+
+    fn a_user_without_a_password_is_not_the_default_user(flavour) {
+        let server = Server::start(flavour);
+        let url = format!("redis://nobody@{}", address(&server));
+        redis_lock_at(&url, "run job -- true").fails(77, "authentication");
+        server.call("ACL SETUSER nobody on nopass ~* +@all");
+        redis_lock_at(&url, "run job -- true").succeeds();
+    }
+
     fn over_a_quorum(flavour) needs(own_config) {
         let mut quorum = Quorum::start_all((0..3).map(|_| Server::build(flavour)));
         quorum.iter().for_each(add_users);
@@ -194,12 +219,12 @@ on_servers! {
             command
         };
         quorum.kill_last();
-        let mut holder = Wrapper::holding(&mut connect("run --quorum job:1 --"));
+        let mut holder = Wrapper::holding(&mut connect("run --quorum --ttl 10m job:1 --"));
         connect("run --quorum -w 1 job:1 -- true").exits(75);
         let token = &connect("show --quorum job:1 --json").json(0)["majority"]["token"];
         connect("release --quorum job:1 --token 1").exits(1);
         connect(&format!("release --quorum job:1 --token {token}")).succeeds();
-        connect("run --quorum --at-least 50s job:1 -- true").succeeds();
+        connect("run --quorum --at-least 10m job:1 -- true").succeeds();
         assert_eq!(holder.finish(), Some(76));
         assert!(has_line(&connect("show --quorum job:1").succeeds(), &["state", "held"]));
         quorum.kill_last();

@@ -65,6 +65,16 @@ on_servers! {
         assert_eq!(primary.call("SET a 1"), "OK");
     }
 
+    /// Like an earlier release, a server without the module has no proof to give.
+    fn a_foreseeable_quiet_time_has_to_be_accepted(flavour) needs(replicaof, own_config) {
+        let old = Server::build(flavour).without_module().without_follower().start();
+        let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();
+        wait_until("an online replica", || old.info("replication")["slave0"].contains("online"));
+        redis_lock(&old, "failover").fails(1, &format!("{} is too old for proofs", address(&old)));
+        assert_eq!(new.info("replication")["role"], "slave");
+        redis_lock(&old, "failover --timeout 30s --accept-quiet-time").fails(75, "stays quiet");
+    }
+
     fn a_failover_that_hangs_does_not_leave_writes_paused(flavour) needs(replicaof, own_config) {
         let [old, new, _other] = protected(flavour);
         old.call("CONFIG SET masteruser maintainer masterauth wrong");

@@ -48,11 +48,31 @@ on_servers! {
         assert_eq!(release("a", token).json(1)["released"], false);
         assert_eq!(server.dbsize(), 1);
 
-        // LOCK.INFO shows only the first 100 by default.
-        let shares = (100..250).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
+        // Earlier releases reject a COUNT above 1000, so that is only for locks that need it.
+        let shares = (1_000..2_001).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
         let tokens = server.raw().pipeline(shares);
-        assert_eq!(release("b", tokens[149].as_int()).json(0)["owner"], "r249");
-        assert_eq!(*server.call("LOCK.INFO b").field("holders"), 149);
+        assert_eq!(release("b", tokens[1_000].as_int()).json(0)["owner"], "r2000");
+        server.call("CONFIG SET slowlog-log-slower-than 0");
+        server.call("SLOWLOG RESET");
+        assert_eq!(release("b", tokens[999].as_int()).json(0)["owner"], "r1999");
+        let log = server.call("SLOWLOG GET 128");
+        let requests = log.items().iter().map(|entry| entry.items()[3].to_words());
+        let counts: Vec<i64> = requests.filter(|words| words.text(0) == "LOCK.INFO").map(|words| words.int(3)).collect();
+        assert_eq!(counts, [1_000; 2]);
+        assert_eq!(*server.call("LOCK.INFO b").field("holders"), 999);
+    }
+
+    fn a_key_works_as_it_is_and_as_list_prints_it(flavour) {
+        let server = Server::start(flavour);
+        for key in [&br"App\Job"[..], br"App\tasks", br"a\\b", b"z\xff\t", EVIL] {
+            let token = server.call(("LOCK.ACQUIRE", key, "alice", 600_000)).as_int();
+            let list = redis_lock(&server, "list --json").json(0);
+            let printed = list["locks"][0]["key"].as_str().unwrap();
+            for argument in [OsStr::new(printed), OsStr::from_bytes(key)] {
+                assert_eq!(redis_lock(&server, "show --json").arg(argument).json(0)["holders"][0]["token"], token);
+            }
+            redis_lock(&server, &format!("release --token {token}")).arg(printed).succeeds();
+        }
     }
 
     fn doctor_fails_when_it_finds_something(flavour) {

@@ -12,6 +12,7 @@ mod connecting;
 mod failover;
 mod inspecting;
 mod manual;
+mod outages;
 #[cfg(target_os = "linux")]
 mod overlap;
 mod page;

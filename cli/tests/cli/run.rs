@@ -1,8 +1,7 @@
 //! `redis-lock run`: its options, what the job gets, and the exit status.
 
 use crate::support::{
-    Expect, Terminal, Wrapper, add_documented_user, login, redis_lock, redis_lock_at, urls,
-    wait_for_waiters,
+    Expect, Terminal, Wrapper, redis_lock, redis_lock_at, urls, wait_for_waiters,
 };
 use nix::sys::signal::Signal::{SIGHUP, SIGUSR1};
 use std::ffi::OsStr;
@@ -57,14 +56,6 @@ on_servers! {
         redis_lock(&server, "run list -- true").fails(77, "WRONGTYPE");
         let bare = Server::build(flavour).without_module().start();
         redis_lock(&bare, "run job -- true").fails(77, "module is not loaded");
-        // With -E 0, an outage that passed for "busy" would skip the job everywhere, unnoticed.
-        let quiet = Server::build(flavour).config("lock.max-ttl", "600000").start();
-        add_documented_user(&quiet, "jobs");
-        redis_lock(&quiet, "run -n -E 0 job:1 -- true").envs(login("jobs")).fails(69, "QUIET");
-        for (settings, cause) in [("min-replicas-to-write 1", "NOREPLICAS"), ("min-replicas-to-write 0 maxmemory 1", "OOM")] {
-            server.call(format!("CONFIG SET {settings}"));
-            redis_lock(&server, "run -n -E 0 job -- true").fails(69, cause);
-        }
         let mut command = redis_lock(&server, "run job -- true");
         let _paused = server.pause();
         command.fails(69, "no reply in time");

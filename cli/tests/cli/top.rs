@@ -274,10 +274,13 @@ on_every_server! {
         // Not every server writes it alike.
         assert!(has_line(&text.to_lowercase(), &["noperm", "lock.watched"]), "{text}");
 
+        let gone = Server::start(flavour);
+        let gone_url = url(&gone);
+        let _stopped = gone.shutdown();
         for (password, arguments, problem) in [
             ("wrong", vec![url(&server)], "Password authentication failed"),
             ("", vec![format!("redis://:secret@127.0.0.1:{port}")], "REDISCLI_AUTH"),
-            ("", vec!["redis://127.0.0.1:1".to_owned()], "refused"),
+            ("", vec![gone_url], "refused"),
             ("secret", vec![url(&server), "--limit".to_owned(), "0".to_owned()], "--limit"),
         ] {
             let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -294,6 +297,7 @@ on_every_server! {
         let server = Server::build(flavour).without_module().start();
         let text = printed(&server, &["--once"]);
         assert!(has_line(&text, &["unknown command", "LOCK.CONTENDED"]), "{text}");
+        assert!(text.contains("held ?"), "{text}");
     }
 }
 

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::Error;
 use crate::lease::Lease;
 use crate::protocol::{
-    Backoff, GRACE, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire, is_transient,
-    no_reply, random_id, slow_link,
+    Backoff, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire, is_transient, no_reply,
+    random_id, slow_link,
 };
 use crate::session::Session;
 use crate::subscriber::{Listener, Subscriber, Waiter};
@@ -92,7 +92,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Returns within the wait and the grace.
-    pub(crate) async fn run(mut self, wait: Duration) -> Result<Lease, Error> {
+    pub(crate) async fn run(mut self, wait: Duration, grace: Duration) -> Result<Lease, Error> {
         if !wait.is_zero()
             && let Ok(outcome) = timeout(wait, self.repeat()).await
         {
@@ -100,7 +100,7 @@ impl<'a> Acquisition<'a> {
         }
         self.phase = Phase::Leaving;
         self.backoff = Backoff::default();
-        if let Ok(outcome) = timeout(GRACE, self.repeat()).await {
+        if let Ok(outcome) = timeout(grace, self.repeat()).await {
             return outcome;
         }
         if let Some(grant) = self

@@ -6,7 +6,7 @@ use crate::acquisition::Acquisition;
 use crate::error::Error;
 use crate::guard::LockGuard;
 use crate::locks::Locks;
-use crate::protocol::{Holder, Mode, random_id, round_down};
+use crate::protocol::{GRACE, Holder, Mode, random_id, round_down};
 use crate::quorum::QuorumAcquisition;
 use crate::session::Backend;
 use crate::term::Policy;
@@ -24,6 +24,7 @@ pub struct Lock {
     owner: Option<String>,
     policy: Policy,
     wait: Option<Duration>,
+    failover_timeout: Duration,
     keep: Duration,
     mode: Mode,
 }
@@ -41,6 +42,7 @@ impl Lock {
                 min_hold: Duration::ZERO,
             },
             wait: None,
+            failover_timeout: GRACE,
             keep: Duration::from_secs(10),
             mode: Mode::Exclusive,
         }
@@ -79,6 +81,14 @@ impl Lock {
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
+        self
+    }
+
+    /// Sets for how long after the wait the last request is repeated while it fails, as during a
+    /// failover. The default and minimum is one second, which a quorum always uses.
+    #[must_use]
+    pub fn failover_timeout(mut self, timeout: Duration) -> Self {
+        self.failover_timeout = timeout.max(GRACE);
         self
     }
 
@@ -190,7 +200,7 @@ impl Lock {
             match &session.backend {
                 Backend::Server(transport, subscriber) => {
                     Acquisition::new(session, transport, subscriber, holder, self.mode, self.keep)
-                        .run(wait)
+                        .run(wait, self.failover_timeout)
                         .await
                 }
                 Backend::Quorum(coordinators, lines) => {

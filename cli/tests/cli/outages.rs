@@ -1,0 +1,69 @@
+//! `redis-lock run` on a server that cannot grant, for a moment or for good.
+
+use crate::support::{
+    Expect, Wrapper, add_documented_user, login, redis_lock, redis_lock_at, urls, wait_for_waiters,
+};
+use std::thread;
+use testkit::{Proxy, Server, on_servers, wait_until};
+
+on_servers! {
+    [redis_8_8]
+
+    /// With -E 0, the job would be skipped everywhere, unnoticed.
+    fn an_outage_does_not_pass_for_busy(flavour) needs(own_config) {
+        thread::scope(|scope| {
+            for (setting, value, cause) in [
+                ("lock.max-ttl", "600000", "QUIET"),
+                ("min-replicas-to-write", "1", "NOREPLICAS"),
+                ("maxmemory", "1", "OOM"),
+            ] {
+                scope.spawn(move || {
+                    let server = Server::build(flavour).without_follower().config(setting, value).start();
+                    add_documented_user(&server, "jobs");
+                    redis_lock(&server, "run -n -E 0 job:1 -- true").envs(login("jobs")).fails(69, cause);
+                });
+            }
+        });
+    }
+
+    fn nobody_waits_for_ever_on_a_replica(flavour) needs(replicaof) {
+        let [old, new] = [(); 2].map(|()| Server::build(flavour).without_follower().start());
+        old.call("LOCK.ACQUIRE job other 600000");
+        let mut waiter = Wrapper::start(&mut redis_lock(&old, "run job --"), "true");
+        wait_for_waiters(&old, "job", 1);
+        old.call(format!("REPLICAOF 127.0.0.1 {}", new.port()));
+        let mut latecomer = Wrapper::start(&mut redis_lock(&old, "run job --"), "true");
+        redis_lock(&old, "run -n job -- true").fails(69, "is a replica");
+        assert_eq!([waiter.status(), latecomer.status()], [Some(69); 2]);
+    }
+
+    fn a_job_that_is_due_during_a_failover_runs(flavour) needs(replicaof, own_config) {
+        let new = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
+        let old = Server::build(flavour).replica_of(&new).start();
+        let address = Proxy::start();
+        address.lead_to(old.port());
+        let has_seen = |server: &Server, section, line| server.info(section).contains_key(line);
+        let mut job = Wrapper::start(&mut redis_lock_at(&urls([address.port()]), "run -n job --"), "exit 3");
+        wait_until("the first connection", || has_seen(&old, "commandstats", "cmdstat_hello"));
+        address.lead_to(new.port());
+        wait_until("a refusal", || has_seen(&new, "errorstats", "errorstat_QUIET"));
+        new.raw().pipeline(["CLIENT KILL TYPE normal", "LOCK.QUIET END"]);
+        assert_eq!(job.status(), Some(3));
+    }
+
+    /// The first request meets a quiet server, and the probe after it a free lock.
+    fn a_granted_probe_does_not_skip_the_job(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
+        let free = Server::start(flavour);
+        let address = Proxy::start();
+        address.lead_to(server.port());
+        server.call("CLIENT PAUSE 60000 WRITE");
+        let mut job = Wrapper::start(&mut redis_lock_at(&urls([address.port()]), "run -n job --"), "exit 3");
+        wait_until("the request", || server.blocked_clients() > 0);
+        address.lead_to(free.port());
+        server.call("CLIENT UNPAUSE");
+        wait_until("the probe", || free.info_number("lock", "lock_grants") > 0);
+        server.call("LOCK.QUIET END");
+        assert_eq!(job.status(), Some(3));
+    }
+}
