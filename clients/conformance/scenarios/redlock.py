@@ -20,6 +20,7 @@ from .steps import (
     pass_on,
     pass_on_in_order,
     prefix_of,
+    wait_for_call,
     warm_driver,
     within,
 )
@@ -50,18 +51,24 @@ def waiting_takes_one_connection_and_delays_nothing(trial):
 @scenario(load=Load.URGENT, reach=Reach.PACKAGES)
 def callers_are_served_in_order_and_processes_take_turns(trial):
     quorum = Quorum(trial)
+    del quorum.entries[1]
     driver = warm_driver(trial, quorum)
     quorum.occupy("k")
-    requests = []
-    for _ in range(4):
+    requests = [driver.acquire("k")]
+    # After a probe, the head has its place and all its connections are open.
+    wait_for_call(quorum.first, "LOCK.QINFO")
+    for _ in range(3):
         requests.append(driver.acquire("k"))
         # The line cannot be seen from outside, so a whole wait in it separates two arrivals.
         assert driver.acquire("k", wait=400).error() == "busy"
+    wait_until("the head waits", lambda: blocked(quorum.first))
     other = quorum.second.connect()
     trial.callback(other.close)
     other.send([f"LOCK.QACQUIRE k runner {FOR_EVER_MS} BLOCK 0"])
     wait_until("the other process waits", lambda: blocked(quorum.second))
     quorum.vacate("k")
+    wait_until("the lock is passed on", lambda: quorum.lock("k")["owners"])
+    assert quorum.lock("k")["owners"] != [b"runner"], "the later process went first"
     pass_on(requests[:1])
     assert other.read()
     assert not any(request.done() for request in requests[1:])
