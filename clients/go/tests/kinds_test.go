@@ -95,6 +95,23 @@ func TestRingFindsWhatWasGuarded(t *testing.T) {
 	}
 }
 
+func TestGuardPairsKeysWithValues(t *testing.T) {
+	ctx, client := t.Context(), newClient(t)
+	lock, err := redislock.New(client).Acquire(ctx, t.Name())
+	check(t, err)
+	for _, name := range []string{"MSET", "msetnx"} {
+		keys := []string{name + ":a", name + ":b"}
+		check(t, lock.Guard(ctx, name, keys, "x", "y").Err())
+		if err := lock.Guard(ctx, name, keys).Err(); !strings.Contains(fmt.Sprint(err), "one value for each key") {
+			t.Error(name, err)
+		}
+		if values := fmt.Sprint(client.MGet(ctx, keys...).Val()); values != "[x y]" {
+			t.Error(name, values)
+		}
+	}
+	check(t, lock.Release(ctx))
+}
+
 func TestGuardRefusesADuration(t *testing.T) {
 	ctx, client, key := t.Context(), newClient(t), t.Name()+":data"
 	err := redislock.New(client).Run(ctx, t.Name(), func(ctx context.Context, lock *redislock.Lock) error {
