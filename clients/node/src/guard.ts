@@ -18,7 +18,8 @@ export async function guard(
     throw new TypeError("keys must be an array of strings");
   }
   if (!Array.isArray(args)) throw new TypeError("args must be an array");
-  const rest = [...keys.map((key) => claim.prefix + key), ...args.map(encode)];
+  const prefixed = keys.map((key) => claim.prefix + key);
+  const rest = arrange(command, prefixed, args);
   lease.throwIfNotHeld();
   try {
     return (await call(link, [GUARD, claim.key, `${token}`, command, ...rest], "single")).value;
@@ -27,6 +28,16 @@ export async function guard(
     lease.lose();
     throw lease.notHeldError();
   }
+}
+
+function arrange(command: string, keys: string[], args: readonly unknown[]): (string | Buffer)[] {
+  if (!/^MSET(NX)?$/i.test(command)) return [...keys, ...args.map(encode)];
+  if (keys.length !== args.length) {
+    throw new TypeError(
+      `${command} needs one value for each key, not ${args.length} for ${keys.length}`,
+    );
+  }
+  return keys.flatMap((key, index) => [key, encode(args[index])]);
 }
 
 function encode(argument: unknown): string | Buffer {

@@ -12,7 +12,10 @@ export interface Lock {
   extend(ttl: number): Promise<void>;
   /** One more hold, with the same token. The lock is free when all holds are released. */
   reenter(): Lock;
-  /** Runs `command keys... args...` only if the lock is still held. Keys get the client's prefix. */
+  /**
+   * Runs `command keys... args...` only if the lock is still held. Keys get the client's prefix.
+   * `MSET` and `MSETNX` pair each key with one of `args`.
+   */
   guard(
     command: string,
     keys: readonly string[],

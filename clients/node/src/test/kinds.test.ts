@@ -65,6 +65,18 @@ test("a guard writes bytes, in the selected database", async (t) => {
   assert.deepEqual(await client.getBuffer("bytes"), bytes);
 });
 
+test("a guard pairs prefixed keys with their values", async (t) => {
+  const client = new Redis(server.port, { keyPrefix: "shop:" });
+  t.after(() => client.disconnect());
+  await using lock = await acquire(client, "pairs");
+  for (const command of ["MSET", "msetnx"]) {
+    const keys = [`${command}:a`, `${command}:b`];
+    await lock.guard(command, keys, ["x", "y"]);
+    await assert.rejects(lock.guard(command, keys), /one value for each key/);
+    assert.deepEqual(await client.mget(keys), ["x", "y"]);
+  }
+});
+
 test("inspect reads replies under a type mapping", async (t) => {
   const { MAP, BLOB_STRING, NUMBER } = RESP_TYPES;
   const typeMapping = { [MAP]: Map, [BLOB_STRING]: Buffer, [NUMBER]: String };
