@@ -4,16 +4,35 @@ They inherit the arguments, return values and exceptions of the installed redis-
 polling and its scripts.
 """
 
-from typing import Literal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Literal
 
 import redis.asyncio.lock
 import redis.lock
+from redis.exceptions import LockNotOwnedError
 
 from ._asyncio_runtime import AsyncioRuntime
 from ._redis_py import Operations
 from ._thread_runtime import ThreadRuntime, run
 
 __all__ = ["AsyncRedisPyLock", "RedisPyLock"]
+
+
+@contextmanager
+def _taking_token(local: Any) -> Iterator[bytes]:
+    """Clears the token before a release, and puts it back if the release can be retried.
+
+    Newer redis-py clears it after the reply. By then a waiter that shares the object may have
+    the lock, and would be left without a token to release it.
+    """
+    token, local.token = local.token, None
+    try:
+        yield token
+    except BaseException as error:
+        if local.token is None and not isinstance(error, LockNotOwnedError):
+            local.token = token
+        raise
 
 
 class RedisPyLock(redis.lock.Lock):
@@ -39,6 +58,13 @@ class RedisPyLock(redis.lock.Lock):
 
     def owned(self) -> bool:
         return run(self._operations().owned())
+
+    def release(self) -> None:
+        if self.local.token is None:
+            super().release()  # Raises the installed version's error.
+        else:
+            with _taking_token(self.local) as token:
+                self.do_release(token)
 
     def do_release(self, expected_token: str | bytes) -> None:
         run(self._operations().release(expected_token))
@@ -76,6 +102,13 @@ class AsyncRedisPyLock(redis.asyncio.lock.Lock):
 
     async def owned(self) -> bool:
         return await self._operations().owned()
+
+    async def release(self) -> None:
+        if self.local.token is None:
+            await super().release()  # Raises the installed version's error.
+        else:
+            with _taking_token(self.local) as token:
+                await self.do_release(token)
 
     async def do_release(self, expected_token: str | bytes) -> None:
         await self._operations().release(expected_token)

@@ -82,3 +82,31 @@ def test_asyncio(server):
         assert not await second.locked()
 
     asyncio.run(main())
+
+
+def test_tasks_that_share_an_object_keep_their_tokens(server):
+    class SlowReply(AsyncRedisPyLock):
+        async def do_release(self, expected_token):
+            await super().do_release(expected_token)
+            # The next task gets the lock before this one has seen the reply.
+            await asyncio.create_task(self.acquire(token="host"))
+
+    async def main():
+        lock = redis.asyncio.Redis(port=server.port).lock("k", 100, lock_class=SlowReply)
+        await lock.acquire(token="host")
+        await lock.release()
+        assert await lock.owned()
+
+    asyncio.run(main())
+
+
+def test_a_refused_release_can_be_retried(server, client):
+    lock = lock_of(client, timeout=100)
+    lock.acquire()
+    server.call("ACL", "SETUSER", "default", "-lock.release")
+    with pytest.raises(redis.ResponseError):
+        lock.release()
+    server.call("ACL", "SETUSER", "default", "+lock.release")
+    lock.release()
+    with pytest.raises(LockError, match="unlocked"):
+        lock.release()

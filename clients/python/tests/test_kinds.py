@@ -75,6 +75,12 @@ def test_only_the_holder_reenters(client):
     assert request.run(lock.try_acquire)
 
 
+def test_a_reentry_adds_no_minimum_hold(client):
+    with Lock(client, "k", reentrant=True), Lock(client, "k", reentrant=True, hold_at_least=30):
+        assert client.exists("k")
+    assert not client.exists("k")
+
+
 def test_holds_end_in_any_order(client):
     first, second = (Lock(client, "k", reentrant=True) for _ in range(2))
     with first:
