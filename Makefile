@@ -120,6 +120,8 @@ crossed: servers ## Cross every way to hold a lock with every change of topology
 test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
 test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey
 	scripts/test system -k failover::failures:: $(call on,redis-8.8 valkey-9.1) --threads 10
+	scripts/test system -k failover::proof::stays_quiet $(call on,redis-8.8 valkey-9.1) --threads 4
+	REDIS_LOCK_HISTORIES=1000000 scripts/test unit -k failover::model
 	REDIS_LOCK_FAILOVERS=1 scripts/test system -k ^failover:: $(call on,redis-8.8) --mode io-threads --threads 2
 
 # REDIS_LOCK_FUZZ_SECONDS says for how long each target of fuzz/ runs. The other variables are those of
@@ -209,7 +211,7 @@ $(RELEASES)/%/$(LIBRARY):
 	source=$$(mktemp -d) && git archive $* | tar -xm -C "$$source" && \
 	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) && \
 	  rm -r "$$source"
-	mkdir -p $(@D) && cp $(RELEASES)/debug/$(LIBRARY) $@
+	mkdir -p $(@D) && mv $(RELEASES)/debug/$(subst lock,*,$(LIBRARY)) $(@D)
 
 # A quorum is upgraded from the first release. So are a primary and its replica, unless BEFORE=v1.2.3 names another.
 FIRST := 4eb956f
@@ -232,6 +234,18 @@ test-clients-released: servers build ## Run the client packages on the module of
 	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --old-module --skip tests installs
 	for name in redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
 	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only _
+
+# The Redis client that the Python package is tested with.
+$(TARGET)/runbooks/redis: clients/python/requirements.txt
+	python3 -m pip install --quiet --disable-pip-version-check --upgrade --target $(@D) $$(grep -o '^redis==[0-9.]*' $<)
+
+# Without ON, each layout runs on one or two servers. ON=all runs each on every server.
+.PHONY: test-runbooks
+test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
+test-runbooks: servers $(RELEASES)/ed93e7a/$(LIBRARY) $(TARGET)/runbooks/redis ## Execute docs/runbooks.md under load
+	cargo build --locked --workspace --lib --bins --tests
+	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
+	  $(RELEASES)/ed93e7a $(abspath $(TARGET))/debug/redis-lock --on $(ON)
 
 sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \

@@ -29,3 +29,10 @@ def bench(name: str, servers: list[str], *parts: str) -> None:
     for server in servers:
         environment["REDIS_LOCK_SERVER"] = str(flavours.program(server))
         subprocess.run([program, *parts], check=True, cwd=ROOT, env=environment)
+
+
+def program() -> Path:
+    """Builds redis-lock. It mostly waits for servers, so the debug build of the tests will do."""
+    command = ["cargo", "build", "--locked", "--workspace", "--lib", "--bins", "--tests"]
+    subprocess.run(command, check=True, cwd=ROOT)
+    return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/redis-lock"

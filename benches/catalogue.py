@@ -8,7 +8,7 @@ from collections.abc import Callable
 import cargo
 from clients import measure as clients
 from quorum import measure as quorum
-from server import bus, count_instructions, handover, joining, memory, stalls
+from server import bus, count_instructions, failover, handover, joining, memory, stalls
 from testkit import MODULE, ROOT
 
 # The parts of the pages return their figures. These take the first server and a language.
@@ -31,6 +31,7 @@ BY_SERVER: dict[str, Callable[[str], object]] = {
 STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
+    "failover": lambda servers, _: failover.main(servers),
     "joining": lambda servers, _: joining.main(servers),
     "cpu-per-lock": lambda servers, _: cpu_per_lock(servers[0]),
     "coordinator": lambda servers, _: cargo.bench(

@@ -8,6 +8,7 @@
 //!   `redis quorum`: by RESP3 clients of three servers that are the nodes of a quorum.
 //! - `conf`: lines of a configuration that every server starts with.
 //! - `sh`: lines that [`check_shell`] knows.
+//! - `bash`: only in `docs/runbooks.md`, which `tests/runbooks` executes.
 //! - `sql`: tables that are created, and writes that must keep out who has a lower token.
 //! - `syntax`: what `LOCK.HELP` says.
 //! - `mermaid`: the messages to a server are commands that it has.
@@ -700,6 +701,9 @@ fn every_block_is_checked() {
         "tree",
     ];
     for block in pages().iter().flat_map(Page::blocks) {
+        if block.language == "bash" && block.place.starts_with("docs/runbooks.md:") {
+            continue;
+        }
         assert!(
             KNOWN
                 .iter()

@@ -1,0 +1,161 @@
+"""For how long no lock is granted after a planned failover or a crash, beside a plain SET.
+
+A probe on each server sends both over and over, so the figures leave out the time that a client
+takes to find the new primary. The servers have the settings of docs/failures.md.
+"""
+
+import contextlib
+import itertools
+import threading
+import time
+import uuid
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
+
+import cargo
+from scale import SMOKE, sized
+from testkit import ReplyError, runbook, temporary, wait_until
+from testkit.deployments import (
+    Deployment,
+    DurableSingle,
+    Installed,
+    Monitored,
+    Quorum,
+    Replicated,
+    Sharded,
+    Single,
+)
+
+ROUNDS = sized(3, 1)
+# After a planned failover, the first grant may come this many seconds after the first SET.
+MAX_DELAY_S = 1
+
+
+class Outage(NamedTuple):
+    """In seconds. `delay` is from the first SET of the server that took over to its first grant."""
+
+    sets: float
+    grants: float
+    delay: float
+
+
+class Probe(threading.Thread):
+    """Records when a server accepts a SET, and when it grants a free lock."""
+
+    def __init__(self, server: Installed, acquire: str, interval: float) -> None:
+        super().__init__(daemon=True)
+        self.server, self.acquire, self.interval = server, acquire, interval
+        self.sets: list[float] = []
+        self.grants: list[float] = []
+        self.is_over = threading.Event()
+
+    def run(self) -> None:
+        while not self.is_over.wait(self.interval):
+            with contextlib.suppress(OSError), contextlib.closing(self.server.connect()) as client:
+                while not self.is_over.wait(self.interval):
+                    client.send(["SET {k} v", f"{self.acquire} {{k}}{uuid.uuid4()} probe 1000"])
+                    for times in (self.sets, self.grants):
+                        with contextlib.suppress(ReplyError):
+                            if client.read():
+                                times.append(time.monotonic())
+
+
+def longest_gap(series: list[list[float]]) -> float:
+    return max(b - a for a, b in itertools.pairwise(sorted(itertools.chain(*series))))
+
+
+def measure(deployment: Deployment, event: Callable[[], None], interval: float) -> Outage:
+    acquire = "LOCK.QACQUIRE" if isinstance(deployment, Quorum) else "LOCK.ACQUIRE"
+    probes = [Probe(server, acquire, interval) for server in deployment.servers]
+
+    def wait_for_grants() -> None:
+        # More than one, since a reply from before the event can still be on its way.
+        wanted = sum(len(probe.grants) for probe in probes) + 10
+        wait_until("grants", lambda: sum(len(probe.grants) for probe in probes) >= wanted)
+
+    with contextlib.ExitStack() as stack:
+        for probe in probes:
+            probe.start()
+            stack.callback(probe.join)
+            stack.callback(probe.is_over.set)
+        wait_for_grants()
+        event()
+        wait_for_grants()
+    last = max(probes, key=lambda probe: probe.grants[-1:])
+    return Outage(
+        longest_gap([probe.sets for probe in probes]),
+        longest_gap([probe.grants for probe in probes]),
+        last.grants[0] - last.sets[0],
+    )
+
+
+def planned(layout: type[Replicated], flavour: str, program: Path) -> float:
+    """Prints a row for `redis-lock failover`, and returns the longest delay."""
+    outages = []
+    with temporary(layout, flavour, timeout_s=sized(5, 30)) as deployment:
+        for _ in range(ROUNDS):
+            deployment.wait_for_replicas()
+            runbook.run(deployment, runbook.waiting_steps(deployment), program)
+            event = partial(runbook.run, deployment, [runbook.program_step(deployment)], program)
+            outages.append(measure(deployment, event, interval=0.005))
+    cells = (f"{median(times):.2f} ({max(times):.2f})" for times in zip(*outages, strict=True))
+    print_row(flavour, f"{layout.__name__}, planned", *cells)
+    return max(outage.delay for outage in outages)
+
+
+def crash(deployment: Deployment) -> None:
+    deployment.servers[0].crash()
+    if isinstance(deployment, Single):
+        deployment.servers[0].start_again()
+
+
+def bare_failover(deployment: Monitored) -> None:
+    deployment.sentinels[0].call("SENTINEL", "FAILOVER", "main")
+    old = deployment.servers[0]
+
+    def is_demoted() -> bool:
+        with contextlib.suppress(ConnectionError):
+            return old.info("replication")["role"] == "slave"
+        return False
+
+    wait_until("Sentinel demotes the old primary", is_demoted)
+
+
+def unplanned(
+    flavour: str, layout: type[Deployment], event: Callable[[Any], None], max_ttl_ms: int = 60000
+) -> None:
+    with temporary(layout, flavour, max_ttl_ms=max_ttl_ms) as deployment:
+        outage = measure(deployment, partial(event, deployment), interval=0.05)
+    name = f"{layout.__name__}, {event.__name__}, max-ttl {max_ttl_ms}"
+    print_row(flavour, name, f"{outage.sets:.1f}", f"{outage.grants:.1f}")
+
+
+def print_row(server: str, event: str, *cells: str) -> None:
+    print(f"{server:14}{event:42}" + "".join(f"{cell:>17}" for cell in cells), flush=True)
+
+
+def main(servers: list[str]) -> None:
+    program = cargo.program()
+    print_row(
+        "server", "seconds: median (longest)", "without SET", "without grant", "grant after SET"
+    )
+    layouts = sized([Replicated, Monitored, Sharded], [Replicated])
+    delays = [planned(layout, server, program) for server in servers for layout in layouts]
+    cases: list[tuple[Any, ...]] = [
+        (DurableSingle, crash),
+        (Single, crash),
+        (Monitored, crash),
+        (Monitored, crash, 10000),
+        (Monitored, bare_failover),
+        (Sharded, crash),
+        (Quorum, crash),
+    ]
+    # These wait out quiet times, so they run side by side.
+    with ThreadPoolExecutor(len(cases)) as pool:
+        list(pool.map(lambda case: unplanned(servers[0], *case), sized(cases, cases[:1])))
+    if not SMOKE and max(delays) > MAX_DELAY_S:
+        raise RuntimeError(f"a first grant came {max(delays):.2f} s after the first SET")

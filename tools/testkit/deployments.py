@@ -1,0 +1,207 @@
+"""Servers as an operator runs them: from configuration files, with modules that can be replaced."""
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from .client import info
+from .paths import MODULE
+from .server import Server
+from .waits import wait_until
+
+DURABLE = ("appendonly yes", "appendfsync always")
+
+
+class Installed(Server):
+    """A server whose `settings` are lines of its file, which it may rewrite."""
+
+    def __str__(self) -> str:
+        return f"127.0.0.1:{self.port}"
+
+    def _choose_ports(self) -> None:
+        super()._choose_ports()
+        lines = [f"port {self.port}", "bind 127.0.0.1"]
+        lines += [f'loadmodule "{self.home / module.name}"' for module in self.modules]
+        lines += map(str, self.settings)
+        (self.home / "server.conf").write_text("\n".join(lines) + "\n")
+        for module in self.modules:
+            self._install(module)
+
+    def _install(self, module: Path) -> None:
+        (self.home / module.name).unlink(missing_ok=True)
+        (self.home / module.name).symlink_to(module)
+
+    def _arguments(self) -> list[object]:
+        return ["server.conf"] if self.modules else ["server.conf", "--sentinel"]
+
+    def call(self, *arguments: object) -> Any:
+        """Connects anew each time, because failovers close connections."""
+        with contextlib.closing(self.connect()) as client:
+            return client.call(list(map(str, arguments)))
+
+    def info(self, section: str) -> dict[str, str]:
+        with contextlib.closing(self.connect()) as client:
+            return info(client, section)
+
+    def restart(self, release: Path) -> None:
+        """Restarts with the modules in the folder `release`."""
+        self.shut_down()
+        for module in self.modules:
+            self._install(release / module.name)
+        self.start_again()
+
+
+class Deployment:
+    """`servers` are those that hold the locks. `timeout_s` is how soon one counts as down."""
+
+    def __init__(
+        self,
+        home: Path,
+        flavour: str,
+        module: Path = MODULE,
+        max_ttl_ms: int = 60000,
+        timeout_s: int = 5,
+    ) -> None:
+        self.home = home
+        self.flavour = flavour
+        self.module = module
+        self.max_ttl_ms = max_ttl_ms
+        self.timeout_s = timeout_s
+        self.servers: list[Installed] = []
+        self.processes: list[Installed] = []
+        home.mkdir()
+        try:
+            self._set_up()
+        except BaseException:
+            self.stop()
+            raise
+
+    def _set_up(self) -> None:
+        raise NotImplementedError
+
+    def _start(self, *lines: str, modules: Sequence[Path]) -> Installed:
+        home = self.home / str(len(self.processes))
+        self.processes.append(Installed(home, *lines, flavour=self.flavour, modules=modules))
+        return self.processes[-1]
+
+    def _start_protected(self, *lines: str) -> Installed:
+        return self._start(
+            'save ""',
+            "repl-diskless-sync-delay 0",
+            f"lock.max-ttl {self.max_ttl_ms}",
+            f"min-replicas-max-lag {self.timeout_s - 3}",
+            *lines,
+            modules=[self.module],
+        )
+
+    def stop(self) -> None:
+        for process in self.processes:
+            process.stop()
+
+
+class Single(Deployment):
+    """One server without persistence."""
+
+    lines: tuple[str, ...] = ()
+
+    def _set_up(self) -> None:
+        self.servers = [self._start_protected(*self.lines)]
+        self.servers[0].call("LOCK.QUIET", "END")
+
+
+class DurableSingle(Single):
+    lines = DURABLE
+
+
+class Replicated(Deployment):
+    """A primary and two replicas."""
+
+    def _set_up(self) -> None:
+        self._start_servers()
+        self.wait_for_replicas()
+        self.primary().call("LOCK.QUIET", "END")
+
+    def _start_servers(self) -> None:
+        primary = self._start_protected("min-replicas-to-write 1")
+        lines = ("min-replicas-to-write 1", f"replicaof 127.0.0.1 {primary.port}")
+        self.servers = [primary, self._start_protected(*lines), self._start_protected(*lines)]
+
+    def primary(self) -> Installed:
+        """Fails unless there is exactly one."""
+        (primary,) = (server for server in self.servers if server.call("ROLE")[0] == b"master")
+        return primary
+
+    def wait_for_replicas(self) -> None:
+        def are_online() -> bool:
+            replicas = self.primary().call("ROLE")[2]
+            links = [
+                server.info("replication").get("master_link_status") for server in self.servers
+            ]
+            return len(replicas) == links.count("up") == 2
+
+        wait_until("the primary has both replicas", are_online)
+
+
+class Monitored(Replicated):
+    """The same under three Sentinels, which call the primary `main`."""
+
+    def _set_up(self) -> None:
+        super()._set_up()
+        lines = (
+            f"sentinel monitor main 127.0.0.1 {self.primary().port} 2",
+            f"sentinel down-after-milliseconds main {self.timeout_s * 1000}",
+            # After a split vote, the next election waits for twice this time.
+            f"sentinel failover-timeout main {self.timeout_s * 2000}",
+        )
+        self.sentinels = [self._start(*lines, modules=[]) for _ in range(3)]
+
+        def knows_all(sentinel: Installed) -> bool:
+            return "slaves=2,sentinels=3" in sentinel.info("sentinel")["master0"]
+
+        wait_until("the Sentinels know everybody", lambda: all(map(knows_all, self.sentinels)))
+
+
+class Sharded(Replicated):
+    """The same as a shard of a cluster. Two more primaries have one slot each, and vote."""
+
+    def _start_servers(self) -> None:
+        lines = (
+            "cluster-enabled yes",
+            "cluster-allow-replica-migration no",
+            f"cluster-node-timeout {self.timeout_s * 1000}",
+        )
+        self.servers = [self._start_protected(*lines, "min-replicas-to-write 1") for _ in range(3)]
+        primary, *replicas = self.servers
+        primary.call("CLUSTER", "ADDSLOTSRANGE", 2, 16383)
+        for slot in range(2):
+            self._start_protected(*lines).call("CLUSTER", "ADDSLOTS", slot)
+        for number, node in enumerate(self.processes):
+            node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            for other in self.processes[:number]:
+                node.call("CLUSTER", "MEET", "127.0.0.1", other.port)
+        name = primary.call("CLUSTER", "MYID")
+        self._wait_until_all_list(name, times=1)
+        for replica in replicas:
+            replica.call("CLUSTER", "REPLICATE", name.decode())
+        self._wait_until_all_list(name, times=3)
+
+    def _wait_until_all_list(self, name: bytes, times: int) -> None:
+        def lists(node: Installed) -> bool:
+            is_up = b"cluster_state:ok" in node.call("CLUSTER", "INFO")
+            return is_up and node.call("CLUSTER", "NODES").count(name) == times
+
+        wait_until("the nodes agree", lambda: all(map(lists, self.processes)))
+
+
+class Quorum(Deployment):
+    """Three nodes, each of which is a coordinator too."""
+
+    def _set_up(self) -> None:
+        coordinator = self.module.with_name(self.module.name.replace("redis_lock", "redis_quorum"))
+        lines = (*DURABLE, f"quorum.node-timeout {self.timeout_s * 100}")
+        self.servers = [self._start(*lines, modules=[self.module, coordinator]) for _ in range(3)]
+        for node in self.servers:
+            node.call("CONFIG", "SET", "quorum.nodes", ",".join(map(str, self.servers)))
+            node.call("CONFIG", "REWRITE")
+            node.call("LOCK.QUIET", "END")

@@ -1,0 +1,85 @@
+"""Runs blocks of docs/runbooks.md, chosen by their headings, against a deployment."""
+
+import os
+import re
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from .deployments import Deployment, Installed, Monitored, Replicated, Sharded
+from .paths import ROOT
+
+# A function that the reader supplies prints this, its name and its argument, and awaits a line.
+CALL = "supplied:"
+
+
+def blocks() -> dict[str, str]:
+    sections = re.split(r"^#+ ", (ROOT / "docs/runbooks.md").read_text(), flags=re.M)
+    return {
+        section.partition("\n")[0]: "".join(code)
+        for section in sections
+        if (code := re.findall(r"^```bash\n(.*?)^```", section, re.M | re.S))
+    }
+
+
+def waiting_steps(deployment: Replicated) -> list[str]:
+    if isinstance(deployment, Monitored):
+        return ["Wait for Sentinel"]
+    return ["Wait for the cluster"] if isinstance(deployment, Sharded) else []
+
+
+def program_step(deployment: Replicated) -> str:
+    return "Under Sentinel" if isinstance(deployment, Monitored) else "Plain replicas or a cluster"
+
+
+def manual_steps(deployment: Replicated) -> list[str]:
+    if isinstance(deployment, Monitored):
+        version = deployment.sentinels[0].info("server").get("valkey_version", "0")
+        coordinates = int(version.split(".")[0]) >= 9
+        return ["Any Sentinel", "Sentinel of Valkey 9" if coordinates else "Other Sentinels"]
+    return ["Cluster" if isinstance(deployment, Sharded) else "Plain replicas"]
+
+
+def variables(deployment: Deployment) -> str:
+    addresses = list(map(str, deployment.servers))
+    if not isinstance(deployment, Replicated):
+        return f"nodes=({' '.join(addresses)}) coordinators=({' '.join(addresses)})"
+    # The servers take turns: a cluster does not vote twice in a row to replace the same one.
+    first = deployment.servers.index(deployment.primary())
+    old, *replicas = addresses[first:] + addresses[:first]
+    common = f"old={old} replicas=({' '.join(replicas)})"
+    if isinstance(deployment, Monitored):
+        return f"{common} sentinels=({' '.join(map(str, deployment.sentinels))}) name=main"
+    return f"{common} new={replicas[0]}"
+
+
+def run(
+    deployment: Deployment,
+    headings: list[str],
+    program: Path,
+    **supplied: Callable[[Installed], None],
+) -> None:
+    """`program` is redis-lock, and `supplied` are the functions that the page leaves open."""
+    page = blocks()
+    script = [variables(deployment), "trap 'echo \"failed: $BASH_COMMAND\"' ERR"]
+    script += [f'{name}() {{ echo "{CALL} {name} $1"; read -r; }}' for name in supplied]
+    script += [f'echo "# {name}"\n{page[name]}' for name in ["Before you start", *headings]]
+    servers = {str(server): server for server in deployment.servers}
+    output = []
+    with subprocess.Popen(
+        ["bash", "-c", "\n".join(script)],
+        env={**os.environ, "PATH": f"{program.parent}:{os.environ['PATH']}"},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as shell:
+        assert shell.stdout
+        for line in shell.stdout:
+            output.append(line)
+            if line.startswith(CALL):
+                _, name, address = line.split()
+                supplied[name](servers[address])
+                print(file=shell.stdin, flush=True)
+    if shell.returncode:
+        raise RuntimeError(f"the runbook failed:\n{''.join(output[-40:])}")
