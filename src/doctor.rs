@@ -55,7 +55,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
         has_event_db_bug: locks.listening.has_event_db_bug,
         clock_step_ms: step(locks.loaded_at, clocks()),
     });
-    lines.extend(locks.quiet_advice());
+    lines.extend(locks.quiet.report.advice(locks.engine.quiet));
     lines.extend(locks.deprecated.missing_coordinator(ctx));
     outage::describe(ctx).into_iter().chain(lines).collect()
 }

@@ -38,7 +38,10 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"waiters_peak", stats.waiters_peak as u64),
         (c"contended_keys", waits.contended_len() as u64),
         (c"quiet_ms", engine.quiet.left(clocks())),
-        (c"quiet_reason", locks.quiet_reason() as u64),
+        (
+            c"quiet_reason",
+            locks.quiet.report.reason(engine.quiet) as u64,
+        ),
         (c"request_memory", engine.replays.bytes() as u64),
         (
             c"request_window_ms",

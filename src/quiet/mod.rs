@@ -14,58 +14,20 @@
 mod proof;
 mod report;
 mod settings;
+mod state;
+
+pub(crate) use state::{QuietTimes, Replicas};
 
 use super::clock::{clocks, steady_clock};
 use super::error::Error;
 use super::locks::Locks;
 use super::marker::Marker;
-use lock::failover::Failover;
 use lock::lease::Ttl;
 use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
 use module_api::Context;
-use report::Report;
 use settings::{forgets_nothing, has_needed_replicas, has_replicas, timing};
-
-/// What is known of quiet times besides that of plain locks, which the engine keeps.
-#[derive(Default)]
-pub(crate) struct QuietTimes {
-    /// Until when this server does not vote.
-    votes: Quiet,
-    /// Set while the server starts, if an append-only file would have every write.
-    safe_file: Option<SafeFile>,
-    /// On disk while this server is a replica or grants nothing.
-    locks_marker: Marker,
-    /// On disk while this server is a replica or does not vote.
-    votes_marker: Marker,
-    failover: Failover,
-    send_proof_until: Option<SteadyMillis>,
-    /// Once set, the module cannot be unloaded.
-    pub(crate) listens_to_cluster: bool,
-    report: Report,
-    /// The setting `min-replicas-to-write`.
-    needed_replicas: u64,
-    pub(crate) replicas: Replicas,
-}
-
-/// The quiet times that were over when the server stopped.
-#[derive(Clone, Copy)]
-struct SafeFile {
-    has_all_locks: bool,
-    has_all_votes: bool,
-}
-
-/// What its replicas are for a server.
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Replicas {
-    /// It has none, or no quiet time.
-    #[default]
-    Irrelevant,
-    /// It grants locks without them, also when one of them has taken over.
-    Unneeded,
-    /// It refuses writes when they have left it.
-    Needed,
-}
+use state::SafeFile;
 
 impl Locks {
     /// The module is loaded, in most cases while the server starts.
@@ -128,7 +90,7 @@ impl Locks {
         }
         self.send_proof(ctx);
         self.remove_markers(ctx);
-        self.log_quiet(ctx);
+        self.quiet.report.log(ctx, self.engine.quiet);
     }
 
     /// Records on disk that this server may lack locks, if its next start would trust the append-only file.

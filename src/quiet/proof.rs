@@ -23,7 +23,7 @@ impl Locks {
             self.quiet.listens_to_cluster = true;
             ctx.listen_to_cluster::<Self>();
         }
-        self.log_quiet(ctx);
+        self.quiet.report.log(ctx, self.engine.quiet);
     }
 
     /// To be called before the engine forgets its quiet time.
@@ -115,7 +115,7 @@ impl Locks {
         verdict?;
         self.engine.end_quiet();
         self.remove_markers(ctx);
-        self.log_quiet(ctx);
+        self.quiet.report.log(ctx, self.engine.quiet);
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Says why this server is quiet and what would end it: in the log, in `INFO` and in `LOCK.DOCTOR`.
 
 use crate::clock::clocks;
-use crate::locks::Locks;
 use lock::failover::Rejection;
+use lock::quiet::Quiet;
 use module_api::Context;
 use std::mem::{self, discriminant};
 
@@ -18,7 +18,7 @@ pub(crate) enum Reason {
 }
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(crate) struct Report {
     was_promoted: bool,
     /// Why the last proof since the promotion was refused.
     rejection: Option<Rejection>,
@@ -39,7 +39,7 @@ impl Report {
         let before = mem::replace(&mut self.rejection, verdict.err());
         match verdict {
             Ok(()) => {
-                ctx.log("redis-lock: accepted the old primary's proof that no lock is missing")
+                ctx.log("redis-lock: accepted the old primary's proof that no lock is missing");
             }
             Err(why) if before.as_ref().map(discriminant) != Some(discriminant(&why)) => {
                 ctx.warn(&format!("redis-lock: refused a proof: {why}"));
@@ -71,18 +71,16 @@ impl Report {
         }
         sentences.join(" ")
     }
-}
 
-impl Locks {
-    pub(crate) fn quiet_reason(&self) -> Reason {
-        let (quiet, now) = (self.engine.quiet, clocks());
+    pub(crate) fn reason(&self, quiet: Quiet) -> Reason {
+        let now = clocks();
         if quiet.left(now) == 0 {
             Reason::NotQuiet
         } else if quiet.is_suspended() {
             Reason::LacksReplicas
         } else if quiet.is_looking_around(now) {
             Reason::StoodStill
-        } else if self.quiet.report.was_promoted {
+        } else if self.was_promoted {
             Reason::Promoted
         } else {
             Reason::Started
@@ -90,22 +88,22 @@ impl Locks {
     }
 
     /// The line of `LOCK.DOCTOR`, if this server is quiet.
-    pub(crate) fn quiet_advice(&self) -> Option<String> {
-        let (left, reason) = (self.engine.quiet.left(clocks()), self.quiet_reason());
+    pub(crate) fn advice(&self, quiet: Quiet) -> Option<String> {
+        let (left, reason) = (quiet.left(clocks()), self.reason(quiet));
         (reason != Reason::NotQuiet).then(|| {
-            let why = self.quiet.report.explain(reason);
+            let why = self.explain(reason);
             format!("This server grants no locks now: it is quiet for {left} ms more, since {why}")
         })
     }
 
     /// Writes to the log when a quiet time begins, ends, or has another reason.
-    pub(super) fn log_quiet(&mut self, ctx: Context<'_>) {
-        let (left, reason) = (self.engine.quiet.left(clocks()), self.quiet_reason());
-        if mem::replace(&mut self.quiet.report.logged, reason) == reason {
+    pub(super) fn log(&mut self, ctx: Context<'_>, quiet: Quiet) {
+        let (left, reason) = (quiet.left(clocks()), self.reason(quiet));
+        if mem::replace(&mut self.logged, reason) == reason {
             return;
         }
         if reason != Reason::NotQuiet {
-            let why = self.quiet.report.explain(reason);
+            let why = self.explain(reason);
             ctx.log(&format!(
                 "redis-lock: grants no locks for {left} ms, since {why}"
             ));

@@ -87,6 +87,7 @@ impl Data {
 }
 
 #[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
 struct Server {
     is_primary: bool,
     follows: Option<usize>,
