@@ -129,8 +129,9 @@ fn random_histories_have_one_holder_and_rising_tokens() {
             Err(violation) => panic!("{violation:?} in {layout:?}: {:?}", shrink(layout, steps)),
         }
     }
+    // About one history in twenty has an accepted proof. Code that refuses them all must not pass.
     assert!(
-        accepted > histories / 20,
+        accepted > histories / 50,
         "only {accepted} proofs were accepted"
     );
 }
