@@ -6,6 +6,7 @@ import io.lettuce.core.cluster.api.StatefulRedisClusterConnection;
 import io.lettuce.core.pubsub.RedisPubSubAdapter;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
 /** What single servers and clusters have in common with Lettuce. */
@@ -54,7 +55,7 @@ abstract class LettuceAdapter implements Adapter {
     @Override
     public void subscribe(Subscription subscription) {
         StatefulRedisPubSubConnection<String, String> connection = connectPubSub.get();
-        subscription.attach(() -> close(connection), connection::isOpen);
+        subscription.attach(() -> closeAndWait(connection), connection::isOpen);
         connection.addListener(
                 new RedisPubSubAdapter<>() {
                     @Override
@@ -74,9 +75,14 @@ abstract class LettuceAdapter implements Adapter {
      * Closes a connection without blocking, and without Lettuce's warning if its client has done so
      * already.
      */
-    static void close(StatefulConnection<?, ?> connection) {
-        if (!(connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed())) {
-            connection.closeAsync();
-        }
+    static CompletableFuture<Void> close(StatefulConnection<?, ?> connection) {
+        return connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed()
+                ? CompletableFuture.completedFuture(null)
+                : connection.closeAsync();
+    }
+
+    /** Until a connection has closed, its client's shutdown would close it again, and warn. */
+    static void closeAndWait(StatefulConnection<?, ?> connection) {
+        Scheduler.await(close(connection), Protocol.CALL_TIMEOUT);
     }
 }

@@ -120,7 +120,11 @@ final class LettuceServerAdapter extends LettuceAdapter
         current = connection;
         currentLookup = lookup;
         if (previous != shared && previous != connection) {
-            Scheduler.after(closeDelay, () -> close(previous));
+            if (closeDelay == 0) {
+                closeAndWait(previous);
+            } else {
+                Scheduler.after(closeDelay, () -> close(previous));
+            }
         }
         return true;
     }

@@ -61,7 +61,8 @@ public final class LockHandle implements AutoCloseable {
      *
      * @param keys follow the command and get the client's prefix. In a cluster they must be in the
      *     slot of the lock
-     * @param arguments follow the keys: strings, numbers or byte arrays
+     * @param arguments follow the keys: strings, numbers or byte arrays. MSET and MSETNX pair one
+     *     with each key
      * @return the command's reply: null, a Long, a Double, a String, or a List of these
      * @throws LockException.Lost if the lock is no longer held. The command has not run then
      * @throws UnsupportedOperationException over a quorum, or with an application's own connector

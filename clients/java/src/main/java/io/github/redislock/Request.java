@@ -73,8 +73,20 @@ record Request(Priority priority, String command, Key key, List<Object> argument
     /** Goes before acquisitions, since they may be waiting for this holder. */
     static Request guard(Grant grant, String command, List<Key> keys, List<Object> rest) {
         List<Object> arguments = new ArrayList<>(List.of(grant.token(), command));
-        keys.forEach(key -> arguments.add(key.encoded()));
-        arguments.addAll(rest);
+        if (command.equalsIgnoreCase("MSET") || command.equalsIgnoreCase("MSETNX")) {
+            if (keys.size() != rest.size()) {
+                throw new IllegalArgumentException(
+                        "%s needs one value for each key, not %d for %d"
+                                .formatted(command, rest.size(), keys.size()));
+            }
+            for (int i = 0; i < keys.size(); i++) {
+                arguments.add(keys.get(i).encoded());
+                arguments.add(rest.get(i));
+            }
+        } else {
+            keys.forEach(key -> arguments.add(key.encoded()));
+            arguments.addAll(rest);
+        }
         return new Request(Priority.RELEASE, "LOCK.GUARD", grant.key(), arguments);
     }
 

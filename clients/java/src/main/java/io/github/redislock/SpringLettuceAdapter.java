@@ -43,7 +43,7 @@ final class SpringLettuceAdapter extends SpringAdapter {
                 LettuceAdapter.of(
                         connection,
                         () -> provider.getConnection(StatefulRedisPubSubConnection.class));
-        return new Opened(adapter, () -> LettuceAdapter.close(connection));
+        return new Opened(adapter, () -> LettuceAdapter.closeAndWait(connection));
     }
 
     @Override

@@ -120,6 +120,17 @@ class LockHandleTest {
         }
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"MSET", "msetnx"})
+    void guardedKeysArePairedWithTheirValues(String command) throws Exception {
+        List<String> keys = List.of("a", "b");
+        try (LockHandle held = lock.acquire()) {
+            held.guard(command, keys, "x", "y");
+            assertThrows(IllegalArgumentException.class, () -> held.guard(command, keys));
+            assertEquals(List.of("x", "y"), held.guard("MGET", keys));
+        }
+    }
+
     @Test
     void anOwnerThatIsNotTextCanBeEvicted() throws Exception {
         server.call("SET k \"\\xff\\xfe\"");

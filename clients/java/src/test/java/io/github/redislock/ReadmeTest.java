@@ -21,7 +21,6 @@ class ReadmeTest {
             """
             import io.github.redislock.*;
             import io.lettuce.core.RedisClient;
-            import io.lettuce.core.RedisURI;
             import java.time.Duration;
             import java.util.List;
             import java.util.concurrent.CompletableFuture;
@@ -58,11 +57,11 @@ class ReadmeTest {
                 .map(piece -> piece.group(1))
                 .collect(Collectors.joining());
         try (TestServer server = new TestServer();
-                ServerProcess first = server.startCoordinator();
                 ServerProcess second = server.startCoordinator();
                 URLClassLoader loader = new URLClassLoader(new URL[] {folder.toUri().toURL()})) {
             loader.setDefaultAssertionStatus(true);
-            code = code.replace("7001, 7002", first.port + ", " + second.port);
+            // The first coordinator is down.
+            code = code.replace("7001, 7002", ServerProcess.freePort() + ", " + second.port);
             Path source = folder.resolve("Example.java");
             Files.writeString(source, EXAMPLE.formatted(code.replace(":6379", ":" + server.port)));
             String classPath = System.getProperty("java.class.path");

@@ -5,6 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.lettuce.core.AbstractRedisClient;
+import io.lettuce.core.RedisChannelHandler;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
+
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -22,6 +27,8 @@ import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
 
 import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -96,6 +103,53 @@ class SpringConnectorTest {
             assertTrue(late.call("INFO keyspace").contains("db3:keys=1"));
             lock.unlock();
         }
+    }
+
+    @ParameterizedTest
+    @MethodSource("clients")
+    void aQuorumStartsWhileACoordinatorIsDown(String client) throws Exception {
+        try (ServerProcess coordinator = server.startCoordinator()) {
+            RedisConnectionFactory down = factory(client, ServerProcess.freePort(), 0);
+            RedisConnectionFactory up = factory(client, coordinator.port, 0);
+            context.registerBean("down", RedisConnectionFactory.class, () -> down);
+            context.registerBean("up", RedisConnectionFactory.class, () -> up);
+            context.refresh();
+            var connectors = List.of(new SpringConnector(down), new SpringConnector(up));
+            try (RedisLocks quorum = RedisLocks.quorum(connectors)) {
+                quorum.get("k").run(() -> assertEquals(":1", server.call("EXISTS k")));
+            }
+        }
+    }
+
+    /** Lettuce warns of each connection that its shutdown closes for the second time. */
+    @Test
+    void lettuceIsShutDownAfterItsConnectionHasClosed() {
+        List<Object> closedTwice = new CopyOnWriteArrayList<>();
+        class Client extends RedisClient {
+            Client() {
+                super(null, RedisURI.create(ServerProcess.HOST, server.port));
+            }
+
+            @Override
+            public void shutdown(long quietPeriod, long timeout, TimeUnit unit) {
+                for (Object each : closeableResources) {
+                    if (each instanceof RedisChannelHandler<?, ?> handler && handler.isClosed()) {
+                        closedTwice.add(each);
+                    }
+                }
+                super.shutdown(quietPeriod, timeout, unit);
+            }
+        }
+        var factory =
+                new LettuceConnectionFactory(ServerProcess.HOST, server.port) {
+                    @Override
+                    protected AbstractRedisClient createClient() {
+                        return new Client();
+                    }
+                };
+        start(factory).get("k").run(() -> {});
+        context.close();
+        assertEquals(List.of(), closedTwice);
     }
 
     @Test
