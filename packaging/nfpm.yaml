@@ -32,6 +32,6 @@ contents:
 overrides:
   deb:
     depends: [libc6 (>= 2.28)]
-    recommends: ["redis-server (>= 5:7.0) | valkey-server (>= 8.0)"]
+    recommends: ["redis-server (>= 5:7.0) | valkey-server (>= 8.1)"]
   rpm:
     depends: [libc.so.6(GLIBC_2.28)(64bit)]
