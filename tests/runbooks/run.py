@@ -34,6 +34,9 @@ def rounds(deployment, before):
     yield present, [*first, *manual, "Without a proof", *last], 0
     yield present, [*first, runbook.program_step(deployment), *last], 1
     yield present, [*first, *manual, "Carry the proof", *last], 1
+    if isinstance(deployment, Sharded) and "valkey" not in deployment.flavour:
+        # The first primary is replaced again. No command shows when Redis would vote for that.
+        time.sleep(2 * deployment.timeout_s)
     yield before, [*first, *manual, "Without a proof", *last], 0
 
 
