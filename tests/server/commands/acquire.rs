@@ -690,7 +690,7 @@ on_every_server! {
             "LOCK.MRENEW numkeys key [key ...] owner ttl",
             "LOCK.GUARD key token command [arg [arg ...]]",
             "LOCK.NODE message key owner [arg [arg ...]]",
-            "LOCK.QUIET END",
+            "LOCK.QUIET END [PROOF proof] | PROOF",
             "LOCK.INFO key [COUNT count]",
             "LOCK.QUEUE key [COUNT count]",
             "LOCK.CONTENDED [COUNT count]",
