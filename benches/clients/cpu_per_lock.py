@@ -60,7 +60,7 @@ def main(flavour: str) -> None:
     for target in targets:
         workloads: list[Workload] = [held] if "threads" in target.traits else [held, waiting]
         for workload in workloads:
-            with Trial(target) as trial:
+            with Trial([target]) as trial:
                 server = trial.server(flavour=flavour)
                 driver = trial.driver(server)
                 workload(server, driver, MANY)
