@@ -230,13 +230,16 @@ def test_a_free_lock_is_granted_however_short_the_wait(server):
 @pytest.mark.parametrize("kind", ["threads", "asyncio"])
 def test_a_program_that_is_interrupted_leaves_no_place_behind(server, client, kind):
     with Lock(client, "k"):
-        program = subprocess.Popen([sys.executable, "-c", WAITING[kind].format(server.port)])
+        code = INTERRUPTIBLE + WAITING[kind].format(server.port)
+        program = subprocess.Popen([sys.executable, "-c", code])
         wait_until(lambda: server.lock("k")["waiters"] == 1)
         program.send_signal(signal.SIGINT)
         program.wait(60)
         assert server.lock("k")["waiters"] == 0
 
 
+# A shell's background job ignores SIGINT, and passes that on to its children.
+INTERRUPTIBLE = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
 WAITING = {
     "threads": """
 import redis
