@@ -102,6 +102,17 @@ on_every_server! {
         assert_eq!(alone.call("EXISTS k"), 0);
     }
 
+    fn a_node_with_two_names_votes_once(flavour) needs(plaintext) {
+        let quorum = Quorum::start(flavour, 3);
+        let twice = format!("localhost:{},{}", quorum[1].port(), address(&quorum[1]));
+        set(&quorum[0], "quorum.nodes", &twice);
+        let reply = ask(&quorum[0], "o");
+        assert_eq!(reply.error_code(), Some("NOQUORUM"));
+        assert!(format!("{reply:?}").contains("would vote twice"), "{reply:?}");
+        set(&quorum[0], "quorum.nodes", &format!("{twice},{}", address(&quorum[2])));
+        assert!(token(&quorum[0].call("LOCK.QACQUIRE other o 100000")) > 0);
+    }
+
     fn a_shorter_time_for_the_nodes_counts_at_once(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 3);
         let token = take(&quorum[0], "o");

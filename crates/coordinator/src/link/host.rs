@@ -1,6 +1,7 @@
 //! The event loop that watches connections.
 
 use super::super::transport::Transport;
+use super::peers::Peer;
 use std::io;
 use std::mem;
 use std::os::fd::RawFd;
@@ -21,15 +22,21 @@ pub(super) struct Socket {
     pub(super) transport: Transport,
     host: Rc<dyn Host>,
     writes: bool,
+    _peer: Option<Peer>,
 }
 
 impl Socket {
-    pub(super) fn new(transport: Transport, host: Rc<dyn Host>) -> io::Result<Self> {
+    pub(super) fn new(
+        transport: Transport,
+        peer: Option<Peer>,
+        host: Rc<dyn Host>,
+    ) -> io::Result<Self> {
         host.watch(transport.fd(), true)?;
         Ok(Self {
             transport,
             host,
             writes: true,
+            _peer: peer,
         })
     }
 

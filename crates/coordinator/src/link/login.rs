@@ -1,6 +1,7 @@
 //! How a connection begins.
 
 use super::super::transport::Tls;
+use super::peers::Peers;
 use quorum::settings::Settings;
 use redis::cmd;
 
@@ -12,6 +13,7 @@ pub(crate) struct Login {
     pub(super) commands: Vec<u8>,
     /// The error says what is wrong with the settings.
     pub(super) tls: Result<Option<Tls>, String>,
+    pub(super) peers: Peers,
 }
 
 impl Login {
@@ -31,6 +33,7 @@ impl Login {
         Self {
             timeout: settings.node_timeout_ms.saturating_mul(1_000),
             commands,
+            peers: Peers::default(),
             tls: if settings.tls {
                 Tls::new(&settings.tls_ca, &settings.tls_cert, &settings.tls_key).map(Some)
             } else {

@@ -8,12 +8,14 @@
 //! * `lookup.rs`: the addresses of a host.
 //! * `login.rs`: the commands that come first.
 //! * `open.rs`: requests and answers over a connection that is open.
+//! * `peers.rs`: one connection per address.
 
 mod aliases;
 mod host;
 mod login;
 mod lookup;
 mod open;
+mod peers;
 
 pub(crate) use host::Host;
 pub(super) use login::Login;
@@ -273,8 +275,15 @@ impl<T> Link<T> {
         let mut addresses = addresses.into_iter();
         while let Some(address) = addresses.next() {
             let tls = self.login.tls.as_ref().ok().and_then(Option::as_ref);
+            // With TLS, a proxy can route one address to several nodes by their names.
+            let peer = tls.is_none().then(|| self.login.peers.reserve(address));
+            let peer = match peer.transpose() {
+                Ok(peer) => peer,
+                // The host's other addresses would lead to the same node.
+                Err(reason) => return self.failed(&reason, now),
+            };
             let socket = Transport::connect(address, &self.address.host, tls)
-                .and_then(|transport| Socket::new(transport, Rc::clone(&self.host)));
+                .and_then(|transport| Socket::new(transport, peer, Rc::clone(&self.host)));
             match socket {
                 Ok(socket) => {
                     self.state = State::Connecting(socket, addresses.collect(), until);

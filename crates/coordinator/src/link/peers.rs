@@ -1,0 +1,31 @@
+//! Keeps a node from voting twice when two entries of the list resolve to its address.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+
+/// Reserves an address until it is dropped.
+pub(super) type Peer = Rc<SocketAddr>;
+
+/// The addresses that the links of one list are connected to.
+#[derive(Default)]
+pub(super) struct Peers(RefCell<Vec<Weak<SocketAddr>>>);
+
+impl Peers {
+    pub(super) fn reserve(&self, address: SocketAddr) -> Result<Peer, String> {
+        let mut peers = self.0.borrow_mut();
+        peers.retain(|peer| peer.strong_count() > 0);
+        if peers
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|peer| *peer == address)
+        {
+            return Err(format!(
+                "{address} is another entry of quorum.nodes too, and would vote twice"
+            ));
+        }
+        let peer = Rc::new(address);
+        peers.push(Rc::downgrade(&peer));
+        Ok(peer)
+    }
+}
