@@ -86,6 +86,14 @@ impl Node {
         Self(self.0.clone().set_redis_settings(login.clone()))
     }
 
+    /// Whether the server turns away a client without a password.
+    pub(crate) fn demands_login(&self) -> bool {
+        let anonymous = self.with_login(&RedisConnectionInfo::default());
+        anonymous
+            .handshake()
+            .is_err_and(|error| error.code() == Some("NOAUTH"))
+    }
+
     pub(super) fn is_tls(&self) -> bool {
         matches!(self.0.addr(), ConnectionAddr::TcpTls { .. })
     }

@@ -44,13 +44,15 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     if sentinel.is_none() && !is_cluster {
         direct::ensure_no_sentinels(&mut shard)?;
     }
+    shard.ensure_login(options.to.as_ref())?;
     if !options.accept_quiet_time {
         proof::ensure_supported(&mut shard, options.to.as_ref(), sentinel.is_some())?;
     }
     let address = match &mut sentinel {
         Some(sentinel) => sentinel::promote(&mut shard, sentinel)?,
         None if is_cluster => direct::promote_in_cluster(&mut shard, options.to.as_ref())?,
-        None => direct::promote(&mut shard, options.to.as_ref())?,
+        None => direct::promote(&mut shard, options.to.as_ref())
+            .inspect_err(|_| shard.report_quiet_time())?,
     };
     shard::announce(format!(
         "{address} is the primary, in place of {}",

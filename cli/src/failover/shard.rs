@@ -4,6 +4,7 @@ use super::server::{Info, Server};
 use crate::connect::{Address, Node};
 use crate::failure::{Failure, Result, report};
 use crate::output::print;
+use crate::reply::text_field;
 use crate::text::duration;
 use std::iter;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -97,8 +98,38 @@ impl Shard {
         Ok(replica.address.clone())
     }
 
+    /// Fails if the primary has no password for its successor. It would find that out only after stepping down.
+    pub(super) fn ensure_login(&mut self, wanted: Option<&Address>) -> Result<()> {
+        let address = self.choose(wanted)?;
+        if !self.old.node.at(&address).demands_login() {
+            return Ok(());
+        }
+        let settings = self.old.send(("CONFIG", "GET", "masterauth"))?;
+        if text_field(&settings, "masterauth").as_deref() == Some("") {
+            return Err(Failure::failed(format!(
+                "{address} demands a password, but {} has no masterauth. Nothing was changed",
+                self.old.node
+            )));
+        }
+        Ok(())
+    }
+
     pub(super) fn server_at(&self, address: &Address) -> Server {
         Server::new(self.old.node.at(address))
+    }
+
+    /// A primary that has stepped down in vain counts as promoted.
+    pub(super) fn report_quiet_time(&mut self) {
+        if let Ok(info) = self.old.info()
+            && info.is_primary()
+            && info.quiet_ms() > 0
+        {
+            let left = duration(info.quiet_ms());
+            report(format!(
+                "WARNING: {} had stepped down, and grants no locks for {left}",
+                self.old.node
+            ));
+        }
     }
 
     /// After `FAILOVER`, the other replicas still follow the old primary.

@@ -75,6 +75,23 @@ on_servers! {
         redis_lock(&old, "failover --timeout 30s --accept-quiet-time").fails(75, "stays quiet");
     }
 
+    fn a_primary_that_could_not_log_in_to_its_successor_stays(flavour) needs(replicaof, own_config) {
+        let [old, new, _other] = protected(flavour);
+        let mut admin = new.raw();
+        admin.call("CONFIG SET requirepass secret");
+        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).fails(1, "has no masterauth");
+        assert!(old.call("LOCK.ACQUIRE a alice 600000").as_int() > 0);
+        old.call("CONFIG SET masterauth secret");
+        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).succeeds();
+        assert_eq!(admin.call(("CONFIG", "SET", "requirepass", "")), "OK");
+    }
+
+    fn a_failed_failover_reports_the_quiet_time_that_it_caused(flavour) needs(replicaof, own_config) {
+        let [old, new, _other] = protected(flavour);
+        new.call("ACL SETUSER default -psync");
+        redis_lock(&old, "failover --to").arg(address(&new)).fails(1, "grants no locks for");
+    }
+
     fn a_failover_that_hangs_does_not_leave_writes_paused(flavour) needs(replicaof, own_config) {
         let [old, new, _other] = protected(flavour);
         old.call("CONFIG SET masteruser maintainer masterauth wrong");
