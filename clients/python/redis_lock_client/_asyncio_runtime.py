@@ -120,7 +120,14 @@ class AsyncioRuntime(Runtime):
         return await context.run(self._loop.create_task, work)
 
     async def connect(self, connection: Any) -> None:
-        await connection.connect()
+        try:
+            await connection.connect()
+        except Exception as error:
+            # redis-py 5.0 repeats the number of the cause where it means to give its text.
+            cause = error.__context__
+            if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
+                error.args = (f"{error} {cause.strerror}",)
+            raise
         # With a socket timeout redis-py sets a timer per reply, and can swallow a cancellation.
         connection.socket_timeout = None
         if sys.version_info >= (3, 11) and (task := asyncio.current_task()) and task.cancelling():

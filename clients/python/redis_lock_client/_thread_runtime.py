@@ -61,7 +61,10 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
         return False
     try:
         BackgroundThread(target=target, name=name, daemon=True).start()
-    except RuntimeError:
+    except RuntimeError as error:
+        # `start` waits on an Event, which can bury a signal handler's exception under this error.
+        if error.__context__ and "unlocked lock" in str(error):
+            raise error.__context__ from None
         return False
     return True
 

@@ -255,3 +255,26 @@ async def main():
 asyncio.run(main())
 """,
 }
+
+
+def test_an_interrupt_while_a_thread_starts_reaches_the_caller(server):
+    def interrupt(frame, event, _argument):
+        # Here `Thread.start` has let go of the lock of its Event.
+        if event == "call" and frame.f_code.co_name == "_acquire_restore":
+            while frame.f_locals["self"]._lock.locked():
+                time.sleep(0.001)
+            raise KeyboardInterrupt
+
+    # A database of its own, so that no thread is running for this client yet.
+    lock = Lock(redis.Redis(port=server.port, db=7), "k")
+    # The new thread must not run before `start` waits for it.
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(10)
+    sys.setprofile(interrupt)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            lock.acquire()
+    finally:
+        sys.setprofile(None)
+        sys.setswitchinterval(interval)
+    assert not lock.held
