@@ -195,7 +195,7 @@ package: ## Pack the module and the command into dist/, for distributions and as
 checksums: ## Write the checksums of what is in dist/
 	cd dist && $(SHA256SUM) redis-lock* >SHA256SUMS
 
-test-package: ## Install and try what make package made for this machine
+test-package: ## Unpack and try what make package made for this machine
 	scripts/install-deps --package
 	cd dist && $(SHA256SUM) --check SHA256SUMS
 	scripts/test-package dist

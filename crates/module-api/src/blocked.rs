@@ -1,6 +1,6 @@
 //! Clients that wait for their answer.
 //!
-//! The server's handle of a blocked client has to be given back exactly once, on the main thread,
+//! The server's handle of a blocked client has to be given back exactly once,
 //! whatever became of the client: [`Blocked`] sees to that. The server's own time-out is not used:
 //! several versions lose the answer, or crash, when it runs out in the turn of the event loop in
 //! which the module unblocks the client. A module keeps the time itself.
