@@ -28,7 +28,7 @@ def messages(node: Server, direction: str) -> int:
 
 def hand_over(node: Server, options: str) -> None:
     client = node.control
-    wait = f"LOCK.ACQUIRE bench waiter 600000 REQID {uuid.uuid4().hex} QUEUE 60000{options}"
+    wait = f"LOCK.ACQUIRE bench waiter 180000 REQID {uuid.uuid4().hex} QUEUE 60000{options}"
     for command, is_right in (
         ("LOCK.ACQUIRE bench holder 600000", is_token),
         (wait, lambda reply: reply == 0),

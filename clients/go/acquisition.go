@@ -76,7 +76,7 @@ func (a *acquisition) takeNotice() *grant {
 	if n == nil || a.minHold > 0 {
 		return nil
 	}
-	return announcedGrant(a.holder, a.keep, a.firstSent, *n, time.Now())
+	return announcedGrant(a.holder, a.firstSent, *n, time.Now())
 }
 
 // attempt sends one request. Without an outcome, it returns two nils when the next request is due.

@@ -22,11 +22,11 @@ func confirmedGrant(h holder, token int64, sent time.Time, validity time.Duratio
 
 // announcedGrant returns the grant of a message, or nil if too little of it is left. first is when the request was
 // first sent: no place on any server is older, and the span counts from the place.
-func announcedGrant(h holder, keep time.Duration, first time.Time, n notice, now time.Time) *grant {
+func announcedGrant(h holder, first time.Time, n notice, now time.Time) *grant {
 	target := n.arrived.Add(h.ttl)
 	end := earlier(first.Add(n.span/100*99-3*time.Millisecond), target)
 	left := end.Sub(now)
-	if left < min(h.ttl, keep)/2 {
+	if left < h.ttl/3*2 {
 		return nil
 	}
 	due := now.Add(min(claimDelay, left/3))

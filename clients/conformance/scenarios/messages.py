@@ -1,5 +1,6 @@
 """The grant in the message, and waiters whose connections close."""
 
+import itertools
 import re
 import time
 from concurrent.futures import wait
@@ -54,14 +55,29 @@ def waiter_starts_without_asking_again(trial):
 
 
 @scenario(reach=Reach.PACKAGES)
+def waiter_starts_with_its_whole_lease(trial):
+    """Work that blocks the event loop at once, or ends the process, lets no renewal out."""
+    server = trial.server(*ANY_KEEP)
+    driver = subscribed_driver(trial, server)
+    server.call("ACL", "SETUSER", "default", "-lock.renew")
+    for ttl, renew in itertools.product((30_000, FOR_EVER_MS), (True, False)):
+        key = f"k-{ttl}-{renew}"
+        occupy(server, key)
+        [lock] = queue_up(server, driver, key, 1, ttl=ttl, renew=renew)
+        vacated = time.monotonic()
+        vacate(server, key)
+        lock.token()
+        assert_lasts(server, key, vacated, ttl)
+
+
+@scenario(reach=Reach.PACKAGES, new_module=True)
 def every_kind_of_lock_is_claimed(trial):
-    """An unclaimed grant would end with its `keep`."""
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)
 
     def granted(key, **options):
         occupy(server, key)
-        [lock] = queue_up(server, driver, key, 1, ttl=60_000, **options)
+        [lock] = queue_up(server, driver, key, 1, ttl=60_000, keep=FOR_EVER_MS, **options)
         vacate(server, key)
         lock.token()
         return lock
@@ -71,8 +87,9 @@ def every_kind_of_lock_is_claimed(trial):
     assert_lasts(server, "exported", started, 60_000)
     granted("extended", renew=False).extend(FOR_EVER_MS).ok()
     for key, renew in (("renewed", True), ("fixed", False)):
+        renewals = calls(server, "LOCK.RENEW")
         granted(key, renew=renew)
-        wait_until("it is claimed", lambda key=key: not 0 <= server.lock(key)["ttl"] <= 10_000)
+        wait_until("it is claimed", lambda before=renewals: calls(server, "LOCK.RENEW") > before)
         assert_lasts(server, key, started, 60_000)
     assert_lasts(server, "extended", started, FOR_EVER_MS)
 
@@ -83,12 +100,11 @@ def unclaimed_grant_ends_first_in_the_client(trial):
     driver = subscribed_driver(trial, server)
     server.call("ACL", "SETUSER", "default", "-lock.renew")
     occupy(server, "k")
-    [lock] = queue_up(server, driver, "k", 1, ttl=FOR_EVER_MS, keep=3000)
+    [lock] = queue_up(server, driver, "k", 1, ttl=3000)
     vacate(server, "k")
     lock.token()
-    # A slow process asks again instead, and gets its whole ttl.
-    wait_until("the short grant is gone", lambda: not 0 <= server.lock("k")["ttl"] <= 3000)
-    assert lock.held() != is_free(server, "k")
+    wait_until("the grant is gone", lambda: is_free(server, "k"))
+    assert not lock.held()
 
 
 @scenario(reach=Reach.PACKAGES, new_module=True)
@@ -134,7 +150,7 @@ def malformed_grant_means_ask_again(trial):
     for noise in ("", " ", "é", f"{'0' * 32} 7 90000"):
         server.call("PUBLISH", channel, noise)
     tails = [f" {token} 90000" for token in (0, -7, "x", "7x", "0x7", 7.5, 2**70)]
-    tails += [f" 7 {span}" for span in ("", 0, 1, -90000, "9e9", "NaN", "Infinity", 2**70)]
+    tails += [f" 7 {span}" for span in ("", 0, 1, 20000, -90000, "9e9", "NaN", "Infinity", 2**70)]
     for tail in ("", " 7", *tails):
         asked = calls(server, "LOCK.ACQUIRE")
         server.call("PUBLISH", channel, request_id + tail)

@@ -77,15 +77,15 @@ export class ServerAcquisition extends Acquisition<ServerLink> {
     return Math.max(Math.min(keep, ttl) / 3, MIN_BACKOFF);
   }
 
-  /** The grant in a notification, if enough of it is left to claim it. */
+  /** The grant in a notification, unless a third of its lease may have passed. */
   #announcedLease(message: string, firstSent: number): Lease | undefined {
-    const { keep, ttl, holdAtLeast } = this.settings;
+    const { ttl, holdAtLeast } = this.settings;
     const grant = decodeNotification(message, firstSent);
     // An unclaimed grant can be shorter than the minimum hold.
     if (!grant || holdAtLeast > 0) return undefined;
     const now = performance.now();
     const left = Math.min(grant.keptUntil - now, ttl);
-    if (left < Math.min(ttl, keep) / 2) return undefined;
+    if (left < (ttl * 2) / 3) return undefined;
     const term = this.newTerm(now);
     term.startUnclaimed(now, left);
     return new Lease(this.link, this.#claim, grant.token, term);

@@ -58,8 +58,6 @@ class Lease:
 
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
-        if self.term.is_fixed and not self.term.is_claimed:
-            self.link.unclaimed.add(self)
         self._schedule()
 
     async def extend(self, ttl_ms: int) -> None:
@@ -112,7 +110,6 @@ class Lease:
         with self.link.runtime.mutex:
             self._state = state
             self.link.scheduler.remove(self, self._due)
-            self.link.unclaimed.discard(self)
             if self._renewal and not self._renewal.sent:
                 self._renewal.finish(InterruptedError("the lease has ended"))
 
@@ -216,7 +213,6 @@ class Lease:
                 self._note_failure(renewal.reply, asked_ms if renewal.sent else None)
             elif granted_ms := self.claim.renewed_ms(renewal.reply, asked_ms):
                 self._failures, self._cause = 0, None
-                self.link.unclaimed.discard(self)
                 if is_extension:
                     self.term.ttl_ms = asked_ms
                     self.term.start(renewal.sent, granted_ms)

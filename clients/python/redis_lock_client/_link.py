@@ -37,8 +37,6 @@ class Link:
         self.encode = encode
         self.scheduler = Scheduler(runtime)
         self.warnings = Warnings(runtime)
-        # Fixed leases that have to be claimed even if the application drops their lock.
-        self.unclaimed: set[object] = set()
         self._pid = os.getpid()
         self._is_sweep_planned = False
         runtime.at_shutdown(self.transport.close_idle)

@@ -30,10 +30,6 @@ _renewed: dict[tuple[Link, bytes, bytes], set[Lease]] = {}
 
 
 class _Acquisition(ServerAcquisition):
-    def _takes_announced_grants(self) -> bool:
-        # A timeout has to hold even if the process ends before it could claim the grant.
-        return self._settings.renew
-
     def _note_failure(self, cause: Exception, failures: int) -> None:
         # redis-py's lock does not wait for a server that is down.
         if failures >= MAX_FAILURES:

@@ -157,7 +157,7 @@ impl<'a> Acquisition<'a> {
         if self.phase == Phase::Leaving || !policy.min_hold.is_zero() {
             return None;
         }
-        let term = Term::announced(policy, self.keep, self.first_sent?, notice, Instant::now())?;
+        let term = Term::announced(policy, self.first_sent?, notice, Instant::now())?;
         Some(self.lease_for(notice.token, term))
     }
 

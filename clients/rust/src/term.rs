@@ -53,7 +53,6 @@ impl Term {
     /// first sent: no place on any server is older, and the span counts from the place.
     pub(crate) fn announced(
         policy: Policy,
-        keep: Duration,
         first: Instant,
         notice: Notice,
         now: Instant,
@@ -62,7 +61,7 @@ impl Term {
         let target = notice.arrived + policy.ttl;
         let end = first.checked_add(span)?.min(target);
         let left = end.saturating_duration_since(now);
-        (left >= policy.ttl.min(keep) / 2).then(|| Self {
+        (left >= policy.ttl / 3 * 2).then(|| Self {
             ttl: policy.ttl,
             end,
             due: Some(now + CLAIM_DELAY.min(left / 3)),
@@ -130,15 +129,15 @@ mod tests {
             let arrived = first + ms(wait);
             let notice = Notice {
                 token: 7,
-                span: ms(10_000),
+                span: ms(30_000),
                 arrived,
             };
-            Term::announced(FIXED, ms(10_000), first, notice, arrived)
+            Term::announced(FIXED, first, notice, arrived)
         };
-        assert!(after(4_898).is_none());
+        assert!(after(9_698).is_none());
         let mut term = after(1_000).unwrap();
         let claim = first + ms(1_100);
-        assert_eq!((term.end, term.due), (first + ms(9_897), Some(claim)));
+        assert_eq!((term.end, term.due), (first + ms(29_697), Some(claim)));
         assert_eq!(term.renewal(claim), ms(29_900));
         term.confirm(claim, ms(29_900));
         assert_eq!((term.end, term.due), (first + ms(31_000), None));

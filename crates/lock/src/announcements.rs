@@ -17,6 +17,10 @@ use std::rc::Rc;
 /// A client asks for these messages by a channel whose name ends so. An older module sends it the plain id.
 pub(crate) const CHANNEL_SUFFIX: &[u8] = b"+grant";
 
+/// The longest lease that is announced, in keep times. A message grants the whole ttl, since work that blocks an event
+/// loop cannot renew a part of it. This limits for how long a waiter whose host has vanished leaves the lock idle.
+pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
+
 /// When the timer looks again whether a grant is stored, in microseconds. At once would be in the same turn of the
 /// event loop, before the file is written.
 const RETRY_US: u64 = 20;

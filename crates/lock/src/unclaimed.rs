@@ -3,7 +3,7 @@
 //! Such a grant has a provisional lease: what is left of the place's keep time, capped by the longest ttl. The first
 //! claim replaces it by the ttl of the request. That may shorten it, which is safe only while no client was told of
 //! the lease. So a renewal, a re-entry or a release removes the entry. An [announced](crate::announcements) lease is
-//! capped by the ttl of its request, and never shortened.
+//! the ttl of its request from the start, and is never shortened.
 //!
 //! A capped lease can expire before a polling client asks again. Its place then keeps its [`Rank`] here, outside of
 //! the queue, until the keep time ends.

@@ -41,21 +41,33 @@ on_every_server! {
     fn the_message_has_the_token_and_a_lease_that_the_server_keeps(flavour) {
         let server = Server::start(flavour);
         let mut inbox = subscribe(&server);
-        for (owner, ttl, mode) in [("b", 30_000, ""), ("c", 90_000, ""), ("d", 30_000, " SHARED"), ("e", 30_000, " LIMIT 2")] {
+        for (owner, ttl, mode) in [("b", 30_000, ""), ("c", 180_000, ""), ("d", 30_000, " SHARED"), ("e", 30_000, " LIMIT 2")] {
             take(&server);
             let first = clock_of(&server);
             assert_eq!(server.call(request(owner, ttl) + mode), 0);
             assert_eq!(server.call("LOCK.RELEASE k a"), 1);
             let (token, span) = grant(&mut inbox, owner);
             let end = server.call("PEXPIRETIME k").as_int();
-            assert!(span >= ttl.min(60_000) && first + span * 99 / 100 - 3 <= end, "{owner}: {span}");
-            assert!(end <= token / 1_000 + ttl.min(60_000), "{owner}");
+            assert!(span >= ttl && first + span * 99 / 100 - 3 <= end, "{owner}: {span}");
+            assert!(end <= token / 1_000 + ttl, "{owner}");
             // Unlike a plain grant, it is not shortened by a first claim.
             assert_eq!(server.call(request(owner, 1_000) + mode), token);
             assert_eq!(server.call("PEXPIRETIME k"), end);
             assert_eq!(server.call(format!("LOCK.RELEASE k {owner} TOKEN {token}")), 1);
             assert_eq!(server.call(request(owner, ttl) + mode).error_code(), Some("ENDED"));
         }
+    }
+
+    fn a_lease_above_three_keep_times_has_to_be_asked_for(flavour) {
+        let server = Server::start(flavour);
+        let mut inbox = subscribe(&server);
+        take(&server);
+        assert_eq!(server.call(request("b", 180_001)), 0);
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert_eq!(message(&mut inbox), "b");
+        assert!(server.call("PTTL k").as_int() <= 60_000);
+        assert!(server.call(request("b", 180_001)).as_int() > 0);
+        assert!(server.call("PTTL k").as_int() > 60_000);
     }
 
     fn a_client_that_misses_its_message_keeps_its_rank_and_gets_time_to_poll(flavour) {

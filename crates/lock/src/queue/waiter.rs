@@ -1,6 +1,6 @@
 //! A request that waits: for what, for how long, and how its client is told.
 
-use crate::announcements::CHANNEL_SUFFIX;
+use crate::announcements::{CHANNEL_SUFFIX, MAX_TTL_PER_KEEP};
 use crate::delivery::Answer;
 use crate::lease::Ttl;
 use crate::name::LockName;
@@ -156,18 +156,20 @@ impl<C> Waiter<C> {
 
     /// Where its grant is announced. A client that has missed one may get no messages, and needs the time to poll.
     pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
-        let is_listening = self.patience.unattended().is_some() && !self.has_missed_grant;
-        self.patience.grant_channel().filter(|_| is_listening)
+        let keep_ms = self.patience.unattended()?.keep_ms;
+        if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
+            return None;
+        }
+        self.patience.grant_channel()
     }
 
     /// What it is granted. A kept place whose client is not waiting for a reply gets a
-    /// [provisional lease](crate::unclaimed).
+    /// [provisional lease](crate::unclaimed), unless the grant is announced.
     pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.patience.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);
-            // With the message its client is a holder, and a holder that dies costs others its ttl at most.
-            let most = self.announces_on().map_or(left, |_| self.ttl.millis());
-            max_ttl.clamp(Ttl::clamped(left.min(most)))
+            let ms = self.announces_on().map_or(left, |_| self.ttl.millis());
+            max_ttl.clamp(Ttl::clamped(ms))
         });
         Acquire {
             ttl,

@@ -30,7 +30,7 @@ record Announcement(long token, long span, long received) {
     }
 
     /**
-     * Returns the grant, unless too little of it is left to claim it safely.
+     * Returns the grant, unless a third of its lease may have passed.
      *
      * @param firstSent when the id was first sent. No place is older, whereas counting from a later
      *     request would revive an expired grant whose notification is late
@@ -39,7 +39,7 @@ record Announcement(long token, long span, long received) {
         long now = System.nanoTime();
         long ttl = terms.ttl();
         long left = Math.min(firstSent - now + span / 100 * 99 - ROUNDING, received - now + ttl);
-        if (left < Math.min(ttl, Protocol.nanos(terms.options().keep())) / 2) {
+        if (left < ttl / 3 * 2) {
             return Optional.empty();
         }
         return Optional.of(
