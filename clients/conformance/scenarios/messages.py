@@ -187,7 +187,7 @@ def killed_waiters_leave_the_lock_idle_for_a_second(trial):
     assert server.call("LOCK.ACQUIRE", "k", "runner", 1000, "BLOCK", (2 + SLACK_S) * 1000)
 
 
-@scenario(load=Load.URGENT)
+@scenario(load=Load.URGENT, reach=Reach.VARIANTS)
 def cut_connections_keep_their_order(trial):
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)

@@ -11,10 +11,12 @@ const MAX_REDIRECTIONS = 5;
 
 interface OwnConnection {
   readonly connection: Connection;
-  readonly opened: number;
+  /** Even a suspect connection is kept until then, to avoid a storm of connections. */
+  keptUntil: number;
   lastUsed: number;
   inFlight: number;
   isSuspect: boolean;
+  hasReplied: boolean;
 }
 
 type Listener = (value: unknown) => void;
@@ -117,7 +119,9 @@ export class Router {
     const reply = own.connection.send(command);
     own.inFlight++;
     try {
-      return await attempt(reply);
+      const value = await attempt(reply);
+      own.hasReplied = true;
+      return value;
     } catch (error) {
       reply.then(onLateReply, () => {});
       own.isSuspect ||= suggestsFailover(error);
@@ -131,12 +135,21 @@ export class Router {
   #connectionTo(server: string): OwnConnection {
     const now = performance.now();
     const old = this.#connections.get(server);
-    if (old && !(old.isSuspect && now >= old.opened + LOOKUP_INTERVAL)) return old;
+    if (old && !(old.isSuspect && now >= old.keptUntil)) return old;
     old?.connection.close();
     const connection = this.adapter.open(server);
-    const own = { connection, opened: now, lastUsed: now, inFlight: 0, isSuspect: false };
+    const own = {
+      connection,
+      keptUntil: now + LOOKUP_INTERVAL,
+      lastUsed: now,
+      inFlight: 0,
+      isSuspect: false,
+      hasReplied: false,
+    };
     void connection.broken.then(() => {
       own.isSuspect = true;
+      // Its waiters have only a second to ask again.
+      if (own.hasReplied) own.keptUntil = 0;
     });
     this.#connections.set(server, own);
     this.events.onOpen();
