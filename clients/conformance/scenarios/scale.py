@@ -50,13 +50,7 @@ def pause_and_cut(trial, count):
     assert server.call("DBSIZE") == 0
 
 
-# A client that reconnects in the pause has a second to ask for all its places again.
 @scenario(load=Load.URGENT, reach=Reach.PACKAGES)
-def two_hundred(trial):
-    pause_and_cut(trial, 200)
-
-
-@scenario(load=Load.FULL, reach=Reach.NONE)
 def one_thousand(trial):
     pause_and_cut(trial, 1000)
 

@@ -136,7 +136,7 @@ on_every_server! {
         assert_eq!([message(&mut inbox), message(&mut inbox)], ["b", "c"]);
         new.send_all([request("c", 30_000), request("b", 30_000)]);
         let notified = clock_of(&server);
-        wait_until("the pause to outlast the grace", || clock_of(&server) > notified + 1_100);
+        wait_until("the pause to outlast the grace", || clock_of(&server) > notified + 3_100);
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
         assert_eq!(new.read(), 0);
         assert_eq!(new.read(), grant(&mut inbox, "b").0);

@@ -29,7 +29,7 @@ impl<C: Client> Engine<C> {
             self.check_watches(asked.ttl, &[lock], caller)?;
         }
         if !self.waits.orphans.is_empty() && matches!(request.wait, Wait::Keep { .. }) {
-            self.adopt(lock, &asked, caller);
+            self.adopt(lock, &asked, caller, steady);
         }
         self.catch_up(keys, lock, now);
         asked.granted = self.earlier_grant(lock, &asked)?;

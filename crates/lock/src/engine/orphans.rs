@@ -4,18 +4,26 @@ use super::deliver::notify;
 use super::{Caller, Engine, SLICE};
 use crate::keyspace::Keyspace;
 use crate::name::Lock;
-use crate::queue::{Client, OrphanStep};
+use crate::queue::{Client, OrphanStep, Ticket};
 use crate::rules::Acquire;
-use crate::time::Now;
+use crate::time::{Now, SteadyMillis};
 
 impl<C: Client> Engine<C> {
     /// Gives such a place back to its client, which asks again. The lock may have become free meanwhile.
     #[cold]
-    pub(super) fn adopt(&mut self, lock: Lock<'_>, asked: &Acquire<'_>, caller: &impl Caller) {
+    pub(super) fn adopt(
+        &mut self,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+        caller: &impl Caller,
+        now: SteadyMillis,
+    ) {
         if let Some(ticket) = self.place_of(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
             && self.waits.is_orphan(waiter)
+            && let Some(channel) = waiter.patience.grant_channel().cloned()
         {
+            self.waits.orphans.came_back(channel, now);
             self.waits.move_to(ticket, caller.client_id());
             self.waits.look_again(self.waits.shared_name(lock));
         }
@@ -30,15 +38,23 @@ impl<C: Client> Engine<C> {
                         notify(keys, waiter);
                     }
                 }
-                Some(OrphanStep::Drop(ticket)) => {
-                    self.stats.timeouts += 1;
-                    if let Some(waiter) = self.waits.leave(ticket) {
-                        self.monitor.wait_ended(&waiter, None, now);
-                    }
-                }
+                Some(OrphanStep::Drop(ticket)) => self.drop_orphan(ticket, now),
                 Some(OrphanStep::Advanced) => {}
                 None => return,
             }
+        }
+    }
+
+    fn drop_orphan(&mut self, ticket: Ticket, now: Now) {
+        if let Some(waiter) = self.waits.waiter(ticket)
+            && let Some(channel) = waiter.patience.grant_channel().cloned()
+            && self.waits.orphans.spare(&channel, now.steady.as_millis())
+        {
+            return;
+        }
+        self.stats.timeouts += 1;
+        if let Some(waiter) = self.waits.leave(ticket) {
+            self.monitor.wait_ended(&waiter, None, now);
         }
     }
 }
