@@ -36,6 +36,9 @@ abstract class Acquisition {
     private final Backend backend;
     private volatile CompletableFuture<?> step = CompletableFuture.completedFuture(null);
 
+    /** The release of a grant whose caller was interrupted. Only that caller uses this field. */
+    private CompletableFuture<?> givenBack = CompletableFuture.completedFuture(null);
+
     Acquisition(Backend backend, Key key, Terms terms, long wait) {
         this.backend = backend;
         this.key = key;
@@ -69,7 +72,8 @@ abstract class Acquisition {
     /** Gives cleaning up a moment, since the caller may close its client next. */
     private void awaitSettled() {
         long timeout = Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE);
-        CompletableFuture<Void> over = Scheduler.within(settled, timeout);
+        CompletableFuture<Void> over =
+                Scheduler.within(CompletableFuture.allOf(settled, givenBack), timeout);
         caller.serve(over);
         caller.leave();
         over.join();
@@ -90,18 +94,33 @@ abstract class Acquisition {
         try {
             caller.serveInterruptibly(result);
             result.get();
+            // A grant by message can arrive before an interrupted thread has woken up.
+            if (Thread.interrupted()) {
+                throw new InterruptedException();
+            }
         } catch (ExecutionException failed) {
             // Reported by await().
         } catch (InterruptedException interrupted) {
             abort(new CancellationException());
-            if (result.isCompletedExceptionally()) {
-                awaitSettled();
-                throw interrupted;
+            if (!result.isCompletedExceptionally()) {
+                result.join().ifPresent(this::giveBack);
             }
-            // The reply was faster, so the interrupt is for the work.
-            Thread.currentThread().interrupt();
+            awaitSettled();
+            throw interrupted;
         }
         return await();
+    }
+
+    /** Whether the server may still have a place or a grant that the caller did not get. */
+    boolean hasLeftovers() {
+        return !givenBack.isDone() || result.isCompletedExceptionally() && !settled.isDone();
+    }
+
+    private void giveBack(Grant grant) {
+        long end = System.nanoTime() + terms.ttl();
+        givenBack =
+                Retry.until(end, backend, () -> Request.release(grant), caller)
+                        .exceptionally(failure -> null);
     }
 
     /** Returns false if the grant came too late for its lease or its caller. */

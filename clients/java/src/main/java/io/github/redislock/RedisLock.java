@@ -392,7 +392,7 @@ public final class RedisLock implements Lock {
     }
 
     private void leave(Acquisition acquisition) {
-        if (acquisition.result.isCompletedExceptionally() && !acquisition.settled.isDone()) {
+        if (acquisition.hasLeftovers()) {
             thread().changeOwner();
         }
     }
