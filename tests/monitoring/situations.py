@@ -2,7 +2,7 @@
 
 import time
 
-from testkit import ReplyError
+from testkit import ReplyError, wait_until
 
 HOUR_MS = 3_600_000
 
@@ -12,8 +12,7 @@ def hand_over(server):
     waiter = server.connect()
     server.call("LOCK.ACQUIRE", "busy", "alice", 60_000)
     waiter.send(["LOCK.ACQUIRE busy bob 60000 BLOCK 0"])
-    while not server.waited("busy"):
-        time.sleep(0.01)
+    wait_until("bob waits", lambda: server.waited("busy"))
     time.sleep(0.03)
     assert server.call("LOCK.RELEASE", "busy", "alice") == 1
     assert waiter.read() > 0

@@ -72,26 +72,28 @@ def waiter_starts_with_its_whole_lease(trial):
 
 @scenario(reach=Reach.PACKAGES, new_module=True)
 def every_kind_of_lock_is_claimed(trial):
+    """An ordinary renewal would come later than the runner waits."""
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)
 
     def granted(key, **options):
         occupy(server, key)
-        [lock] = queue_up(server, driver, key, 1, ttl=60_000, keep=FOR_EVER_MS, **options)
+        [lock] = queue_up(server, driver, key, 1, ttl=FOR_EVER_MS, keep=FOR_EVER_MS, **options)
         vacate(server, key)
         lock.token()
         return lock
 
     started = time.monotonic()
     granted("exported", handle=True).export().field("handle")
-    assert_lasts(server, "exported", started, 60_000)
-    granted("extended", renew=False).extend(FOR_EVER_MS).ok()
+    assert calls(server, "LOCK.RENEW")
+    assert_lasts(server, "exported", started, FOR_EVER_MS)
+    granted("extended", renew=False).extend(2 * FOR_EVER_MS).ok()
     for key, renew in (("renewed", True), ("fixed", False)):
         renewals = calls(server, "LOCK.RENEW")
         granted(key, renew=renew)
         wait_until("it is claimed", lambda before=renewals: calls(server, "LOCK.RENEW") > before)
-        assert_lasts(server, key, started, 60_000)
-    assert_lasts(server, "extended", started, FOR_EVER_MS)
+        assert_lasts(server, key, started, FOR_EVER_MS)
+    assert_lasts(server, "extended", started, 2 * FOR_EVER_MS)
 
 
 @scenario(reach=Reach.PACKAGES)

@@ -30,6 +30,10 @@ _renewed: dict[tuple[Link, bytes, bytes], set[Lease]] = {}
 
 
 class _Acquisition(ServerAcquisition):
+    def _takes_announced_grants(self) -> bool:
+        # A lock with a timeout is never renewed, so nothing would confirm the message.
+        return self._settings.renew
+
     def _note_failure(self, cause: Exception, failures: int) -> None:
         # redis-py's lock does not wait for a server that is down.
         if failures >= MAX_FAILURES:

@@ -91,14 +91,17 @@ class ServerAcquisition(Acquisition):
             return max(min(keep, self._claim.ttl) / 3, MIN_BACKOFF)
         return keep / 3
 
+    def _takes_announced_grants(self) -> bool:
+        # An unclaimed grant can be shorter than the minimum hold.
+        return not self._settings.hold_ms
+
     def _announced_lease(self, first_sent: float) -> Lease | None:
         """The grant in the last notification, unless a third of its lease may have passed."""
         message, claim = self._message, self._claim
         if not message or not message.startswith(self._id.encode()):
             return None
         grant = decode_notification(message, first_sent)
-        # An unclaimed grant can be shorter than the minimum hold.
-        if not grant or self._settings.hold_ms:
+        if not grant or not self._takes_announced_grants():
             return None
         token, kept_until = grant
         now = time.monotonic()

@@ -214,11 +214,12 @@ def test_the_senders_release_spares_the_next_holder_of_the_object(client):
     assert client.exists("k")
 
 
-def test_a_dropped_fixed_lock_gets_its_whole_lease(server, client):
+@pytest.mark.parametrize("ttl", [180, 600], ids=["by message", "by reply"])
+def test_a_dropped_fixed_lock_gets_its_whole_lease(server, client, ttl):
     with ThreadPoolExecutor() as pool, Lock(client, "k"):
-        pool.submit(lambda: Lock(client, "k", ttl=600, renew=False).acquire())
+        pool.submit(lambda: Lock(client, "k", ttl=ttl, keep=60, renew=False).acquire())
         wait_until("it waits", lambda: server.call("PUBSUB", "CHANNELS") and server.waited("k"))
-    wait_until("the grant is claimed", lambda: client.pttl("k") > 500_000)
+    assert client.pttl("k") > ttl * 1000 * 5 / 6
 
 
 def test_a_guard_works_under_tracing_and_refuses_an_unknown_prefix(server):

@@ -261,8 +261,7 @@ def test_an_interrupt_while_a_thread_starts_reaches_the_caller(server):
     def interrupt(frame, event, _argument):
         # Here `Thread.start` has let go of the lock of its Event.
         if event == "call" and frame.f_code.co_name == "_acquire_restore":
-            while frame.f_locals["self"]._lock.locked():
-                time.sleep(0.001)
+            wait_until(lambda: not frame.f_locals["self"]._lock.locked())
             raise KeyboardInterrupt
 
     # A database of its own, so that no thread is running for this client yet.
