@@ -72,14 +72,16 @@ fn advice(facts: &Facts) -> Vec<String> {
     if facts.may_evict || facts.evicted > 0 {
         lines.push(format!(
             "Locks can be evicted to free memory, and {} were. Others get in while their holders work. Set \
-             maxmemory-policy noeviction.",
+             maxmemory-policy noeviction. A full server then refuses all writes instead of dropping keys, so move \
+             a cache to another server first.",
             facts.evicted
         ));
     }
     if facts.forgets && !facts.has_quiet_time {
         lines.push(
-            "A crash forgets the last locks, and others get them while their holders work. Set appendonly yes \
-             and appendfsync always, or lock.max-ttl."
+            "A crash forgets the last locks, and others get them while their holders work. Send CONFIG SET \
+             appendonly yes appendfsync always, wait until INFO persistence shows that the file is written, and \
+             only then change the configuration file: a restart before that erases all data. Or set lock.max-ttl."
                 .to_owned(),
         );
     }
