@@ -43,6 +43,17 @@ class Quorum:
     def vacate(self, key):
         assert self.second.call("LOCK.QRELEASE", key, "runner") == 1
 
+    def has_waiter(self):
+        return any(map(blocked, self.coordinators))
+
+    def move_nodes_away(self, trial):
+        """Returns the proxies through which the first coordinator reaches the nodes from now on."""
+        links = [trial.proxy(node) for node in self.nodes]
+        addresses = ",".join(f"127.0.0.1:{link.port}" for link in links)
+        self.first.call("CONFIG", "SET", "quorum.nodes", addresses)
+        wait_until("the coordinators reach all nodes", self._is_connected)
+        return links
+
     def wait_until_empty(self):
         wait_until("no lock is left", lambda: not any(n.call("DBSIZE") for n in self.nodes))
 

@@ -58,9 +58,7 @@ def silent_coordinator(trial):
 @scenario(reach=Reach.PACKAGES)
 def coordinator_without_nodes(trial):
     quorum = Quorum(trial)
-    links = [trial.proxy(node) for node in quorum.nodes]
-    addresses = ",".join(f"127.0.0.1:{link.port}" for link in links)
-    quorum.first.call("CONFIG", "SET", "quorum.nodes", addresses)
+    links = quorum.move_nodes_away(trial)
     driver = warm_driver(trial, quorum)
     quorum.occupy("k")
     request = driver.acquire("k")
