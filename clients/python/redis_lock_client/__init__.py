@@ -1,11 +1,11 @@
 """Distributed locks for Redis and Valkey servers that have the redis-lock module."""
 
-from ._asyncio import AsyncLock, aclose
-from ._coordinators import Quorum
-from ._database import follow_select
+from ._adapter.database import follow_select
+from ._adapter.quorum import Quorum
+from ._api.tasks import AsyncLock, aclose
+from ._api.threads import Lock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
 from ._info import Grant, LockInfo
-from ._threads import Lock, close
 
 __all__ = [
     "AsyncLock",

@@ -1,4 +1,4 @@
-"""The package's exceptions and its logger."""
+"""The package's exceptions and its logger. Pickles name this module, so it cannot move."""
 
 import logging
 

@@ -1,9 +1,8 @@
-"""The replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, decoded by the client or not."""
+"""What `inspect` returns. Pickles name this module, so it cannot move."""
 
 from dataclasses import dataclass
-from typing import Any
 
-from ._protocol import Name
+from ._protocol.commands import Name
 
 
 @dataclass(frozen=True)
@@ -31,42 +30,3 @@ class LockInfo:
     waiters: int
     # At most 100.
     grants: tuple[Grant, ...]
-
-
-def decode_info(key: Name, reply: object) -> LockInfo:
-    info = _fields(reply)
-    is_shared, ttl = text_of(info["mode"]) == "shared", _seconds(info["ttl"])
-    if "grants" in info:
-        holds = _fields(info["owners"])
-        grants = [_grant(key, _fields(each), holds) for each in info["grants"]]
-    else:
-        token = None if is_shared else info["token"]
-        grants = [Grant(key, text_of(owner), token, ttl) for owner in info["owners"]]
-    return LockInfo(state_of(info) == "held", is_shared, ttl, info.get("waiters", 0), tuple(grants))
-
-
-def state_of(reply: object) -> str:
-    return text_of(_fields(reply)["state"])
-
-
-def text_of(value: object) -> str:
-    """Loses no byte: `bytes_of` gives them back."""
-    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)
-
-
-def bytes_of(text: str) -> bytes:
-    return text.encode(errors="surrogateescape")
-
-
-def _grant(key: Name, grant: dict[str, Any], holds: dict[str, Any]) -> Grant:
-    owner = text_of(grant["owner"])
-    return Grant(key, owner, grant["token"], _seconds(grant["ttl"]), holds.get(owner, 1))
-
-
-def _fields(reply: Any) -> dict[str, Any]:
-    pairs = reply.items() if isinstance(reply, dict) else zip(reply[::2], reply[1::2], strict=True)
-    return {text_of(name): value for name, value in pairs}
-
-
-def _seconds(ms: int) -> float | None:
-    return ms / 1000 if ms >= 0 else None

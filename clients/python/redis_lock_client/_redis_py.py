@@ -4,29 +4,29 @@ Programs pass that token to other objects and processes, so the server alone say
 """
 
 import math
-import time
 import uuid
 from typing import Any, Literal
 
 from redis.exceptions import LockNotOwnedError
 
-from ._calls import call
+from ._acquire.server import ServerAcquisition
+from ._acquire.waiters import waiters_of
 from ._errors import Deadlock, LockBusy, QueueFull
-from ._info import Grant, bytes_of
-from ._inspection import inspect
-from ._lease import Lease
-from ._link import Link, server_link_of
-from ._protocol import Name
-from ._runtime import Runtime
-from ._server_acquisition import ServerAcquisition
-from ._settings import DEFAULT_KEEP, Settings, check_milliseconds, check_name
-from ._waiters import waiters_of
+from ._info import Grant
+from ._lease.inspection import inspect
+from ._lease.lease import Lease
+from ._protocol.commands import Name
+from ._protocol.info import bytes_of
+from ._protocol.settings import DEFAULT_KEEP, Settings, check_milliseconds, check_name
+from ._runtime.base import Runtime
+from ._transport.calls import call
+from ._transport.session import Session, server_session_of
 
 # About three seconds of refused connections.
 MAX_FAILURES = 8
 
-# Locks without a timeout, by link, key and owner. They stay held when their object is dropped.
-_renewed: dict[tuple[Link, bytes, bytes], set[Lease]] = {}
+# Locks without a timeout, by session, key and owner. They stay held when their object is dropped.
+_renewed: dict[tuple[Session, bytes, bytes], set[Lease]] = {}
 
 
 class _Acquisition(ServerAcquisition):
@@ -44,15 +44,17 @@ class Operations:
     def __init__(self, lock: Any, runtime: type[Runtime]) -> None:
         self._lock = lock
         self._key = check_name("name", lock.name)
-        self._link = server_link_of(lock.redis, runtime)
+        self._session = server_session_of(lock.redis, runtime)
 
     async def acquire(
         self, sleep: float | None, blocking: bool | None, wait: float | None, token: Name | None
     ) -> bool:
         lock = self._lock
-        owner = self._link.encode(check_name("token", uuid.uuid4().hex if token is None else token))
+        owner = self._session.encode(
+            check_name("token", uuid.uuid4().hex if token is None else token)
+        )
         settings = self._settings(blocking, wait)
-        deadline = time.monotonic() + settings.wait
+        deadline = self._session.runtime.now() + settings.wait
         while True:
             try:
                 await self._acquire(settings, owner, deadline)
@@ -60,27 +62,27 @@ class Operations:
                 return False
             except (Deadlock, QueueFull):
                 # redis-py knows neither, and lets unrelated callers use one token.
-                if (left := deadline - time.monotonic()) <= 0:
+                if (left := deadline - self._session.runtime.now()) <= 0:
                     return False
-                await self._link.runtime.sleep(min(lock.sleep if sleep is None else sleep, left))
+                await self._session.runtime.sleep(min(lock.sleep if sleep is None else sleep, left))
             else:
                 lock.local.token = owner
                 return True
 
     async def locked(self) -> bool:
-        return (await inspect(self._link, self._key)).locked
+        return (await inspect(self._session, self._key)).locked
 
     async def owned(self) -> bool:
         return await self._own_grant() is not None
 
     async def release(self, token: Name) -> None:
-        claim = self._link.claim(self._key, token)
+        holder = self._session.holder(self._key, token)
         # With several, as under different prefixes, the next renewal shows which one has ended.
-        match list(_renewed.get((self._link, claim.key, claim.owner), ())):
+        match list(_renewed.get((self._session, holder.key, holder.owner), ())):
             case [lease]:
                 lease.stop()
                 _forget(lease)
-        if (await call(self._link, claim, claim.release_anew(None))).reply != 1:
+        if (await call(self._session, holder, holder.release_anew(None))).reply != 1:
             raise self._not_owned("release")
 
     async def extend(self, seconds: float, replaces: bool) -> Literal[True]:
@@ -109,7 +111,7 @@ class Operations:
         )
 
     async def _acquire(self, settings: Settings, owner: bytes, deadline: float) -> None:
-        acquisition = _Acquisition(self._link, settings, owner, deadline)
+        acquisition = _Acquisition(self._session, settings, owner, deadline)
         waiters = waiters_of(self._lock.redis)
         try:
             waiters.add(acquisition)
@@ -127,12 +129,12 @@ class Operations:
     async def _own_grant(self) -> Grant | None:
         if (token := getattr(self._lock.local, "token", None)) is None:
             return None
-        owner, info = self._link.encode(token), await inspect(self._link, self._key)
+        owner, info = self._session.encode(token), await inspect(self._session, self._key)
         return next((grant for grant in info.grants if bytes_of(grant.owner) == owner), None)
 
     async def _renew(self, verb: str, grant: Grant, seconds: float) -> Literal[True]:
-        claim, ms = self._link.claim(self._key, bytes_of(grant.owner)), int(seconds * 1000)
-        if ms > 0 and (await call(self._link, claim, claim.renew(grant.token, ms))).reply != 1:
+        holder, ms = self._session.holder(self._key, bytes_of(grant.owner)), int(seconds * 1000)
+        if ms > 0 and (await call(self._session, holder, holder.renew(grant.token, ms))).reply != 1:
             raise self._not_owned(verb)
         return True
 
@@ -145,15 +147,15 @@ class Operations:
 
 
 def _keep(lease: Lease) -> None:
-    with lease.link.runtime.mutex:
-        _renewed.setdefault((lease.link, lease.claim.key, lease.claim.owner), set()).add(lease)
+    with lease.session.runtime.mutex:
+        _renewed.setdefault((lease.session, lease.holder.key, lease.holder.owner), set()).add(lease)
     lease.on_loss = lambda: _forget(lease)
     lease.keep_alive()
 
 
 def _forget(lease: Lease) -> None:
-    name = lease.link, lease.claim.key, lease.claim.owner
-    with lease.link.runtime.mutex:
+    name = lease.session, lease.holder.key, lease.holder.owner
+    with lease.session.runtime.mutex:
         lease.on_loss = None
         if others := _renewed.pop(name, set()) - {lease}:
             _renewed[name] = others

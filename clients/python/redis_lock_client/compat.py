@@ -12,9 +12,9 @@ import redis.asyncio.lock
 import redis.lock
 from redis.exceptions import LockNotOwnedError
 
-from ._asyncio_runtime import AsyncioRuntime
 from ._redis_py import Operations
-from ._thread_runtime import ThreadRuntime, run
+from ._runtime.tasks import AsyncioRuntime
+from ._runtime.threads import ThreadRuntime, run
 
 __all__ = ["AsyncRedisPyLock", "RedisPyLock"]
 

@@ -1,0 +1,137 @@
+"""One call's wait for a lock. It yields a lease, or leaves nothing behind on the server."""
+
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+
+from .._errors import LockBusy, LockClosed
+from .._lease.lease import Lease
+from .._lease.term import Term
+from .._protocol.commands import Command, Name
+from .._protocol.constants import CANCELLATION_GRACE, GRACE
+from .._protocol.request import Priority, Request
+from .._protocol.settings import Settings
+from .._transport.session import Session
+
+TOO_SLOW = "the lease expired before the reply arrived; raise ttl"
+# One failure may be no more than a connection that was closed while idle.
+FAILURES_OF_AN_OUTAGE = 2
+
+
+class Acquisition(ABC):
+    def __init__(self, session: Session, settings: Settings, owner: Name, deadline: float) -> None:
+        self.session = session
+        # Whether the server has nothing of this call that the caller does not know about.
+        self.is_settled = False
+        self._settings = settings
+        self._holder = session.holder(settings.key, owner, settings.ttl_ms)
+        self._deadline = deadline
+        self._event = session.runtime.event()
+        self._request: Request | None = None
+        self._cause: Exception | None = None
+        self._was_sent = False
+        self._error: Exception | None = None
+
+    @abstractmethod
+    async def run(self) -> Lease:
+        """After an exception the caller has to call `abandon`."""
+
+    @abstractmethod
+    async def abandon(self) -> None:
+        """Gives up the place or the grant, in the background if that takes long."""
+
+    def close(self) -> None:
+        self.fail(closed(self._settings))
+
+    def fail(self, error: Exception) -> None:
+        self._error = error
+        self._event.set()
+
+    async def _linger(self, is_done: Callable[[], bool]) -> None:
+        """Waits briefly for the cleanup: the program may end at once, and the background too."""
+        until = min(self.session.runtime.now() + CANCELLATION_GRACE, self._deadline + GRACE)
+        while not is_done() and (left := until - self.session.runtime.now()) > 0:
+            await self._event.wait(left)
+
+    def _new_term(self) -> Term:
+        settings = self._settings
+        return Term(
+            settings.ttl_ms,
+            not settings.renew,
+            self.session.runtime.now() + settings.hold_ms / 1000,
+        )
+
+    async def _running_lease(
+        self, token: int, sent: float, granted_ms: int, restarts: bool = False
+    ) -> Lease | None:
+        """The lease of a grant, started anew if the reply was late. None if it has ended."""
+        holder, term = self._holder, self._new_term()
+        if restarts or self.session.runtime.now() > sent + holder.ttl / 3:
+            until = min(self._deadline + GRACE, self.session.runtime.now() + holder.ttl)
+            renewal = await self._send(holder.renew(token, holder.ttl_ms), Priority.RENEWAL, until)
+            if renewal.has_reply:
+                sent, granted_ms = renewal.sent, holder.renewed_ms(renewal.reply, holder.ttl_ms)
+            if (renewal.failures or not renewal.has_reply) and not holder.is_quorum:
+                term.note_unanswered(holder.ttl_ms)
+        term.start(sent, granted_ms)
+        return (
+            Lease(self.session, holder, token, term)
+            if self.session.runtime.now() < term.end
+            else None
+        )
+
+    async def _send(self, command: Command, priority: Priority, until: float) -> Request:
+        """Returns when the request has its reply, or the time is over."""
+        self._check_open()
+        request = Request(self._holder, command, priority, until, lambda _: self._event.set())
+        request.on_failure = self._note_failure
+        if priority is Priority.RENEWAL:
+            request.lease_ms = self._holder.ttl_ms
+        self._request = request
+        await self.session.transport.send_as_caller(request, until, self._pause)
+        while not request.has_reply and (left := until - self.session.runtime.now()) > 0:
+            await self._pause(left)
+        self._end_request()
+        if request.has_reply:
+            self._note_reply()
+        elif request.cause and not self.session.library.is_timeout(request.cause):
+            self._cause = request.cause
+        return request
+
+    def _end_request(self) -> None:
+        # Under the mutex, a request is either marked as sent or never will be.
+        with self.session.runtime.mutex:
+            if self._request:
+                self._request.cancel()
+                self._was_sent |= self._request.sent > 0
+                self._request = None
+
+    async def _pause(self, seconds: float) -> None:
+        await self._event.wait(seconds)
+        self._check_open()
+
+    def _check_open(self) -> None:
+        if self._error:
+            raise self._error.with_traceback(None)
+
+    def _failure(self, reason: str) -> Exception:
+        if self._cause:
+            return self._cause.with_traceback(None)
+        return self.session.library.timeout(f"timeout acquiring {self._settings.key!r}: {reason}")
+
+    def _note_reply(self) -> None:
+        self._cause = None
+        self.session.warnings.end_outage()
+
+    def _note_failure(self, cause: Exception, failures: int) -> None:
+        # A caller with a time limit gets the cause as its error.
+        if failures == FAILURES_OF_AN_OUTAGE and self._deadline == math.inf:
+            self.session.warnings.begin_outage(self._holder.quoted_key, cause)
+
+
+def busy(settings: Settings) -> LockBusy:
+    return LockBusy(f"{settings.key!r} was not granted within {settings.wait} seconds")
+
+
+def closed(settings: Settings) -> LockClosed:
+    return LockClosed(f"{settings.key!r} was not granted: the locks of this client are closed")

@@ -1,0 +1,92 @@
+"""One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by."""
+
+from .._protocol.commands import Command, Holder
+from .._protocol.constants import ATTEMPT_TIMEOUT
+from .._protocol.info import decode_info, text_of
+from .._protocol.request import Priority, Request
+from .._runtime.base import Event
+from .._transport.session import QuorumSession
+
+# After so many probes in a row that find nothing to wait for, the blocked connection is dead.
+IDLE_PROBES = 3
+# How long a probe may wait behind those of other keys.
+PROBE_EXPIRY = 5.0
+
+
+class Attempt:
+    def __init__(
+        self, session: QuorumSession, holder: Holder, options: Command, until: float, event: Event
+    ) -> None:
+        command = ("LOCK.QACQUIRE", holder.key, holder.owner, holder.ttl_ms, *options)
+        self.request = Request(
+            holder, command, Priority.ACQUIRE, until, self._on_reply, is_single=True
+        )
+        self.coordinator = session.transport.current
+        # Why no reply is to be expected any more.
+        self.failure: Exception | None = None
+        self._session = session
+        self._holder = holder
+        self._event = event
+        self._is_abandoned = False
+        self._last_release: Request | None = None
+        self._probe: Request | None = None
+        self._idle_probes = 0
+
+    @property
+    def is_undone(self) -> bool:
+        with self._session.runtime.mutex:
+            release = self._last_release
+            return not release or (release.has_reply and self.request.has_reply)
+
+    def probe(self) -> None:
+        """Tests the coordinator, since a blocked connection is silent whether it lives or not."""
+        if not self._probe or not self._probe.is_wanted(self._session.runtime.now()):
+            holder, until = self._holder, self._session.runtime.now() + PROBE_EXPIRY
+            self._probe = Request(
+                holder, holder.info(), Priority.ACQUIRE, until, self._on_probe, is_single=True
+            )
+            self._session.transport.send_to(self.coordinator, self._probe)
+
+    def abandon(self) -> None:
+        """Releases, in the background, whatever the request has been or will be granted."""
+        with self._session.runtime.mutex:
+            if self._is_abandoned:
+                return
+            self._is_abandoned = True
+            self.request.expires = 0.0
+            if self._may_hold():
+                self._release()
+                # The first release may overtake the request.
+                self._session.runtime.call_later(ATTEMPT_TIMEOUT, self._release)
+
+    def _may_hold(self) -> bool:
+        request = self.request
+        is_refusal = request.has_reply and (
+            request.reply is None or self._session.library.is_reply(request.reply)
+        )
+        return request.sent > 0 and not is_refusal
+
+    def _release(self) -> None:
+        holder, expires = self._holder, self._session.runtime.now() + self._holder.ttl
+        self._last_release = Request(
+            holder, holder.release(None), Priority.RELEASE, expires, lambda _: self._event.set()
+        )
+        self._session.transport.send(self._last_release)
+
+    def _on_reply(self, _request: Request) -> None:
+        with self._session.runtime.mutex:
+            if self._is_abandoned and self._may_hold():
+                self._release()
+        self._event.set()
+
+    def _on_probe(self, probe: Request) -> None:
+        library = self._session.library
+        if not isinstance(probe.reply, Exception):
+            info, owner = decode_info(self._holder.name, probe.reply), text_of(self._holder.owner)
+            is_idle = not info.locked or any(grant.owner == owner for grant in info.grants)
+            self._idle_probes = self._idle_probes + 1 if is_idle else 0
+            if self._idle_probes >= IDLE_PROBES:
+                self.failure = library.timeout("timeout waiting for a lock that nobody else holds")
+        elif library.is_transient(probe.reply):
+            self.failure = probe.reply
+        self._event.set()

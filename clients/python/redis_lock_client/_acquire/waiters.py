@@ -1,0 +1,44 @@
+"""The acquisitions that are under way for a client, so that closing can end them."""
+
+import weakref
+from typing import Any
+
+from .._protocol.constants import GRACE
+from .._transport.session import Session
+from .acquisition import Acquisition
+
+POLL_INTERVAL = 0.01
+
+
+class Waiters:
+    def __init__(self) -> None:
+        self.is_closed = False
+        self._acquisitions: set[Acquisition] = set()
+
+    def add(self, acquisition: Acquisition) -> None:
+        self._acquisitions.add(acquisition)
+        if self.is_closed:
+            acquisition.close()
+
+    def remove(self, acquisition: Acquisition) -> None:
+        self._acquisitions.discard(acquisition)
+
+    async def close(self, session: Session) -> None:
+        deadline = session.runtime.now() + GRACE
+        self.is_closed = True
+        waiting = [each for each in self._acquisitions.copy() if not each.session.is_inherited]
+        for acquisition in waiting:
+            acquisition.close()
+        for acquisition in waiting:
+            while not acquisition.is_settled and session.runtime.now() < deadline:
+                await session.runtime.sleep(POLL_INTERVAL)
+        await session.close_unused(deadline)
+
+
+_waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary()
+
+
+def waiters_of(client: Any) -> Waiters:
+    """The clients of one pool count as one."""
+    pool = getattr(client, "connection_pool", client)
+    return _waiters.get(pool) or _waiters.setdefault(pool, Waiters())

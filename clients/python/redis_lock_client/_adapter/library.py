@@ -1,0 +1,83 @@
+"""The Redis clients: redis-py, and its fork valkey-py, which has the same layout."""
+
+import functools
+import importlib
+from typing import Any, Protocol
+
+from .._protocol.replies import code_of
+
+
+class Client(Protocol):
+    """`Redis` or `RedisCluster` of redis-py, or `Valkey` or `ValkeyCluster` of valkey-py."""
+
+    def execute_command(self, *args: Any, **options: Any) -> Any: ...
+
+
+class Library:
+    """The blocking or the asyncio half of a library."""
+
+    def __init__(self, name: str, is_async: bool) -> None:
+        half = f"{name}.asyncio" if is_async else name
+        module = importlib.import_module(half)
+        self.name = name
+        self.client = getattr(module, name.title())
+        self.cluster = getattr(module, f"{name.title()}Cluster")
+        self.pool = module.ConnectionPool
+        self.blocking_pool = module.BlockingConnectionPool
+        self.sentinel_connection = module.SentinelManagedConnection
+        self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
+        self.errors = importlib.import_module(f"{name}.exceptions")
+        self._cluster_error = getattr(self.errors, f"{name.title()}ClusterException")
+
+        class ReplyTimeout(self.errors.TimeoutError, TimeoutError):  # type: ignore[name-defined,misc]
+            """A timeout that is caught both as the library's and as Python's."""
+
+            def __reduce__(self) -> tuple[Any, ...]:
+                # Process pools pickle errors, and cannot import a local class.
+                return ReplyTimeout.__bases__[0], self.args
+
+        self.timeout: type[Exception] = ReplyTimeout
+
+    def is_timeout(self, error: Exception) -> bool:
+        return isinstance(error, (self.errors.TimeoutError, TimeoutError))
+
+    def is_reply(self, error: object) -> bool:
+        """Whether the server sent this error, so that its request cannot arrive later."""
+        return isinstance(error, self.errors.ResponseError)
+
+    def is_demotion(self, error: Exception) -> bool:
+        """Whether an error reply suggests that another server is the primary now."""
+        classes = (self.errors.ReadOnlyError, self.errors.ClusterDownError)
+        return isinstance(error, classes) or code_of(error) in ("NOREPLICAS", "MASTERDOWN")
+
+    def is_transient(self, error: Exception) -> bool:
+        errors = self.errors
+        if isinstance(error, (errors.AuthenticationError, errors.AuthorizationError)):
+            return False
+        if code_of(error) == "NOQUORUM":
+            return "lock.quorum-max-ttl allows" not in str(error)
+        classes = (errors.ConnectionError, errors.TimeoutError, errors.TryAgainError, OSError)
+        return (
+            isinstance(error, (*classes, errors.ClusterError, self._cluster_error))
+            or self.is_demotion(error)
+            or code_of(error) in ("BUSY", "UNBLOCKED", "CLUSTERDOWN", "TRYAGAIN")
+        )
+
+
+@functools.lru_cache
+def _library_of(kind: type, is_async: bool) -> Library:
+    packages = {base.__module__.partition(".")[0] for base in kind.__mro__}
+    for name in packages & {"redis", "valkey"}:
+        library = Library(name, is_async)
+        if issubclass(kind, library.pipelines):
+            raise TypeError("client must not be a pipeline: pass the client that made it")
+        if issubclass(kind, (library.client, library.cluster)):
+            return library
+    wanted = "an asyncio" if is_async else "a blocking"
+    raise TypeError(f"client must be {wanted} client of redis-py or valkey-py, not {kind}")
+
+
+def library_of(client: object, is_async: bool) -> Library:
+    # Unlike type(), __class__ sees through the lazy proxies of Flask and Django.
+    kind: type = client.__class__
+    return _library_of(kind, is_async)

@@ -1,0 +1,207 @@
+"""Which server has a key: the only one, the primary under Sentinel, or a node of a cluster."""
+
+import copy
+import random
+from collections.abc import Hashable
+from typing import Any
+
+from .._protocol.commands import Name
+from .._runtime.base import Runtime
+from .borrowed import BorrowedConnection
+from .connection import Connection, fingerprint, own_options
+from .database import options_of
+from .library import Library
+
+Address = tuple[str, int]
+Sender = Connection | BorrowedConnection
+
+# Stands for the host and port, or the socket file, in the client's options.
+CONFIGURED: Address = ("", 0)
+
+
+class Topology:
+    """A single server. Its name may lead to another one after a failover."""
+
+    def __init__(self, runtime: Runtime, library: Library, pool: Any) -> None:
+        self.library = library
+        # Grows when the subscriber has to move.
+        self.epoch = 0
+        self.borrowed: BorrowedConnection | None = None
+        self._runtime = runtime
+        self._connection_class = pool.connection_class
+        self._options = own_options(options_of(pool))
+        self._is_demoted = False
+
+    def encode(self, name: Name) -> bytes:
+        if isinstance(name, (bytes, bytearray, memoryview)):
+            return bytes(name)
+        text = name if isinstance(name, str) else repr(name)
+        options = self._options
+        return text.encode(
+            options.get("encoding", "utf-8"), options.get("encoding_errors", "strict")
+        )
+
+    async def sender(self, address: Address) -> Sender:
+        return self.borrowed or await self.connect(address)
+
+    async def connect(self, address: Address) -> Connection:
+        options = self._options
+        if address != CONFIGURED:
+            options = options | {"host": address[0], "port": address[1]}
+        connection = Connection(self._runtime, self.library, self._connection_class(**options))
+        await connection.open()
+        return connection
+
+    def address_of(self, key: bytes) -> Address | None:
+        """The server for a key, or None if that takes a lookup."""
+        return CONFIGURED
+
+    def redirect(self, error: Exception, source: Address) -> Address | None:
+        """The server that an error reply points to, if it is a redirection to follow."""
+        return None
+
+    def suspect(self, address: Address, error: Exception | None) -> None:
+        """Notes that a server may no longer be a primary."""
+        self._is_demoted |= error is not None and self.library.is_demotion(error)
+
+    async def look_up(self) -> None:
+        if self._is_demoted:
+            self._is_demoted = False
+            self.epoch += 1
+
+
+class SentinelTopology(Topology):
+    def __init__(self, runtime: Runtime, library: Library, pool: Any) -> None:
+        super().__init__(runtime, library, pool)
+        # The managed class would ask the sentinels for each connection, without a time limit.
+        self._connection_class = next(
+            base
+            for base in pool.connection_class.__mro__
+            if not issubclass(base, library.sentinel_connection)
+        )
+        self._service = pool.service_name
+        self._manager = copy.copy(pool.sentinel_manager)
+        self._manager.sentinels = [self._own_client(each) for each in self._manager.sentinels]
+        self._primary: Address | None = None
+        self._is_confirmed = False
+
+    def _own_client(self, sentinel: Any) -> Any:
+        pool = sentinel.connection_pool
+        own = self.library.pool(pool.connection_class, **own_options(pool.connection_kwargs))
+        return self.library.client(connection_pool=own)
+
+    def address_of(self, key: bytes) -> Address | None:
+        # An old primary that comes back grants locks until Sentinel demotes it.
+        return self._primary if self._is_confirmed else None
+
+    def suspect(self, address: Address, error: Exception | None) -> None:
+        if address == self._primary:
+            self._is_confirmed = False
+
+    async def look_up(self) -> None:
+        try:
+            primary = await self._runtime.result(self._manager.discover_master(self._service))
+        finally:
+            for sentinel in self._manager.sentinels:
+                await self._runtime.result(sentinel.connection_pool.disconnect())
+        if primary != self._primary:
+            self._primary = primary
+            self.epoch += 1
+        self._is_confirmed = True
+
+
+class ClusterTopology(Topology):
+    """Starts from the client's table of slots, whose own refresh can hang on a silent node."""
+
+    def __init__(self, runtime: Runtime, library: Library, client: Any) -> None:
+        self._client = client
+        self._manager = client.nodes_manager
+        nodes = [*self._manager.nodes_cache.values(), *self._manager.startup_nodes.values()]
+        if runtime.is_async:
+            pool = nodes[0]
+        else:
+            clients = (getattr(node, f"{library.name}_connection") for node in nodes)
+            pool = next(filter(None, clients)).connection_pool
+        super().__init__(runtime, library, pool)
+        self._seeds: set[Address] = {(node.host, int(node.port)) for node in nodes}
+        self._nodes: set[Address] = set()
+        self._suspects: set[Address] = set()
+        self._slots: dict[int, Address] = {}
+
+    def address_of(self, key: bytes) -> Address | None:
+        slot = self._client.keyslot(key)
+        if address := self._slots.get(slot):
+            return address
+        nodes = self._manager.slots_cache.get(slot)
+        return (nodes[0].host, int(nodes[0].port)) if nodes else None
+
+    def redirect(self, error: Exception, source: Address) -> Address | None:
+        if not isinstance(error, self.library.errors.AskError):
+            return None
+        target = self._remap(error.host or source[0], error.port)
+        if isinstance(error, self.library.errors.MovedError):
+            self._slots[error.slot_id] = target
+        return target
+
+    def suspect(self, address: Address, error: Exception | None) -> None:
+        self._suspects.add(address)
+
+    async def look_up(self) -> None:
+        nodes = list(self._nodes | self._seeds)
+        random.shuffle(nodes)
+        nodes.sort(key=lambda node: (node in self._suspects, node not in self._nodes))
+        for node in nodes:
+            try:
+                await self._read_slots(node)
+            except Exception:
+                self._suspects.add(node)
+                if node == nodes[-1]:
+                    raise
+            else:
+                self._suspects.discard(node)
+                return
+
+    async def _read_slots(self, source: Address) -> None:
+        connection = await self.connect(source)
+        try:
+            ranges = await connection.call("CLUSTER", "SLOTS")
+        finally:
+            await connection.close()
+        nodes = set()
+        for first, last, *servers in ranges:
+            addresses = [
+                self._remap(host.decode() if host else source[0], port)
+                for host, port, *_ in servers
+            ]
+            nodes.update(addresses)
+            self._slots.update(dict.fromkeys(range(first, last + 1), addresses[0]))
+        self._nodes = nodes
+
+    def _remap(self, host: str, port: int) -> Address:
+        host, port = self._manager.remap_host_port(host, port)
+        return host, int(port)
+
+
+def topology_of(runtime: Runtime, library: Library, client: Any, borrows: bool) -> Topology:
+    topology: Topology
+    if isinstance(client, library.cluster):
+        topology = ClusterTopology(runtime, library, client)
+    elif hasattr(client.connection_pool, "sentinel_manager"):
+        topology = SentinelTopology(runtime, library, client.connection_pool)
+    else:
+        topology = Topology(runtime, library, client.connection_pool)
+    if borrows:
+        topology.borrowed = BorrowedConnection(runtime, library, client)
+    return topology
+
+
+def destination_of(library: Library, client: Any) -> Hashable:
+    """Equal for clients that can share connections."""
+    if isinstance(client, library.cluster):
+        return id(client.nodes_manager)
+    pool = client.connection_pool
+    service: Hashable = None
+    if manager := getattr(pool, "sentinel_manager", None):
+        sentinels = (each.connection_pool.connection_kwargs for each in manager.sentinels)
+        service = pool.service_name, frozenset(map(fingerprint, sentinels))
+    return pool.connection_class, fingerprint(options_of(pool)), service

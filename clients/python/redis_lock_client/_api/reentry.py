@@ -1,0 +1,42 @@
+"""The leases that a thread or task may enter again, through any re-entrant lock object."""
+
+import weakref
+from contextvars import ContextVar
+
+from .._lease.inspection import is_visible
+from .._lease.lease import Lease
+from .._protocol.commands import Command
+from .._protocol.settings import Settings
+from .._transport.session import Session
+
+# By session, key and mode. Weak, so that a lock which nobody can release any more expires.
+Leases = weakref.WeakValueDictionary[tuple[Session, bytes, Command], Lease]
+
+# Not thread-local: web frameworks serve unrelated requests on one thread, each in its own context.
+_leases: ContextVar[tuple[object, Leases] | None] = ContextVar("redis_lock_leases", default=None)
+
+
+def _leases_of(caller: object) -> Leases:
+    # A child task inherits the variable, but runs beside its parent.
+    entry = _leases.get()
+    return entry[1] if entry and entry[0] is caller else Leases()
+
+
+def remember(caller: object, lease: Lease, settings: Settings) -> None:
+    # A new table, since the contexts that were copied from one parent share the old one.
+    leases = Leases(_leases_of(caller))
+    leases[lease.session, lease.holder.key, settings.mode] = lease
+    _leases.set((caller, leases))
+
+
+async def find(caller: object, session: Session, settings: Settings) -> Lease | None:
+    """The caller's lease of the same mode, or its exclusive one. It may have been lost."""
+    leases, key = _leases_of(caller), session.encode(settings.key)
+    for mode in {settings.mode, ()}:
+        lease = leases.get((session, key, mode))
+        if not lease or lease.holds <= 0:
+            continue
+        # Under another tenant's prefix, the same name is another lock.
+        if not session.may_change_keys or not lease.is_held or await is_visible(lease):
+            return lease
+    return None

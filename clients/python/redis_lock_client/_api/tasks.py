@@ -1,0 +1,110 @@
+"""Locks for asyncio clients."""
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import timedelta
+from typing import Any, ParamSpec, TypeVar
+
+from .._acquire.waiters import waiters_of
+from .._adapter.library import Client
+from .._adapter.quorum import Quorum
+from .._info import Grant, LockInfo
+from .._lease import guards, inspection
+from .._protocol.commands import Name
+from .._protocol.settings import check_milliseconds
+from .._runtime.base import T
+from .._runtime.tasks import AsyncioRuntime
+from .._transport.session import session_of
+from . import decorators
+from .base import BaseLock
+from .cancellation import Canceller
+
+Self = TypeVar("Self", bound="AsyncLock")
+P = ParamSpec("P")
+
+
+class AsyncLock(BaseLock):
+    """`Lock` for asyncio, with the same settings.
+
+        async with AsyncLock(client, "order:17") as lock:
+            await ship(order, fence=lock.token)
+
+    When the lock is lost, the work inside `async with` is cancelled at once, as by
+    `asyncio.timeout`, and the block raises `LockLost`.
+    """
+
+    _runtime = AsyncioRuntime
+
+    async def acquire(self) -> bool:
+        """Waits for the lock and returns True, or raises a `LockError` such as `LockBusy`."""
+        await self._acquire(self._settings)
+        return True
+
+    async def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        return await self._try_acquire(wait)
+
+    async def release(self) -> bool:
+        """Releases the lock, and returns whether it was held to the end."""
+        return await self._release()
+
+    async def extend(self, ttl: float | timedelta) -> None:
+        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        await self._lease().extend(check_milliseconds("ttl", ttl))
+
+    async def guard(self, command: str, *arguments: Name) -> Any:
+        """Runs a Redis command only if the lock is still held, or raises `LockLost`."""
+        return await guards.guard(self._client, self._lease(), (command, *arguments))
+
+    async def export(self) -> str:
+        """Ends the hold here without a release, and returns a handle for `resume`."""
+        return await self._export()
+
+    @classmethod
+    async def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
+        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        return await cls._resume(client, handle)
+
+    async def inspect(self) -> LockInfo:
+        """Asks the server who holds the lock."""
+        return await inspection.inspect(self._session(), self._settings.key)
+
+    async def force_release(self, grant: Grant) -> bool:
+        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        return await inspection.force_release(self._session(), grant)
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """As a decorator, runs each call of an async function under the lock."""
+        decorators.check_async(function)
+
+        @functools.wraps(function)
+        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self:
+                return await function(*arguments, **keywords)
+
+        return locked
+
+    async def __aenter__(self: Self) -> Self:
+        task = asyncio.current_task()
+        if task is None:
+            raise RuntimeError("AsyncLock must be used inside a task")
+        hold = await self._enter()
+        # After a re-entry, the outermost block is the one to cancel.
+        if not hold.lease.on_loss:
+            canceller = Canceller(task)
+            hold.lease.on_loss = canceller.cancel
+            hold.disarm = canceller.disarm
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        hold = self._end_block()
+        if hold.disarm and hold.disarm() and isinstance(error, asyncio.CancelledError):
+            error = None
+        await self._exit(hold, error)
+
+
+async def aclose(client: Client | Quorum) -> None:
+    """`close` for an asyncio client."""
+    session = session_of(client, AsyncioRuntime)
+    await waiters_of(client).close(session)

@@ -1,0 +1,126 @@
+"""Locks for blocking clients."""
+
+import functools
+from collections.abc import Callable, Coroutine
+from datetime import timedelta
+from typing import Any, ParamSpec, TypeVar
+
+from .._acquire.waiters import waiters_of
+from .._adapter.library import Client
+from .._adapter.quorum import Quorum
+from .._info import Grant, LockInfo
+from .._lease import guards, inspection
+from .._protocol.commands import Name
+from .._protocol.settings import check_milliseconds
+from .._runtime.base import T
+from .._runtime.threads import ThreadRuntime, run
+from .._transport.session import session_of
+from . import decorators
+from .base import BaseLock
+
+Self = TypeVar("Self", bound="Lock")
+P = ParamSpec("P")
+
+
+class Lock(BaseLock):
+    """A lock for one holder at a time, unless it is `shared` or has a `limit`.
+
+        with Lock(client, "order:17") as lock:
+            ship(order, fence=lock.token)
+
+    `ttl` is the lease in seconds: after a crash the others wait for that long at most. `wait` is
+    how long to wait for the lock, None for ever and 0 not at all. `keep` is how long the server
+    keeps a place in the queue that nobody asks for. `owner` names the holder to operators; one that
+    waits for itself, also by way of others, gets `Deadlock`.
+
+    `shared` holds the lock together with other readers; writers leave it out. `limit` is how many
+    can hold the lock at once, as with a semaphore. Use the same number everywhere.
+
+    The lease is renewed in the background. After a loss `check` raises `LockLost`, and so does the
+    end of the `with`. With `renew=False` the lease is fixed, and the lock is lost after `ttl`.
+
+    `hold_at_least` keeps others out for so many seconds after the grant, even after a release.
+    `reentrant` lets the thread or task that holds the lock acquire it again. A `Quorum` in place of
+    the client makes it a lock over several independent servers.
+    """
+
+    _runtime = ThreadRuntime
+
+    def acquire(self) -> bool:
+        """Waits for the lock and returns True, or raises a `LockError` such as `LockBusy`."""
+        self._acquire_interruptibly(self._acquire(self._settings))
+        return True
+
+    def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        return self._acquire_interruptibly(self._try_acquire(wait))
+
+    def release(self) -> bool:
+        """Releases the lock, and returns whether it was held to the end."""
+        return run(self._release())
+
+    def extend(self, ttl: float | timedelta) -> None:
+        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        run(self._lease().extend(check_milliseconds("ttl", ttl)))
+
+    def guard(self, command: str, *arguments: Name) -> Any:
+        """Runs a Redis command only if the lock is still held, or raises `LockLost`."""
+        return run(guards.guard(self._client, self._lease(), (command, *arguments)))
+
+    def export(self) -> str:
+        """Ends the hold here without a release, and returns a handle for `resume`."""
+        return run(self._export())
+
+    @classmethod
+    def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
+        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        return run(cls._resume(client, handle))
+
+    def inspect(self) -> LockInfo:
+        """Asks the server who holds the lock."""
+        return run(inspection.inspect(self._session(), self._settings.key))
+
+    def force_release(self, grant: Grant) -> bool:
+        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        return run(inspection.force_release(self._session(), grant))
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """As a decorator, runs each call of a function under the lock."""
+        decorators.check_blocking(function)
+
+        @functools.wraps(function)
+        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            with self:
+                result = function(*arguments, **keywords)
+                decorators.check_result(function, result)
+                return result
+
+        return locked
+
+    def __enter__(self: Self) -> Self:
+        self._acquire_interruptibly(self._enter())
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        run(self._exit(self._end_block(), error))
+
+    def _acquire_interruptibly(self, acquiring: Coroutine[Any, Any, T]) -> T:
+        caller = self._runtime.caller()
+        before = self._holds.get(self._slot(caller))
+        try:
+            return run(acquiring)
+        except BaseException:
+            # A signal can interrupt the very last step, too.
+            hold = self._holds.get(self._slot(caller))
+            if hold and hold is not before and hold.caller is caller:
+                run(self._release_hold(self._end_block() if hold.is_block else hold))
+            raise
+
+
+def close(client: Client | Quorum) -> None:
+    """Fails the present and future waiters of a client with `LockClosed`.
+
+    Locks that are held stay held until their release, and the client itself stays open.
+    """
+    session = session_of(client, ThreadRuntime)
+    run(waiters_of(client).close(session))

@@ -1,0 +1,1 @@
+"""A granted lock: held, then lost or released."""

@@ -1,0 +1,45 @@
+"""Commands that the server runs only while a lease holds the lock."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from .._errors import LockError
+from .._protocol.commands import Command, Name
+from .._protocol.replies import code_of
+from .._protocol.settings import check_name
+from .._transport.calls import call
+from .._transport.session import server_session_of
+from .inspection import is_visible
+from .lease import Lease
+
+
+async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
+    session, holder = lease.session, lease.holder
+    if holder.is_quorum:
+        raise LockError("a quorum cannot guard a command: check the token where the data is")
+    arguments = [session.encode(check_name("each argument of guard", each)) for each in command]
+    lease.check()
+    if session.may_change_keys:
+        # Such a client would prefix the lock and miss the command's keys, which stand further back.
+        # Without it the token matches only if the lock's key is unchanged, as under tracing.
+        session = server_session_of(client, type(session.runtime), may_borrow=False)
+    guarded: Command = ("LOCK.GUARD", holder.key, lease.token, *arguments)
+    try:
+        return _decode(
+            client.get_encoder(), (await call(session, holder, guarded, is_single=True)).reply
+        )
+    except session.library.errors.ResponseError as error:
+        if code_of(error) != "NOTHELD":
+            raise
+    if lease.session.may_change_keys and await is_visible(lease):
+        raise LockError(
+            "guard cannot tell how this client changes keys: put the prefix in the names"
+        )
+    lease.lose()
+    lease.check()
+
+
+def _decode(encoder: Any, reply: object) -> object:
+    if isinstance(reply, list):
+        return [_decode(encoder, each) for each in reply]
+    return encoder.decode(reply)

@@ -1,0 +1,58 @@
+"""A held lock as a string, which the packages of all languages can resume."""
+
+import re
+
+from .._errors import LockLost
+from .._protocol.commands import Name
+from .._protocol.constants import MAX_NUMBER
+from .._transport.calls import call
+from .._transport.session import Session
+from .lease import Lease
+from .term import Term
+
+FORMAT = re.compile(
+    r"lock1\.([sq])\.([rf])\.((?:[0-9a-f]{2})*)\.((?:[0-9a-f]{2})+)" + r"\.([0-9]{1,16})" * 4
+)
+
+
+async def export(lease: Lease) -> str:
+    await lease.detach()
+    holder, term = lease.holder, lease.term
+    kinds = "q" if holder.is_quorum else "s", "f" if term.is_fixed else "r"
+    numbers = lease.token, term.ttl_ms, term.hold_ms(lease.session.runtime.now()), term.cap_ms or 0
+    return ".".join(["lock1", *kinds, holder.key.hex(), holder.owner.hex(), *map(str, numbers)])
+
+
+async def resume(session: Session, handle: str | bytes) -> Lease:
+    if isinstance(handle, bytes):
+        handle = handle.decode(errors="replace")
+    if not isinstance(handle, str):
+        raise TypeError(f"handle must be str or bytes, not {type(handle).__name__}")
+    if not (match := FORMAT.fullmatch(handle)):
+        raise ValueError("handle must be a string that export() returned")
+    where, kind, key, owner, *numbers = match.groups()
+    token, ttl_ms, hold_ms, cap_ms = map(int, numbers)
+    if not token or not ttl_ms or hold_ms > ttl_ms or max(token, ttl_ms, cap_ms) > MAX_NUMBER:
+        raise ValueError("handle has a number that is out of range")
+    holder = session.holder(_name_of(session, bytes.fromhex(key)), bytes.fromhex(owner), ttl_ms)
+    if holder.is_quorum != (where == "q"):
+        raise ValueError(f"handle needs {'a Quorum' if where == 'q' else 'a client, not a Quorum'}")
+
+    renewal = await call(session, holder, holder.renew(token, ttl_ms))
+    if not (granted_ms := holder.renewed_ms(renewal.reply, ttl_ms)):
+        raise LockLost(f"{holder.name!r} was lost before it was resumed")
+    term = Term(ttl_ms, kind == "f", session.runtime.now() + hold_ms / 1000, cap_ms or None)
+    if renewal.failures and not holder.is_quorum:
+        term.note_unanswered(ttl_ms)
+    term.start(renewal.sent, granted_ms)
+    lease = Lease(session, holder, token, term)
+    lease.check()
+    return lease
+
+
+def _name_of(session: Session, key: bytes) -> Name:
+    """Text where that is the same key, since a client that adds a prefix expects text."""
+    try:
+        return key.decode() if session.encode(key.decode()) == key else key
+    except UnicodeError:
+        return key

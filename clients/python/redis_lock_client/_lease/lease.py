@@ -1,0 +1,247 @@
+"""A granted lock: held, then released or lost. It belongs to no thread or task."""
+
+import contextlib
+import enum
+from collections.abc import Callable, Iterator
+
+from .._errors import LockError, LockLost, logger
+from .._protocol.commands import Holder
+from .._protocol.constants import MAX_BACKOFF, MIN_BACKOFF
+from .._protocol.request import Priority, Request
+from .._transport.calls import exchange
+from .._transport.session import Session
+from .release import release
+from .term import Term
+
+# How often a caller looks whether the renewal before its own has ended.
+TURN_POLL = 0.005
+GONE = "the server no longer has it"
+
+
+class State(enum.Enum):
+    HELD = enum.auto()
+    LOST = enum.auto()
+    RELEASED = enum.auto()
+
+
+class Lease:
+    def __init__(self, session: Session, holder: Holder, token: int, term: Term) -> None:
+        self.session = session
+        self.holder = holder
+        self.token = token
+        self.term = term
+        # Called in the background, and must not block.
+        self.on_loss: Callable[[], None] | None = None
+        # One, and one more for each re-entry.
+        self.holds = 1
+        self._state = State.HELD
+        self._due = 0.0
+        # Whether the server has said that it no longer has the lock.
+        self._is_gone = False
+        # The one attempt in flight: a renewal replaces the lease, so their order matters.
+        self._renewal: Request | None = None
+        # How many callers renew by themselves, in place of the scheduler.
+        self._renewing_callers = 0
+        self._failures = 0
+        self._cause: Exception | None = None
+
+    @property
+    def is_held(self) -> bool:
+        if self.session.is_inherited:
+            return False
+        with self.session.runtime.mutex:
+            return self._state is State.HELD and self.session.runtime.now() < self.term.end
+
+    def check(self) -> None:
+        if not self.is_held:
+            raise LockLost(f"{self.holder.name!r} is no longer held") from self._cause
+
+    def keep_alive(self) -> None:
+        """Renews the lease until it is released, lost, or no longer referred to."""
+        self._schedule()
+
+    async def extend(self, ttl_ms: int) -> None:
+        with self._renewing_as_caller():
+            await self._renew_as_caller(ttl_ms)
+
+    async def detach(self) -> None:
+        """Ends the lease in this process, and leaves it whole on the server for another one."""
+        with self._renewing_as_caller():
+            await self._wait_for_turn()
+            if not self.term.is_claimed:
+                await self._renew_as_caller(None)
+            with self.session.runtime.mutex:
+                self.check()
+                if self.holds > 1:
+                    raise LockError(
+                        f"{self.holder.name!r} cannot be exported while it is re-entered"
+                    )
+                if self._renewal:
+                    raise LockError(f"{self.holder.name!r} cannot be exported while it is extended")
+                self.holds = 0
+                self.stop()
+
+    async def release(self) -> bool:
+        """Ends one hold. Returns whether the lock was held to the end."""
+        if self.session.is_inherited:
+            return False
+        with self.session.runtime.mutex:
+            was_held, was_reported = self.is_held, self._state is State.LOST
+            self.holds -= 1
+            if self.holds > 0:
+                return was_held
+            self.on_loss = None
+            self.stop()
+        if self._is_gone:
+            return False
+        if (
+            self._renewal
+            and not self.holder.is_quorum
+            and self.term.hold_ms(self.session.runtime.now())
+        ):
+            await self._wait_for_turn()
+        # The server may still have a lease that is over here, but nobody waits for that reply.
+        until = self.term.end if was_held else 0.0
+        loss = await release(self.session, self.holder, self.token, self.term, until)
+        if not was_held:
+            loss = "the lease expired before the release"
+        if loss and not was_reported:
+            self._report_loss(loss)
+        return loss is None
+
+    def stop(self, state: State = State.RELEASED) -> None:
+        """Ends the lease in this process, without telling the server."""
+        with self.session.runtime.mutex:
+            self._state = state
+            self.session.scheduler.remove(self, self._due)
+            if self._renewal and not self._renewal.sent:
+                self._renewal.finish(InterruptedError("the lease has ended"))
+
+    def lose(self, reason: str = GONE) -> None:
+        with self.session.runtime.mutex:
+            if self._state is not State.HELD:
+                return
+            self._is_gone = reason == GONE
+            self.stop(State.LOST)
+        self._report_loss(reason)
+
+    def on_due(self, due: float) -> None:
+        if self.session.is_inherited:
+            return
+        with self.session.runtime.mutex:
+            if self._state is not State.HELD or due != self._due:
+                return
+            if due >= self.term.end or not self.is_held:
+                self.lose(self._why_expired())
+            elif self.term.needs_renewal:
+                self.session.transport.send(self._begin_renewal(None))
+            else:
+                # Only now, since each end needs a timer of its own and most leases never get here.
+                self._wake_at(self.term.end)
+
+    def _why_expired(self) -> str:
+        if not self.term.needs_renewal:
+            return "its fixed lease ended"
+        return "no renewal succeeded in time" + (f": {self._cause!r}" if self._cause else "")
+
+    def _schedule(self) -> None:
+        if self._state is State.HELD:
+            is_renewing = self._renewal or self._renewing_callers
+            self._wake_at(self.term.end if is_renewing else min(self.term.renew_at, self.term.end))
+
+    def _wake_at(self, due: float) -> None:
+        self.session.scheduler.remove(self, self._due)
+        self._due = due
+        self.session.scheduler.add(self, due)
+
+    @contextlib.contextmanager
+    def _renewing_as_caller(self) -> Iterator[None]:
+        self.check()
+        with self.session.runtime.mutex:
+            self._renewing_callers += 1
+            self._schedule()
+        try:
+            yield
+        finally:
+            with self.session.runtime.mutex:
+                self._renewing_callers -= 1
+                self._schedule()
+
+    async def _wait_for_turn(self) -> None:
+        while self._renewal and self.session.runtime.now() < self.term.end:
+            await self.session.runtime.sleep(TURN_POLL)
+
+    async def _renew_as_caller(self, new_ttl_ms: int | None) -> None:
+        while True:
+            await self._wait_for_turn()
+            with self.session.runtime.mutex:
+                self.check()
+                if self._renewal:
+                    continue
+                renewal = self._begin_renewal(new_ttl_ms)
+            await exchange(self.session, renewal, self.term.end)
+            self.check()
+            if not renewal.has_reply:
+                continue
+            if not isinstance(renewal.reply, Exception):
+                return
+            if not self.session.library.is_transient(renewal.reply):
+                raise renewal.reply
+            await self.session.runtime.sleep(
+                min(self._retry_pause(), self.term.end - self.session.runtime.now())
+            )
+
+    def _begin_renewal(self, new_ttl_ms: int | None) -> Request:
+        term, now = self.term, self.session.runtime.now()
+        ms = max(new_ttl_ms, term.hold_ms(now)) if new_ttl_ms else term.renewal_ms(now)
+        term.shorten(now, ms)
+        self._renewal = Request(
+            self.holder,
+            self.holder.renew(self.token, ms),
+            Priority.RENEWAL,
+            term.end,
+            lambda renewal: self._on_renewal(renewal, ms, is_extension=bool(new_ttl_ms)),
+            is_single=True,
+            lease_ms=min(ms, term.ttl_ms),
+        )
+        self._schedule()
+        return self._renewal
+
+    def _on_renewal(self, renewal: Request, asked_ms: int, is_extension: bool) -> None:
+        with self.session.runtime.mutex:
+            self._renewal = None
+            # A late reply revives nothing: the work may have seen the loss already.
+            if not self.is_held:
+                return
+            if isinstance(renewal.reply, Exception):
+                self._note_failure(renewal.reply, asked_ms if renewal.sent else None)
+            elif granted_ms := self.holder.renewed_ms(renewal.reply, asked_ms):
+                self._failures, self._cause = 0, None
+                if is_extension:
+                    self.term.ttl_ms = asked_ms
+                    self.term.start(renewal.sent, granted_ms)
+                else:
+                    self.term.confirm(renewal.sent, granted_ms)
+            else:
+                self.lose()
+            self._schedule()
+
+    def _note_failure(self, error: Exception, sent_ms: int | None) -> None:
+        library = self.session.library
+        self._failures += 1
+        if self._cause is None or not library.is_timeout(error):
+            self._cause = error
+        if sent_ms and not library.is_reply(error) and not self.holder.is_quorum:
+            self.term.note_unanswered(sent_ms)
+        self.term.retry_at(self.session.runtime.now() + self._retry_pause())
+
+    def _retry_pause(self) -> float:
+        longest = min(max(self.term.ttl_ms / 10_000, MIN_BACKOFF), MAX_BACKOFF)
+        return self.session.transport.retry_pause(self._failures, longest)
+
+    def _report_loss(self, reason: str) -> None:
+        if on_loss := self.on_loss:
+            on_loss()
+        # A release logs on its caller's thread, since the program may end right after it.
+        warn = logger.warning if self._state is State.RELEASED else self.session.warnings.add
+        warn("lock %s was lost: %s", self.holder.quoted_key, reason)

@@ -1,0 +1,80 @@
+"""The arithmetic of a lease: when it ends, and when and for how long to renew it.
+
+docs/design/client-locks.md gives the reasons. Instants are seconds on the monotonic clock.
+"""
+
+import math
+from dataclasses import dataclass
+
+from .._protocol.constants import CLAIM_DELAY, MIN_BACKOFF
+
+
+@dataclass(slots=True)
+class Term:
+    ttl_ms: int
+    is_fixed: bool
+    hold_until: float
+    # The shortest renewal that got no reply: it may still arrive, and replace a longer one.
+    cap_ms: int | None = None
+    # Until when the server certainly keeps the lock.
+    end: float = 0.0
+    # When a fixed lease is meant to end.
+    target: float = math.inf
+    renew_at: float = 0.0
+    is_claimed: bool = True
+
+    @property
+    def needs_renewal(self) -> bool:
+        return self.end < self.target or not self.is_claimed
+
+    def start(self, sent: float, granted_ms: int) -> None:
+        """Notes the reply to an acquisition or an extension."""
+        if self.is_fixed:
+            self.target = sent + granted_ms / 1000
+        self.confirm(sent, granted_ms)
+
+    def start_unclaimed(self, now: float, left: float) -> None:
+        """Notes a grant that came in a notification."""
+        if self.is_fixed:
+            self.target = now + self.ttl_ms / 1000
+        self.end, self.is_claimed = now + left, False
+        delay = min(CLAIM_DELAY, left / 3)
+        self.renew_at = _round_down(now + delay, delay / 5)
+
+    def confirm(self, sent: float, granted_ms: int) -> None:
+        """Notes the reply to a renewal."""
+        span = self._capped(granted_ms) / 1000
+        self.end, self.is_claimed = min(sent + span, self.target), True
+        self.renew_at = _round_down(sent + span / 3, self._capped(self.ttl_ms) / 30_000)
+
+    def shorten(self, now: float, asked_ms: int) -> None:
+        """Notes that a renewal is about to be sent."""
+        self.end = min(self.end, now + asked_ms / 1000)
+        self.renew_at = min(self.renew_at, now + asked_ms / 3000)
+
+    def note_unanswered(self, asked_ms: int) -> None:
+        self.cap_ms = self._capped(asked_ms)
+
+    def retry_at(self, instant: float) -> None:
+        self.renew_at = _round_down(instant, MIN_BACKOFF / 5)
+
+    def renewal_ms(self, now: float) -> int:
+        if not self.is_fixed:
+            return self.ttl_ms
+        return min(max(math.ceil((self.target - now) * 1000), 1), self.ttl_ms)
+
+    def hold_ms(self, now: float) -> int:
+        """What is left of the minimum hold."""
+        return (
+            min(math.ceil((self.hold_until - now) * 1000), self.ttl_ms)
+            if now < self.hold_until
+            else 0
+        )
+
+    def _capped(self, ms: int) -> int:
+        return min(ms, self.cap_ms or ms)
+
+
+def _round_down(instant: float, step: float) -> float:
+    """Lets leases of about the same age share a timer and a pipeline."""
+    return instant // step * step

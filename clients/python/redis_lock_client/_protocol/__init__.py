@@ -1,0 +1,1 @@
+"""Constants, commands and replies. No I/O."""

@@ -1,0 +1,79 @@
+"""The commands about a lock, as docs/clients.md specifies them."""
+
+import json
+import os
+import secrets
+import socket
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+# What redis-py takes as the argument of a command.
+Name = str | bytes | bytearray | memoryview | int | float
+Command = tuple[bytes | str | int, ...]
+
+WITHDRAW: Command = (b"QUEUE", 0)
+
+
+def random_id() -> str:
+    return secrets.token_hex(16)
+
+
+def default_owner() -> str:
+    """Tells operators which process holds a lock."""
+    return f"{socket.gethostname()}:{os.getpid()}:{random_id()}"
+
+
+@dataclass(frozen=True)
+class Holder:
+    """The key, owner and ttl of a lock that is held or asked for, and the commands about it."""
+
+    is_quorum: ClassVar[bool] = False
+    _family: ClassVar[str] = "LOCK."
+
+    key: bytes
+    owner: bytes
+    ttl_ms: int
+    # For a borrowed client: the key as the caller gave it, and the caller's variables.
+    name: Name
+    context: Context = field(default_factory=copy_context)
+
+    @property
+    def ttl(self) -> float:
+        return self.ttl_ms / 1000
+
+    @property
+    def quoted_key(self) -> str:
+        return json.dumps(self.key.decode(errors="backslashreplace"))
+
+    def acquire(self, request_id: str, options: Command) -> Command:
+        return ("LOCK.ACQUIRE", self.key, self.owner, self.ttl_ms, b"REQID", request_id, *options)
+
+    def renew(self, token: int | None, ms: int) -> Command:
+        return (f"{self._family}RENEW", self.key, self.owner, ms, *_token_option(token))
+
+    def release(self, token: int | None) -> Command:
+        return (f"{self._family}RELEASE", self.key, self.owner, *_token_option(token))
+
+    def release_anew(self, token: int | None) -> Command:
+        """A release that the server tells from the holder's own, and from all but its retries."""
+        return self.release(token) + (() if self.is_quorum else (b"REQID", random_id()))
+
+    def info(self) -> Command:
+        return (f"{self._family}INFO", self.key)
+
+    def renewed_ms(self, reply: object, asked_ms: int) -> int:
+        """For how long the reply to a renewal confirms the lease: 0 if the lock is lost."""
+        return asked_ms if reply == 1 else 0
+
+
+class QuorumHolder(Holder):
+    is_quorum = True
+    _family = "LOCK.Q"
+
+    def renewed_ms(self, reply: object, asked_ms: int) -> int:
+        return min(reply, asked_ms) if isinstance(reply, int) and reply > 0 else 0
+
+
+def _token_option(token: int | None) -> Command:
+    return () if token is None else (b"TOKEN", token)

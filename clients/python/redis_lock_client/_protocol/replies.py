@@ -1,0 +1,68 @@
+"""What replies and notifications mean."""
+
+import enum
+import re
+from dataclasses import dataclass
+
+from .._errors import Deadlock, LockError, QueueFull
+from .constants import MAX_NUMBER
+
+
+@dataclass(frozen=True)
+class Granted:
+    token: int
+
+
+class NotGranted(enum.Enum):
+    QUEUED = enum.auto()
+    BUSY = enum.auto()
+    ENDED = enum.auto()
+
+
+_ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
+
+
+def decode_notification(message: bytes, first_sent: float) -> tuple[int, float] | None:
+    """The token of an announced grant, and until when the server certainly keeps it.
+
+    The span counts from the start of the place, which is no older than the id's first request.
+    """
+    match = _ANNOUNCEMENT.match(message)
+    if not match or not (token := int(match[1])) or max(token, int(match[2])) > MAX_NUMBER:
+        return None
+    return token, first_sent + (0.99 * int(match[2]) - 3) / 1000
+
+
+def code_of(error: Exception) -> str:
+    """The code of an error reply that redis-py has no class for."""
+    return str(error).partition(" ")[0]
+
+
+def decode_acquire(reply: object) -> Granted | NotGranted:
+    """Decodes the reply to LOCK.ACQUIRE. Raises the errors that end an acquisition."""
+    if reply is None:
+        return NotGranted.BUSY
+    if type(reply) is int and reply >= 0:
+        return Granted(reply) if reply else NotGranted.QUEUED
+    if not isinstance(reply, Exception):
+        raise LockError(f"unexpected reply to LOCK.ACQUIRE: {reply!r}")
+    match code_of(reply):
+        case "QUIET":
+            return NotGranted.BUSY
+        case "ENDED":
+            return NotGranted.ENDED
+        case "DEADLOCK":
+            raise Deadlock(str(reply))
+        case "QUEUEFULL":
+            raise QueueFull(str(reply))
+    raise explain(reply)
+
+
+def explain(error: Exception) -> Exception:
+    # The unknown command can also be one that LOCK.GUARD was to run.
+    if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
+        is_quorum = "unknown command 'LOCK.Q" in str(error)
+        hint = "a coordinator needs libredis_quorum.so: " if is_quorum else ""
+        return type(error)(f"the redis-lock module is not loaded: {hint}{error}")
+    # The error of a connection is shared by its requests, whose tracebacks would add up.
+    return error.with_traceback(None)

@@ -1,0 +1,85 @@
+"""Checks the arguments of a lock."""
+
+import math
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import SupportsFloat
+
+from .commands import Command, Name
+
+DEFAULT_KEEP = 10.0
+
+
+@dataclass(frozen=True)
+class Settings:
+    key: Name
+    ttl_ms: int
+    keep_ms: int
+    wait: float
+    owner: Name | None = None
+    shared: bool = False
+    limit: int | None = None
+    renew: bool = True
+    hold_ms: int = 0
+    reentrant: bool = False
+
+    @property
+    def mode(self) -> Command:
+        """The options of LOCK.ACQUIRE that share the lock: none for an exclusive one."""
+        shared = (b"SHARED",) if self.shared else ()
+        return shared if self.limit is None else (*shared, b"LIMIT", self.limit)
+
+
+def check_name(setting: str, value: object) -> Name:
+    if isinstance(value, bool) or not isinstance(value, Name):
+        raise TypeError(f"{setting} must be str or bytes, not {value!r}")
+    return value
+
+
+def check_milliseconds(setting: str, value: object) -> int:
+    seconds = _seconds(setting, value)
+    if not 0.001 <= seconds < math.inf:
+        raise ValueError(f"{setting} must be finite and at least 0.001 seconds, not {value!r}")
+    return round(seconds * 1000)
+
+
+def check_wait(value: object) -> float:
+    seconds = math.inf if value is None else _seconds("wait", value)
+    if math.isnan(seconds) or seconds < 0:
+        raise ValueError(f"wait must be None or at least 0 seconds, not {value!r}")
+    return seconds
+
+
+def check_hold(value: object, ttl_ms: int) -> int:
+    seconds = _seconds("hold_at_least", value)
+    if not 0 <= seconds < math.inf or round(seconds * 1000) > ttl_ms:
+        raise ValueError(
+            f"hold_at_least must be from 0 to ttl ({ttl_ms / 1000} seconds), not {value!r}"
+        )
+    return round(seconds * 1000)
+
+
+def check_flag(setting: str, value: object) -> bool:
+    # "false" from an environment variable is true.
+    if value and isinstance(value, (str, bytes)):
+        raise TypeError(f"{setting} must be True or False, not {value!r}")
+    return bool(value)
+
+
+def check_limit(value: object) -> int | None:
+    if value is None:
+        return None
+    if not str(value).removeprefix("-").isdecimal():
+        raise TypeError(f"limit must be a whole number of holders, not {value!r}")
+    limit = int(str(value))
+    if limit < 1:
+        raise ValueError(f"limit must be at least 1 holder, not {value!r}")
+    return limit
+
+
+def _seconds(setting: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, (int, float, SupportsFloat)):
+        return float(value)
+    raise TypeError(f"{setting} must be a number of seconds or a timedelta, not {value!r}")

@@ -1,0 +1,1 @@
+"""Threads or asyncio, and the clock."""

@@ -1,0 +1,152 @@
+"""The runtime for asyncio. I/O runs in tasks of its own, so no caller's cancellation hits it."""
+
+import asyncio
+import contextlib
+import math
+import sys
+from collections.abc import AsyncGenerator, Callable, Coroutine, Hashable
+from contextvars import Context
+from typing import Any
+
+from .._protocol.constants import ATTEMPT_TIMEOUT, MIN_BACKOFF
+from .base import READ_TICK, Job, Runtime, T
+
+
+class TaskEvent:
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiter: asyncio.Future[None] | None = None
+
+    def set(self) -> None:
+        self._is_set = True
+        if self._waiter and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    async def wait(self, seconds: float) -> None:
+        if not self._is_set:
+            loop = asyncio.get_running_loop()
+            self._waiter = loop.create_future()
+            timer = loop.call_later(seconds, self.set) if seconds < math.inf else None
+            try:
+                await self._waiter
+            finally:
+                if timer:
+                    timer.cancel()
+        self._is_set = False
+
+
+class AsyncioRuntime(Runtime):
+    is_async = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._loop = asyncio.get_running_loop()
+        # Background work serves all callers, and must not inherit the variables of one.
+        self._context = Context()
+        self._starting: dict[Job, asyncio.Task[None]] = {}
+        # The event loop itself does not keep a task alive.
+        self._tasks: dict[asyncio.Task[None], Job] = {}
+        self._shutdown_hooks: list[AsyncGenerator[None, None]] = []
+
+    @staticmethod
+    def domain() -> Hashable:
+        return id(asyncio.get_running_loop())
+
+    @staticmethod
+    def caller() -> object:
+        try:
+            return asyncio.current_task()
+        except RuntimeError:
+            # Work that was moved to a thread may check its lock too.
+            return None
+
+    def event(self) -> TaskEvent:
+        return TaskEvent()
+
+    def start(self, job: Job) -> None:
+        if job in self._starting or self._loop.is_closed():
+            return
+        # With create_task(), an eager task factory would run the job inside this call.
+        task = self._context.copy().run(lambda: asyncio.Task(self._run(job), loop=self._loop))
+        self._starting[job] = task
+        self._tasks[task] = job
+        task.add_done_callback(self._finished)
+
+    async def _run(self, job: Job) -> None:
+        del self._starting[job]
+        await job()
+
+    def _finished(self, task: asyncio.Task[None]) -> None:
+        job = self._tasks.pop(task)
+        if self._starting.get(job) is task:
+            # A program that cancels all tasks still needs this one to release its locks.
+            # The pause lets a loop that is ending do so without a new task.
+            del self._starting[job]
+            self.call_later(MIN_BACKOFF, lambda: self.start(job))
+
+    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+        if not self._loop.is_closed():
+            self._loop.call_later(seconds, function, context=self._context)
+
+    def at_shutdown(self, job: Job) -> None:
+        # Closing the suspended generators is the only notice that asyncio.run() gives of its end.
+        async def hook() -> AsyncGenerator[None, None]:
+            try:
+                yield
+            finally:
+                await job()
+
+        generator = hook()
+        self._shutdown_hooks.append(generator)
+        with contextlib.suppress(StopIteration):
+            generator.asend(None).send(None)
+
+    def is_starved(self) -> bool:
+        return False
+
+    async def result(self, call: Any) -> Any:
+        return await call
+
+    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
+        if sys.version_info >= (3, 11):
+            async with asyncio.timeout(ATTEMPT_TIMEOUT):
+                return await work
+        try:
+            return await asyncio.wait_for(work, ATTEMPT_TIMEOUT)
+        except asyncio.TimeoutError:
+            raise TimeoutError from None
+
+    async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
+        return await context.run(self._loop.create_task, work)
+
+    async def connect(self, connection: Any) -> None:
+        try:
+            await connection.connect()
+        except Exception as error:
+            # redis-py 5.0 repeats the number of the cause where it means to give its text.
+            cause = error.__context__
+            if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
+                error.args = (f"{error} {cause.strerror}",)
+            raise
+        # With a socket timeout redis-py sets a timer per reply, and can swallow a cancellation.
+        connection.socket_timeout = None
+        if sys.version_info >= (3, 11) and (task := asyncio.current_task()) and task.cancelling():
+            raise asyncio.CancelledError
+
+    async def disconnect(self, connection: Any) -> None:
+        await connection.disconnect(nowait=True)
+
+    async def poll(self, connection: Any, seconds: float) -> Any:
+        return await connection.read_response(timeout=seconds)
+
+    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
+        # A timeout of read_response() would look like a reply of nil.
+        reading = asyncio.ensure_future(connection.read_response())
+        try:
+            while not reading.done():
+                if not is_wanted():
+                    raise TimeoutError
+                await asyncio.wait([reading], timeout=READ_TICK)
+            return reading.result()
+        finally:
+            reading.cancel()

@@ -1,0 +1,221 @@
+"""The runtime for threads, and for gevent's greenlets.
+
+No lock is created on import, because gevent may patch `threading` afterwards. I/O runs in
+the background, where neither a signal handler's exception nor a caller's deadline interrupts it.
+"""
+
+import contextlib
+import heapq
+import itertools
+import sys
+import threading
+import time
+from collections.abc import Callable, Coroutine, Hashable
+from contextvars import Context
+from typing import Any, cast
+
+from .._errors import logger
+from .base import READ_TICK, Job, Runtime, T
+
+WORKER_IDLE = 5.0
+THREAD_RETRY = 0.1
+
+
+def run(work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine of which every part blocks, so that it ends without being suspended."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise RuntimeError("a blocking call was suspended")
+
+
+class ThreadEvent:
+    """A bare lock, since an exception from a signal handler can corrupt a `threading.Event`."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        with contextlib.suppress(RuntimeError):
+            self._lock.release()
+
+    def block(self, seconds: float) -> bool:
+        return self._lock.acquire(timeout=min(max(seconds, 0), threading.TIMEOUT_MAX))
+
+    async def wait(self, seconds: float) -> None:
+        self.block(seconds)
+
+
+class BackgroundThread(threading.Thread):
+    def _delete(self) -> None:
+        # If gevent has patched since the thread began, `threading` no longer finds its id.
+        with contextlib.suppress(KeyError):
+            super()._delete()  # type: ignore[misc]
+
+
+def start_thread(name: str, target: Callable[[], None]) -> bool:
+    """Returns false if the system has no thread to spare, or the interpreter is exiting."""
+    if sys.is_finalizing():
+        return False
+    try:
+        BackgroundThread(target=target, name=name, daemon=True).start()
+    except RuntimeError as error:
+        # `start` waits on an Event, which can bury a signal handler's exception under this error.
+        if error.__context__ and "unlocked lock" in str(error):
+            raise error.__context__ from None
+        return False
+    return True
+
+
+class Timers:
+    """Calls functions later, from one thread that ends with the last timer."""
+
+    def __init__(self) -> None:
+        self._mutex = threading.RLock()
+        self._heap: list[tuple[float, int, Callable[[], None]]] = []
+        self._order = itertools.count()
+        self._changed = ThreadEvent()
+        self._is_running = False
+
+    def add(self, seconds: float, function: Callable[[], None]) -> None:
+        with self._mutex:
+            heapq.heappush(self._heap, (time.monotonic() + seconds, next(self._order), function))
+            self._changed.set()
+            if not self._is_running:
+                self._is_running = start_thread("redis-lock-timers", self._run)
+
+    def _run(self) -> None:
+        while True:
+            with self._mutex:
+                if not self._heap:
+                    self._is_running = False
+                    return
+                left = self._heap[0][0] - time.monotonic()
+                function = heapq.heappop(self._heap)[2] if left <= 0 else None
+            if function is None:
+                self._changed.block(left)
+                continue
+            try:
+                function()
+            except Exception:
+                logger.exception("a timer failed")
+
+
+class Workers:
+    """Runs jobs on threads that are reused, and end when idle.
+
+    `ThreadPoolExecutor` would keep its threads for ever, and make the process wait for them.
+    """
+
+    def __init__(self, timers: Timers) -> None:
+        self.is_starved = False
+        self._timers = timers
+        self._mutex = threading.RLock()
+        self._jobs: dict[Job, None] = {}
+        self._has_jobs = ThreadEvent()
+        self._idle = 0
+        self._is_starting = False
+
+    def add(self, job: Job) -> None:
+        with self._mutex:
+            self._jobs[job] = None
+            self._dispatch()
+
+    def _dispatch(self) -> None:
+        if self._idle:
+            self._has_jobs.set()
+        elif not self._is_starting and not self.is_starved:
+            self._is_starting = start_thread("redis-lock", self._run)
+            if not self._is_starting:
+                self._timers.add(THREAD_RETRY, self._retry)
+                self.is_starved = True
+
+    def _retry(self) -> None:
+        with self._mutex:
+            self.is_starved = False
+            self._dispatch()
+
+    def _run(self) -> None:
+        with self._mutex:
+            self._is_starting = False
+            self._idle += 1
+        while job := self._next_job():
+            run(job())
+            with self._mutex:
+                self._idle += 1
+
+    def _next_job(self) -> Job | None:
+        is_needed = True
+        while True:
+            with self._mutex:
+                if self._jobs:
+                    self._idle -= 1
+                    job = next(iter(self._jobs))
+                    del self._jobs[job]
+                    if self._jobs:
+                        self._dispatch()
+                    return job
+                if not is_needed:
+                    self._idle -= 1
+                    return None
+            is_needed = self._has_jobs.block(WORKER_IDLE)
+
+
+class ThreadRuntime(Runtime):
+    is_async = False
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._timers = Timers()
+        self._workers = Workers(self._timers)
+
+    @staticmethod
+    def domain() -> Hashable:
+        # gevent replaces this, and its greenlets must not wait on the locks from before.
+        return threading.Lock
+
+    @staticmethod
+    def caller() -> object:
+        return threading.current_thread()
+
+    def event(self) -> ThreadEvent:
+        return ThreadEvent()
+
+    def start(self, job: Job) -> None:
+        self._workers.add(job)
+
+    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+        self._timers.add(seconds, function)
+
+    def at_shutdown(self, job: Job) -> None:
+        """Threads last as long as the process."""
+
+    def is_starved(self) -> bool:
+        return self._workers.is_starved or sys.is_finalizing()
+
+    async def result(self, call: Any) -> Any:
+        return call
+
+    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
+        # The socket has the timeout.
+        return await work
+
+    async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
+        return context.run(run, work)
+
+    async def connect(self, connection: Any) -> None:
+        connection.connect()
+
+    async def disconnect(self, connection: Any) -> None:
+        connection.disconnect()
+
+    async def poll(self, connection: Any, seconds: float) -> Any:
+        return connection.read_response() if connection.can_read(seconds) else None
+
+    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
+        while not connection.can_read(READ_TICK):
+            if not is_wanted():
+                raise TimeoutError
+        return connection.read_response()

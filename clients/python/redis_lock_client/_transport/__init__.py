@@ -1,0 +1,1 @@
+"""Gets requests to servers: bounds, retries, the subscriber and timers."""

@@ -1,0 +1,106 @@
+"""Gets each request to a coordinator of a quorum, and moves to the next when one fails."""
+
+import dataclasses
+from collections.abc import Awaitable, Callable, Sequence
+
+from .._adapter.connection import Connection
+from .._adapter.topology import CONFIGURED, Topology
+from .._protocol.constants import ATTEMPT_TIMEOUT, MAX_BACKOFF, backoff
+from .._protocol.info import state_of
+from .._protocol.request import Request
+from .._runtime.base import Runtime
+from .transport import Transport
+
+MIN_RENEWAL_TIMEOUT = 0.1
+
+
+class Coordinators:
+    """Has the methods of `Transport` that leases use."""
+
+    def __init__(
+        self, runtime: Runtime, topologies: Sequence[Topology], on_use: Callable[[], None]
+    ) -> None:
+        self.count = len(topologies)
+        self.current = 0
+        self._runtime = runtime
+        self._library = topologies[0].library
+        self._topologies = topologies
+        self._transports = [Transport(runtime, each, on_use) for each in topologies]
+
+    @property
+    def has_connections(self) -> bool:
+        return any(transport.has_connections for transport in self._transports)
+
+    def send(self, request: Request) -> None:
+        self.send_to(self.current, request)
+
+    def send_to(self, index: int, request: Request) -> None:
+        with self._runtime.mutex:
+            now = self._runtime.now()
+            if not request.is_wanted(now):
+                return
+            request.sent = now
+        is_over = False
+
+        def settle(reply: object) -> None:
+            nonlocal is_over
+            # The reply and the timeout race each other.
+            with self._runtime.mutex:
+                if not is_over:
+                    is_over = True
+                    attempt.cancel()
+                    request.sent = attempt.sent
+                    self._settle(index, request, reply)
+
+        attempt = dataclasses.replace(
+            request, is_single=True, sent=0.0, on_reply=lambda done: settle(done.reply)
+        )
+        if request.lease_ms:
+            # Leaves time to renew through another coordinator.
+            seconds = min(max(request.lease_ms / 4000, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT)
+            timeout = self._library.timeout("timeout waiting for a reply")
+            self._runtime.call_later(seconds, lambda: settle(timeout))
+        self._transports[index].send(attempt)
+
+    async def send_as_caller(
+        self, request: Request, until: float, pause: Callable[[float], Awaitable[None]]
+    ) -> None:
+        self.send(request)
+        await self.drain_if_starved()
+
+    async def drain_if_starved(self) -> None:
+        for transport in self._transports:
+            await transport.drain_if_starved()
+
+    async def connect(self, index: int) -> Connection:
+        return await self._topologies[index].connect(CONFIGURED)
+
+    async def close_idle(self, seconds: float = 0.0) -> None:
+        for transport in self._transports:
+            await transport.close_idle(seconds)
+
+    def move_on(self, failed: int) -> None:
+        with self._runtime.mutex:
+            if self.current == failed:
+                self.current = (failed + 1) % self.count
+
+    def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
+        rounds, rest = divmod(failures, self.count)
+        return 0.0 if rest else backoff(rounds, longest)
+
+    def _settle(self, index: int, request: Request, reply: object) -> None:
+        if (
+            request.command[0] == "LOCK.QINFO"
+            and isinstance(reply, list)
+            and state_of(reply) == "unknown"
+        ):
+            reply = self._library.errors.ResponseError("NOQUORUM too few nodes answered")
+        if not isinstance(reply, Exception) or not self._library.is_transient(reply):
+            request.finish(reply)
+            return
+        self.move_on(index)
+        if request.is_single:
+            request.finish(reply)
+            return
+        request.note_failure(reply, self._library.is_timeout(reply))
+        self._runtime.call_later(self.retry_pause(request.failures), lambda: self.send(request))

@@ -1,0 +1,142 @@
+"""A queue of requests for one server, sent in pipelines over a bounded number of connections."""
+
+from collections import deque
+from collections.abc import Callable
+
+from .._adapter.topology import Address, Sender, Topology
+from .._protocol.constants import IN_FLIGHT
+from .._protocol.request import Priority, Request
+from .._runtime.base import Runtime
+
+# Keeps many requests, each with its own back-off, from adding up to a storm of connections.
+RECONNECT_PAUSE = 0.25
+
+# Each request with its reply, or with the error of its attempt.
+Outcomes = list[tuple[Request, object]]
+
+
+class Lane:
+    def __init__(
+        self,
+        runtime: Runtime,
+        topology: Topology,
+        address: Address,
+        connections: int,
+        pipelines: bool,
+        on_outcomes: Callable[[Address, Outcomes], None],
+    ) -> None:
+        self.address = address
+        self._runtime = runtime
+        self._topology = topology
+        self._connections = connections
+        self._batch_size = IN_FLIGHT // connections if pipelines else 1
+        self._on_outcomes = on_outcomes
+        self._urgent: deque[Request] = deque()
+        self._ordinary: deque[Request] = deque()
+        # Each with the time of its last use, the most recent one last.
+        self._idle: deque[tuple[Sender, float]] = deque()
+        self._busy = 0
+        self._connect_after = 0.0
+        self._epoch = topology.epoch
+
+    @property
+    def has_connections(self) -> bool:
+        return bool(self._busy or self._idle)
+
+    def add(self, request: Request) -> None:
+        with self._runtime.mutex:
+            queue = self._ordinary if request.priority is Priority.ACQUIRE else self._urgent
+            queue.append(request)
+        self._start_if_needed()
+
+    async def drain(self) -> None:
+        """Sends pipelines for as long as there are requests and a free connection."""
+        while self._reserve():
+            outcomes: Outcomes = []
+            try:
+                await self._send_pipeline(outcomes)
+            finally:
+                # First, so that a caller's next request finds this connection free.
+                with self._runtime.mutex:
+                    self._busy -= 1
+                self._on_outcomes(self.address, outcomes)
+
+    async def close_idle(self, seconds: float = 0.0) -> None:
+        """Closes the connections that have been unused for this long."""
+        unused = []
+        with self._runtime.mutex:
+            while self._idle and self._idle[0][1] + seconds <= self._runtime.now():
+                unused.append(self._idle.popleft()[0])
+        for connection in unused:
+            await connection.close()
+
+    def _has_work(self) -> bool:
+        return bool(self._urgent or self._ordinary) and self._busy < self._connections
+
+    def _start_if_needed(self) -> None:
+        if self._has_work():
+            self._runtime.start(self.drain)
+
+    def _reserve(self) -> bool:
+        with self._runtime.mutex:
+            if not self._has_work():
+                return False
+            self._busy += 1
+            return True
+
+    async def _send_pipeline(self, outcomes: Outcomes) -> None:
+        """Fills in the outcomes even if the task is cancelled, so that no request is forgotten."""
+        connection, batch = None, []
+        try:
+            connection = await self._connection()
+            epoch = self._epoch
+            batch = self._take_batch()
+            self._start_if_needed()
+            outcomes += zip(batch, await connection.send(batch), strict=True)
+        except BaseException as error:
+            cause = error if isinstance(error, Exception) else InterruptedError("cancelled")
+            # The queued requests fail too: they need the cause, and maybe another server.
+            outcomes += [(request, cause) for request in batch + self._take_all()]
+            if connection:
+                await connection.close()
+            await self.close_idle()
+            if cause is not error:
+                raise
+        else:
+            if epoch == self._topology.epoch:
+                self._idle.append((connection, self._runtime.now()))
+            else:
+                await connection.close()
+
+    async def _connection(self) -> Sender:
+        if self._epoch != self._topology.epoch:
+            self._epoch = self._topology.epoch
+            await self.close_idle()
+        with self._runtime.mutex:
+            if self._idle:
+                return self._idle.pop()[0]
+        if (pause := self._connect_after - self._runtime.now()) > 0:
+            await self._runtime.sleep(pause)
+        try:
+            return await self._topology.sender(self.address)
+        except Exception:
+            self._connect_after = self._runtime.now() + RECONNECT_PAUSE
+            raise
+
+    def _take_batch(self) -> list[Request]:
+        batch: list[Request] = []
+        with self._runtime.mutex:
+            now = self._runtime.now()
+            while len(batch) < self._batch_size and (queue := self._urgent or self._ordinary):
+                request = queue.popleft()
+                if request.is_wanted(now):
+                    request.sent = now
+                    batch.append(request)
+        return batch
+
+    def _take_all(self) -> list[Request]:
+        with self._runtime.mutex:
+            requests = [*self._urgent, *self._ordinary]
+            self._urgent.clear()
+            self._ordinary.clear()
+        return requests
