@@ -1,5 +1,14 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.Adapter;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.adapter.Subscription;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Transport;
+
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,7 +25,7 @@ abstract class BuiltInConnector implements RedisConnector {
     private final Set<Subscription> subscriptions = ConcurrentHashMap.newKeySet();
 
     BuiltInConnector(Adapter adapter) {
-        transport = new Transport(adapter);
+        transport = new Transport(adapter, Scheduler.SYSTEM);
     }
 
     @Override
@@ -42,7 +51,7 @@ abstract class BuiltInConnector implements RedisConnector {
                         reply.complete((Long) value);
                     } else {
                         reply.completeExceptionally(
-                                failure == null ? LockException.unexpectedReply() : failure);
+                                failure == null ? Errors.unexpectedReply() : failure);
                     }
                 });
         reply.whenComplete((value, failure) -> attempt.reply.cancel(false));
@@ -56,7 +65,8 @@ abstract class BuiltInConnector implements RedisConnector {
 
     @Override
     public void subscribe(String channel, Runnable onSubscribed, Consumer<String> onMessage) {
-        Subscription subscription = new Subscription(channel, onSubscribed, onMessage);
+        Subscription subscription =
+                new Subscription(transport.scheduler, channel, onSubscribed, onMessage);
         subscriptions.add(subscription);
         try {
             transport.adapter.subscribe(subscription);

@@ -1,7 +1,8 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.jedis.JedisAdapter;
+
 import redis.clients.jedis.UnifiedJedis;
-import redis.clients.jedis.providers.ConnectionProvider;
 
 import java.util.Objects;
 
@@ -19,13 +20,6 @@ import java.util.Objects;
  */
 public final class JedisConnector extends BuiltInConnector {
     public JedisConnector(UnifiedJedis jedis) {
-        super(adapt(Objects.requireNonNull(jedis, "jedis")));
-    }
-
-    private static Adapter adapt(UnifiedJedis jedis) {
-        JedisCommands commands = JedisCommands.withKeysOf(jedis);
-        return Internals.read(jedis, ConnectionProvider.class, "provider")
-                .flatMap(provider -> JedisAdapter.of(provider, commands))
-                .orElseGet(() -> new JedisBorrowingAdapter(jedis, commands));
+        super(JedisAdapter.of(Objects.requireNonNull(jedis, "jedis")));
     }
 }

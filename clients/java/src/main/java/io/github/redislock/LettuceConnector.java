@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.lettuce.LettuceAdapter;
 import io.lettuce.core.api.StatefulConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 

@@ -1,5 +1,13 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.lease.ExportedLock;
+import io.github.redislock.internal.lease.Guard;
+import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Futures;
+import io.github.redislock.internal.transport.Session;
+
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
@@ -12,15 +20,11 @@ import java.util.concurrent.CompletableFuture;
 public final class LockHandle implements AutoCloseable {
     final Lease lease;
 
-    private final Backend backend;
-
-    LockHandle(Backend backend, Grant grant) {
-        this(Lease.start(backend, grant, () -> true));
-    }
+    private final Session session;
 
     LockHandle(Lease lease) {
         this.lease = lease;
-        backend = lease.backend;
+        session = lease.session;
     }
 
     /**
@@ -51,8 +55,8 @@ public final class LockHandle implements AutoCloseable {
      */
     public void extend(Duration ttl) {
         LockOptions.requireMillisecond("ttl", ttl);
-        backend.requireBlockingAllowed();
-        Futures.await(backend, caller -> lease.extend(Protocol.nanos(ttl), caller));
+        session.requireBlockingAllowed();
+        Futures.await(session, caller -> lease.extend(Protocol.nanos(ttl), caller));
     }
 
     /**
@@ -78,18 +82,18 @@ public final class LockHandle implements AutoCloseable {
      * @throws LockException.Lost if the lock is no longer held
      */
     public String export() {
-        backend.requireBlockingAllowed();
-        Futures.await(backend, lease::export);
-        return ExportedLock.format(backend, lease.grant);
+        session.requireBlockingAllowed();
+        Futures.await(session, lease::export);
+        return ExportedLock.format(session, lease.grant);
     }
 
     /**
      * Releases the lock, and returns whether it was held until then. Further calls send nothing.
      */
     public boolean release() {
-        backend.requireBlockingAllowed();
+        session.requireBlockingAllowed();
         lease.listeners.close();
-        return Futures.await(backend, lease::release);
+        return Futures.await(session, lease::release);
     }
 
     /** As {@link #release()}, without blocking. */
@@ -99,7 +103,7 @@ public final class LockHandle implements AutoCloseable {
                 .handleAsync(
                         (wasHeld, failure) -> {
                             if (failure != null) {
-                                throw backend.explain(failure);
+                                throw session.explain(failure);
                             }
                             return wasHeld;
                         });

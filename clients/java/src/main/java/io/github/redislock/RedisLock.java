@@ -1,5 +1,14 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.acquire.Acquisition;
+import io.github.redislock.internal.api.HandleSource;
+import io.github.redislock.internal.api.ThreadHolds;
+import io.github.redislock.internal.lease.Grant;
+import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.transport.Futures;
+
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -10,7 +19,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
-import java.util.function.Function;
 
 /**
  * A lock for the threads of all processes that use the same server. The thread that holds it can
@@ -34,14 +42,22 @@ public final class RedisLock implements Lock {
 
     private final RedisLocks locks;
     private final String key;
-    private final Terms terms;
+    private final Settings settings;
     private final LockOptions options;
 
-    RedisLock(RedisLocks locks, String key, Terms terms) {
+    RedisLock(RedisLocks locks, String key, LockOptions options) {
+        this(
+                locks,
+                key,
+                options,
+                new Settings(options.ttl(), options.keep(), options.limit(), false, Duration.ZERO));
+    }
+
+    private RedisLock(RedisLocks locks, String key, LockOptions options, Settings settings) {
         this.locks = locks;
         this.key = key;
-        this.terms = terms;
-        options = terms.options();
+        this.settings = settings;
+        this.options = options;
     }
 
     /**
@@ -49,8 +65,7 @@ public final class RedisLock implements Lock {
      * extended.
      */
     public RedisLock withFixedLease(Duration ttl) {
-        return new RedisLock(
-                locks, key, new Terms(options.withTtl(ttl), true, terms.minimumHold()));
+        return new RedisLock(locks, key, options.withTtl(ttl), settings.withFixedLease(ttl));
     }
 
     /**
@@ -60,7 +75,7 @@ public final class RedisLock implements Lock {
      * @throws IllegalArgumentException if the time is negative or longer than the lease
      */
     public RedisLock withHoldAtLeast(Duration time) {
-        return new RedisLock(locks, key, new Terms(options, terms.isFixed(), time));
+        return new RedisLock(locks, key, options, settings.withMinimumHold(time));
     }
 
     /**
@@ -130,7 +145,7 @@ public final class RedisLock implements Lock {
         }
         forget(hold);
         try {
-            if (!Futures.await(locks.backend, hold.lease()::release)) {
+            if (!Futures.await(locks.acquirer.session, hold.lease()::release)) {
                 throw hold.lease().lost();
             }
         } catch (RuntimeException failure) {
@@ -237,17 +252,17 @@ public final class RedisLock implements Lock {
      * this thread.
      */
     public LockHandle acquire() throws InterruptedException {
-        return handles().acquire(Protocol.FOREVER).orElseThrow();
+        return new LockHandle(handles().acquire(Protocol.FOREVER).orElseThrow());
     }
 
     /** As {@link #acquire()}, but asks once, and returns nothing if the lock is busy. */
     public Optional<LockHandle> tryAcquire() {
-        return handles().acquireNow();
+        return handles().acquireNow().map(LockHandle::new);
     }
 
     /** As {@link #acquire()}, but returns nothing if the lock is still busy after the wait. */
     public Optional<LockHandle> tryAcquire(Duration wait) throws InterruptedException {
-        return handles().acquire(nanos(wait));
+        return handles().acquire(nanos(wait)).map(LockHandle::new);
     }
 
     /**
@@ -255,12 +270,13 @@ public final class RedisLock implements Lock {
      * Cancelling or timing out this future, not a dependent one, gives up the wait.
      */
     public CompletableFuture<LockHandle> acquireAsync() {
-        return handles().acquireAsync(Protocol.FOREVER, Optional::orElseThrow);
+        return handles()
+                .acquireAsync(Protocol.FOREVER, lease -> new LockHandle(lease.orElseThrow()));
     }
 
     /** As {@link #acquireAsync()}, but yields nothing if the lock is still busy after the wait. */
     public CompletableFuture<Optional<LockHandle>> tryAcquireAsync(Duration wait) {
-        return handles().acquireAsync(nanos(wait), Function.identity());
+        return handles().acquireAsync(nanos(wait), lease -> lease.map(LockHandle::new));
     }
 
     private static long nanos(Duration wait) {
@@ -304,7 +320,7 @@ public final class RedisLock implements Lock {
     }
 
     private HandleSource handles() {
-        return new HandleSource(locks, key, terms);
+        return new HandleSource(locks.acquirer, key, options.owner(), settings);
     }
 
     private LockHandle handle() {
@@ -374,17 +390,21 @@ public final class RedisLock implements Lock {
     }
 
     private Acquisition start(long wait) {
-        locks.backend.requireBlockingAllowed();
+        locks.acquirer.session.requireBlockingAllowed();
         // A minimum hold outlasts unlock(), and would make the thread's next wait look like a
         // deadlock.
         String owner =
-                terms.hasMinimumHold() ? ThreadHolds.newOwner(options) : thread().owner(options);
-        return locks.acquire(key, owner, terms, wait);
+                settings.hasMinimumHold()
+                        ? ThreadHolds.newOwner(options.owner())
+                        : thread().owner(options.owner());
+        return locks.acquirer.start(key, owner, settings, wait);
     }
 
     private boolean bind(Optional<Grant> grant) {
         if (grant.isPresent()) {
-            Lease lease = Lease.start(locks.backend, grant.get(), Thread.currentThread()::isAlive);
+            Lease lease =
+                    Lease.start(
+                            locks.acquirer.session, grant.get(), Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
             thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), entries));
         }

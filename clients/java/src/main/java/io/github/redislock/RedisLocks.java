@@ -1,12 +1,21 @@
 package io.github.redislock;
 
-import java.time.Duration;
-import java.util.ArrayList;
+import io.github.redislock.internal.acquire.Acquirer;
+import io.github.redislock.internal.adapter.CustomAdapter;
+import io.github.redislock.internal.api.Inspection;
+import io.github.redislock.internal.api.ThreadHolds;
+import io.github.redislock.internal.lease.ExportedLock;
+import io.github.redislock.internal.lease.Grant;
+import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.protocol.LockState;
+import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.QuorumSession;
+import io.github.redislock.internal.transport.ServerSession;
+import io.github.redislock.internal.transport.Session;
+import io.github.redislock.internal.transport.Transport;
+
 import java.util.List;
 import java.util.Objects;
-import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * The locks of a process. Create one of these for a Redis client, and keep it for as long as the
@@ -24,18 +33,21 @@ import java.util.concurrent.ConcurrentHashMap;
  * }</pre>
  */
 public final class RedisLocks implements AutoCloseable {
-    final Backend backend;
+    final Acquirer acquirer;
     final ThreadLocal<ThreadHolds> threads = ThreadLocal.withInitial(ThreadHolds::new);
 
+    private final Session session;
     private final List<RedisConnector> connectors;
-    private final Set<Acquisition> unsettled = ConcurrentHashMap.newKeySet();
 
     public RedisLocks(RedisConnector redis) {
-        this(ServerBackend.of(Objects.requireNonNull(redis, "redis")), List.of(redis));
+        this(
+                new ServerSession(transportOf(Objects.requireNonNull(redis, "redis"))),
+                List.of(redis));
     }
 
-    private RedisLocks(Backend backend, List<RedisConnector> connectors) {
-        this.backend = backend;
+    private RedisLocks(Session session, List<RedisConnector> connectors) {
+        this.session = session;
+        acquirer = new Acquirer(session);
         this.connectors = connectors;
     }
 
@@ -48,7 +60,9 @@ public final class RedisLocks implements AutoCloseable {
      */
     public static RedisLocks quorum(List<? extends RedisConnector> coordinators) {
         List<RedisConnector> connectors = List.copyOf(coordinators);
-        return new RedisLocks(new QuorumBackend(connectors), connectors);
+        return new RedisLocks(
+                new QuorumSession(connectors.stream().map(RedisLocks::transportOf).toList()),
+                connectors);
     }
 
     /** Returns the lock of this name with the {@linkplain LockOptions#DEFAULT default options}. */
@@ -65,7 +79,7 @@ public final class RedisLocks implements AutoCloseable {
         return new RedisLock(
                 this,
                 Objects.requireNonNull(key, "key"),
-                new Terms(Objects.requireNonNull(options, "options"), false, Duration.ZERO));
+                Objects.requireNonNull(options, "options"));
     }
 
     /**
@@ -91,14 +105,18 @@ public final class RedisLocks implements AutoCloseable {
      * @throws IllegalArgumentException if the string is not a handle for this kind of locks
      */
     public LockHandle resume(String handle) {
-        return new LockHandle(
-                backend, ExportedLock.resume(backend, Objects.requireNonNull(handle, "handle")));
+        Grant grant = ExportedLock.resume(session, Objects.requireNonNull(handle, "handle"));
+        return new LockHandle(Lease.start(session, grant, () -> true));
     }
 
     /** Asks the server whether a lock is held, by whom, and for how long. */
     public LockInfo inspect(String key) {
-        backend.requireBuiltInConnector("inspect");
-        return Inspection.inspect(backend, backend.encode(Objects.requireNonNull(key, "key")));
+        LockState state = Inspection.inspect(session, Objects.requireNonNull(key, "key"));
+        return new LockInfo(
+                state.isShared(),
+                state.timeLeft(),
+                state.waiters(),
+                state.holders().stream().map(LockHolder::new).toList());
     }
 
     /**
@@ -108,8 +126,7 @@ public final class RedisLocks implements AutoCloseable {
      * @return whether the server confirmed the release
      */
     public boolean forceRelease(LockHolder holder) {
-        backend.requireBuiltInConnector("forceRelease");
-        return Inspection.forceRelease(backend, Objects.requireNonNull(holder, "holder"));
+        return Inspection.forceRelease(session, Objects.requireNonNull(holder, "holder").found);
     }
 
     /**
@@ -119,27 +136,13 @@ public final class RedisLocks implements AutoCloseable {
      */
     @Override
     public void close() {
-        long deadline = System.nanoTime() + (backend.isEventLoop() ? 0 : Protocol.GRACE);
-        List<CompletableFuture<Void>> cleanUps = new ArrayList<>(List.of(backend.stopWaiting()));
-        for (Acquisition acquisition : unsettled) {
-            acquisition.abort(new LockException.Closed(null));
-            cleanUps.add(acquisition.settled);
-        }
-        Scheduler.await(
-                CompletableFuture.allOf(cleanUps.toArray(CompletableFuture<?>[]::new)),
-                deadline - System.nanoTime());
-        for (Transport transport : backend.transports()) {
-            Scheduler.await(transport.close(), deadline - System.nanoTime());
-        }
+        acquirer.close();
         connectors.forEach(RedisConnector::close);
     }
 
-    /** Starts an acquisition that waits for some nanoseconds. */
-    Acquisition acquire(String key, String owner, Terms terms, long wait) {
-        Acquisition acquisition = backend.newAcquisition(backend.encode(key), owner, terms, wait);
-        unsettled.add(acquisition);
-        acquisition.settled.thenRun(() -> unsettled.remove(acquisition));
-        acquisition.start();
-        return acquisition;
+    private static Transport transportOf(RedisConnector redis) {
+        return redis instanceof BuiltInConnector builtIn
+                ? builtIn.transport
+                : new Transport(new CustomAdapter(redis), Scheduler.SYSTEM);
     }
 }

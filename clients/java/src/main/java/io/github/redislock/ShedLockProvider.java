@@ -63,7 +63,7 @@ public final class ShedLockProvider implements ExtensibleLockProvider {
             } catch (LockException.Lost lost) {
                 return Optional.empty();
             }
-            handle.lease.grant.times().holdAtLeast(job.getLockAtLeastFor());
+            handle.lease.grant.term().holdAtLeast(job.getLockAtLeastFor());
             return Optional.of(new JobLock(handle, job));
         }
     }

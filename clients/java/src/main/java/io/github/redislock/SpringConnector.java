@@ -1,9 +1,9 @@
 package io.github.redislock;
 
-import org.springframework.aop.framework.AopProxyUtils;
+import io.github.redislock.internal.adapter.spring.SpringAdapter;
+import io.github.redislock.internal.runtime.Scheduler;
+
 import org.springframework.data.redis.connection.RedisConnectionFactory;
-import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
-import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
@@ -29,27 +29,11 @@ public final class SpringConnector extends BuiltInConnector {
      * later.
      */
     public SpringConnector(RedisConnectionFactory factory) {
-        super(adapt(Objects.requireNonNull(factory, "factory")));
+        super(SpringAdapter.of(Objects.requireNonNull(factory, "factory")));
         // Loading a Redis client's classes can take longer than the first tryLock() waits.
         CompletableFuture<Void> connected =
-                CompletableFuture.runAsync(transport.adapter::findPrimary, Scheduler.BLOCKING);
+                CompletableFuture.runAsync(transport.adapter::findPrimary, Scheduler.SYSTEM);
         transport.keepConnectedUntil(connected);
         Scheduler.await(connected, CONNECT_TIMEOUT);
-    }
-
-    private static Adapter adapt(RedisConnectionFactory factory) {
-        Object target = AopProxyUtils.getSingletonTarget(factory);
-        if (target instanceof RedisConnectionFactory proxied) {
-            return adapt(proxied);
-        }
-        if (factory instanceof LettuceConnectionFactory lettuce) {
-            return new SpringLettuceAdapter(lettuce);
-        }
-        if (factory instanceof JedisConnectionFactory jedis) {
-            return new SpringJedisAdapter(jedis);
-        }
-        throw new IllegalArgumentException(
-                "factory must be a LettuceConnectionFactory or a JedisConnectionFactory, not "
-                        + factory.getClass().getName());
     }
 }

@@ -1,5 +1,7 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.SpringDistributedLock;
+
 import org.springframework.integration.support.locks.DistributedLock;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
@@ -16,7 +18,8 @@ import java.util.WeakHashMap;
  */
 public final class SpringDistributedLockRegistry
         implements RenewableLockRegistry<DistributedLock>, ExpirableLockRegistry<DistributedLock> {
-    final Duration expireAfter;
+    private final Duration expireAfter;
+    private final SpringDistributedLock.Source source = this::lockOf;
 
     private final RedisLocks locks;
     private final String registryKey;
@@ -48,7 +51,8 @@ public final class SpringDistributedLockRegistry
     /** Returns the same object for a key for as long as the application refers to it. */
     @Override
     public synchronized DistributedLock obtain(Object lockKey) {
-        DistributedLock fresh = new SpringDistributedLock(this, registryKey + ':' + lockKey);
+        DistributedLock fresh =
+                new SpringDistributedLock(source, registryKey + ':' + lockKey, expireAfter);
         WeakReference<DistributedLock> reference = inUse.get(fresh);
         DistributedLock known = reference == null ? null : reference.get();
         if (known != null) {
@@ -78,7 +82,7 @@ public final class SpringDistributedLockRegistry
     @Override
     public void expireUnusedOlderThan(long age) {}
 
-    RedisLock lockOf(String key, Duration ttl) {
+    private RedisLock lockOf(String key, Duration ttl) {
         return renews
                 ? locks.get(key, LockOptions.DEFAULT.withTtl(ttl))
                 : locks.get(key).withFixedLease(ttl);

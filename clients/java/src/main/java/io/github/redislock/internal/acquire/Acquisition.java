@@ -1,0 +1,195 @@
+package io.github.redislock.internal.acquire;
+
+import io.github.redislock.LockException;
+import io.github.redislock.internal.lease.Grant;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Key;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Futures;
+import io.github.redislock.internal.transport.Retry;
+import io.github.redislock.internal.transport.Session;
+
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeoutException;
+import java.util.function.BiConsumer;
+
+/**
+ * One call that wants a lock.
+ *
+ * <p>It is a chain of steps, each started by the end of the one before, so it needs neither a
+ * thread nor a mutex. Other threads only wake it or {@linkplain #abort abort} it.
+ */
+public abstract class Acquisition {
+    /** The grant, or nothing if the lock stayed busy. */
+    public final CompletableFuture<Optional<Grant>> result = new CompletableFuture<>();
+
+    /**
+     * Completes when the server has nothing of this acquisition but its result, or cleaning up was
+     * given up.
+     */
+    final CompletableFuture<Void> settled = new CompletableFuture<>();
+
+    public final Scheduler scheduler;
+    public final Caller caller;
+
+    public final Key key;
+    public final Settings settings;
+    final long deadline;
+
+    /** The last real cause, which the caller gets in place of the package's own timeout. */
+    volatile Throwable lastFailure;
+
+    private final Session session;
+    private volatile CompletableFuture<?> step = CompletableFuture.completedFuture(null);
+
+    /** The release of a grant whose caller was interrupted. Only that caller uses this field. */
+    private CompletableFuture<?> givenBack = CompletableFuture.completedFuture(null);
+
+    Acquisition(Session session, Key key, Settings settings, long wait) {
+        this.session = session;
+        scheduler = session.scheduler();
+        this.key = key;
+        this.settings = settings;
+        caller = session.newCaller();
+        deadline = scheduler.now() + Math.max(0, Math.min(wait, Protocol.FOREVER));
+    }
+
+    /** Takes the first step. */
+    abstract void begin();
+
+    /** Cleans up after a step that has thrown. */
+    abstract void onBrokenStep();
+
+    public void start() {
+        session.keepConnectedUntil(settled);
+        scheduler.unlessDone(
+                result,
+                timeLeft() + Protocol.GRACE,
+                () -> fail(new TimeoutException("the wait is over")));
+        begin();
+    }
+
+    /** Fails the caller at once, unless it has its result, and cleans up in the background. */
+    public void abort(RuntimeException reason) {
+        if (result.completeExceptionally(reason)) {
+            step.cancel(false);
+        }
+    }
+
+    /** Gives cleaning up a moment, since the caller may close its client next. */
+    private void awaitSettled() {
+        long timeout = Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE);
+        CompletableFuture<Void> over =
+                scheduler.within(CompletableFuture.allOf(settled, givenBack), timeout);
+        caller.serve(over);
+        caller.leave();
+        over.join();
+    }
+
+    /** Waits for the result. An interrupt stays pending. */
+    public Optional<Grant> await() {
+        caller.serve(result);
+        try {
+            return result.join();
+        } catch (CompletionException failed) {
+            awaitSettled();
+            throw Futures.fromHere((RuntimeException) failed.getCause());
+        }
+    }
+
+    public Optional<Grant> awaitInterruptibly() throws InterruptedException {
+        try {
+            caller.serveInterruptibly(result);
+            result.get();
+            // A grant by message can arrive before an interrupted thread has woken up.
+            if (Thread.interrupted()) {
+                throw new InterruptedException();
+            }
+        } catch (ExecutionException failed) {
+            // Reported by await().
+        } catch (InterruptedException interrupted) {
+            abort(new CancellationException());
+            if (!result.isCompletedExceptionally()) {
+                result.join().ifPresent(this::giveBack);
+            }
+            awaitSettled();
+            throw interrupted;
+        }
+        return await();
+    }
+
+    /** Whether the server may still have a place or a grant that the caller did not get. */
+    public boolean hasLeftovers() {
+        return !givenBack.isDone() || result.isCompletedExceptionally() && !settled.isDone();
+    }
+
+    private void giveBack(Grant grant) {
+        long end = scheduler.now() + settings.ttl();
+        givenBack =
+                Retry.until(end, session, () -> grant.release(), caller)
+                        .exceptionally(failure -> null);
+    }
+
+    /** Returns false if the grant came too late for its lease or its caller. */
+    boolean offer(Grant grant) {
+        return !grant.term().isOver() && result.complete(Optional.of(grant));
+    }
+
+    /** Notes a grant that cannot be used, and fails the caller if there is no time for another. */
+    void onLateGrant() {
+        lastFailure =
+                new LockException(
+                        "the lease expired before the reply arrived: ttl is too short for this"
+                                + " link",
+                        null);
+        if (scheduler.isPast(deadline)) {
+            fail(lastFailure);
+        }
+    }
+
+    /**
+     * Shortens a pause so that the last request goes out at the deadline. That one is retried until
+     * the grace ends.
+     */
+    long untilDeadline(long pause) {
+        long left = timeLeft();
+        return left > 0 ? Math.min(pause, left) : pause;
+    }
+
+    public void fail(Throwable failure) {
+        Throwable earlier = lastFailure;
+        Throwable cause =
+                session.realCause(
+                        failure instanceof TimeoutException && earlier != null ? earlier : failure);
+        abort(session.isClientClosed() ? new LockException.Closed(cause) : Errors.explain(cause));
+    }
+
+    /** Continues when the future is done or the acquisition is aborted. */
+    <T> void then(CompletableFuture<T> future, BiConsumer<T, Throwable> next) {
+        step = future;
+        if (result.isDone()) {
+            future.cancel(false);
+        }
+        future.whenComplete(
+                (value, failure) -> {
+                    try {
+                        next.accept(value, failure);
+                    } catch (RuntimeException | Error broken) {
+                        // A future would swallow this, and the caller would wait for ever.
+                        abort(Errors.explain(broken));
+                        onBrokenStep();
+                    }
+                });
+    }
+
+    public long timeLeft() {
+        return deadline - scheduler.now();
+    }
+}

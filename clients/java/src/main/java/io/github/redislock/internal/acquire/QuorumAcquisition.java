@@ -1,0 +1,257 @@
+package io.github.redislock.internal.acquire;
+
+import io.github.redislock.LockException;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.adapter.BlockingConnection;
+import io.github.redislock.internal.lease.Grant;
+import io.github.redislock.internal.lease.Term;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Key;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.transport.QuorumSession;
+import io.github.redislock.internal.transport.Retry;
+
+import java.util.List;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * An acquisition over a quorum. {@code LOCK.QACQUIRE} cannot be sent twice, so each attempt has an
+ * owner of its own, by which it is released if its outcome stays unknown.
+ */
+final class QuorumAcquisition extends Acquisition {
+    private final QuorumSession quorum;
+    private final LocalQueues queues;
+    private final String ownerPrefix;
+    private final CompletableFuture<Void> turn = new CompletableFuture<>();
+
+    /** The queue while this acquisition is its head, else null. */
+    private LocalQueue queue;
+
+    private CompletableFuture<Void> cleanUps = CompletableFuture.completedFuture(null);
+    private int retries;
+
+    QuorumAcquisition(LocalQueues queues, Key key, String owner, Settings settings, long wait) {
+        super(queues.quorum, key, settings, wait);
+        if (settings.limit() != 1 && settings.limit() != Integer.MAX_VALUE) {
+            throw new UnsupportedOperationException(
+                    "a quorum cannot keep a limit: two majorities could each see a free permit");
+        }
+        this.queues = queues;
+        quorum = queues.quorum;
+        ownerPrefix = owner + ":";
+    }
+
+    @Override
+    void begin() {
+        if (scheduler.isPast(deadline)) {
+            ask();
+            return;
+        }
+        LocalQueue joined = queues.join(key, turn);
+        after(
+                turn,
+                timeLeft(),
+                () -> {
+                    if (turn.isDone()) {
+                        queue = joined;
+                    } else {
+                        queues.leave(key, turn);
+                        if (joined.isContended) {
+                            result.complete(Optional.empty());
+                        }
+                    }
+                    ask();
+                });
+    }
+
+    @Override
+    void onBrokenStep() {
+        finish();
+    }
+
+    private void ask() {
+        if (result.isDone()) {
+            finish();
+        } else if (queue == null || !queue.isContended || scheduler.isPast(deadline)) {
+            askWithoutBlocking();
+        } else if (quorum.isClosed()) {
+            abort(new LockException.Closed(lastFailure));
+            finish();
+        } else {
+            CompletableFuture<BlockingConnection> connection = queue.connect();
+            after(
+                    connection,
+                    Math.min(Protocol.ATTEMPT_TIMEOUT, timeLeft()),
+                    () -> block(connection));
+        }
+    }
+
+    private void askWithoutBlocking() {
+        String owner = ownerPrefix + Protocol.randomId();
+        follow(quorum.send(Request.acquireOverQuorum(key, owner, settings), caller), owner, false);
+    }
+
+    private void block(CompletableFuture<BlockingConnection> connection) {
+        if (result.isDone()) {
+            finish();
+        } else if (!connection.isDone()) {
+            // This finds out whether the coordinator has gone silent.
+            askWithoutBlocking();
+        } else if (connection.isCompletedExceptionally()) {
+            then(connection, (none, failure) -> onFailure(Errors.unwrap(failure)));
+        } else {
+            String owner = ownerPrefix + Protocol.randomId();
+            Request request = Request.acquireOverQuorum(key, owner, settings).blocking(timeLeft());
+            follow(queue.block(connection.join(), request, owner), owner, true);
+        }
+    }
+
+    private void follow(Attempt attempt, String owner, boolean isBlocking) {
+        then(
+                attempt.reply,
+                (reply, failure) -> {
+                    if (failure != null) {
+                        // An error reply leaves nothing behind, but a probe may have failed the
+                        // attempt.
+                        if (isBlocking || result.isDone() || quorum.isUnanswered(failure)) {
+                            abandon(attempt, owner, failure, isBlocking);
+                        }
+                        onFailure(failure);
+                    } else if (reply == null) {
+                        onBusy();
+                    } else {
+                        long sent = attempt.sentAt();
+                        boolean isStale =
+                                scheduler.isPast(sent + settings.ttl() / 3)
+                                        || (isBlocking && settings.isFixed());
+                        onGranted(decode(reply, owner, sent), isStale);
+                    }
+                });
+    }
+
+    private Grant decode(Object reply, String owner, long sent) {
+        if (reply instanceof List<?> pair
+                && pair.size() == 2
+                && pair.get(0) instanceof Long token
+                && token > 0) {
+            return new Grant(
+                    key,
+                    owner,
+                    token,
+                    Term.ofReply(
+                            scheduler,
+                            settings,
+                            sent,
+                            quorum.validity(pair.get(1), settings.ttl())));
+        }
+        throw new LockException(
+                "unexpected reply: LOCK.QACQUIRE answers a token and a validity", null);
+    }
+
+    private void onBusy() {
+        lastFailure = null;
+        if (queue != null) {
+            queue.isContended = true;
+        }
+        if (scheduler.isPast(deadline)) {
+            result.complete(Optional.empty());
+        }
+        ask();
+    }
+
+    private void onFailure(Throwable failure) {
+        if (queue != null) {
+            queue.isContended = false;
+            queue.disconnect();
+        }
+        if (result.isDone() || !quorum.isTransient(failure)) {
+            fail(failure);
+            finish();
+            return;
+        }
+        if (!(failure instanceof TimeoutException)) {
+            lastFailure = failure;
+        }
+        if (quorum.isClosed()) {
+            abort(new LockException.Closed(lastFailure));
+        }
+        after(
+                new CompletableFuture<>(),
+                untilDeadline(quorum.backoff(retries++)),
+                this::askAfterCleanUp);
+    }
+
+    /** The previous attempt may hold the lock, which would make it look busy. */
+    private void askAfterCleanUp() {
+        after(cleanUps, Protocol.CANCELLATION_GRACE, this::ask);
+    }
+
+    private void onGranted(Grant grant, boolean isStale) {
+        lastFailure = null;
+        if (!isStale) {
+            deliver(grant);
+            return;
+        }
+        long ttl = settings.ttl();
+        then(
+                Retry.until(scheduler.now() + ttl / 3, quorum, () -> grant.renewal(ttl), caller),
+                (renewal, failure) -> {
+                    if (failure == null) {
+                        grant.term()
+                                .restart(
+                                        renewal.sent(), ttl, quorum.validity(renewal.reply(), ttl));
+                    }
+                    deliver(grant);
+                });
+    }
+
+    private void deliver(Grant grant) {
+        if (offer(grant)) {
+            finish();
+        } else {
+            onLateGrant();
+            cleanUps = CompletableFuture.allOf(cleanUps, release(grant.owner()));
+            askAfterCleanUp();
+        }
+    }
+
+    private void abandon(Attempt attempt, String owner, Throwable failure, boolean isBlocking) {
+        if (isBlocking) {
+            // The package closes the connection next, which must not count against the coordinator.
+            attempt.outcome.complete(null);
+        } else if (!attempt.mayHaveRun(failure)) {
+            return;
+        }
+        cleanUps = CompletableFuture.allOf(cleanUps, release(owner));
+        // That release may overtake the request.
+        scheduler.after(Protocol.ATTEMPT_TIMEOUT, () -> release(owner));
+        attempt.arrival.thenAccept(
+                reply -> {
+                    if (reply != null) {
+                        release(owner);
+                    }
+                });
+    }
+
+    private CompletableFuture<?> release(String owner) {
+        return Retry.until(
+                scheduler.now() + settings.ttl(),
+                quorum,
+                () -> Request.release(key, owner, OptionalLong.empty()),
+                caller);
+    }
+
+    private void finish() {
+        queues.leave(key, turn);
+        cleanUps.whenComplete((done, failure) -> settled.complete(null));
+    }
+
+    private void after(CompletableFuture<?> event, long timeout, Runnable next) {
+        then(scheduler.within(event, timeout), (done, cancelled) -> next.run());
+    }
+}

@@ -1,0 +1,116 @@
+package io.github.redislock.internal.adapter;
+
+import io.github.redislock.LockException;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Scheduler;
+
+import java.net.ConnectException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.function.BooleanSupplier;
+
+/** One sending of a request. */
+public final class Attempt {
+    private static final long WATCH_INTERVAL = TimeUnit.MILLISECONDS.toNanos(100);
+
+    private enum State {
+        QUEUED,
+        SENT,
+        DROPPED
+    }
+
+    public final Request request;
+
+    /** The sender's view. Cancelling it drops a request that has not been sent. */
+    public final CompletableFuture<Object> reply = new CompletableFuture<>();
+
+    /**
+     * The adapter's view. A request stays in flight until this completes, even if its sender has
+     * left.
+     */
+    public final CompletableFuture<Object> outcome = new CompletableFuture<>();
+
+    /** The server's reply, even if it comes after the timeout. */
+    public final CompletableFuture<Object> arrival = new CompletableFuture<>();
+
+    private final Scheduler scheduler;
+    private State state = State.QUEUED;
+    private long sentAt;
+
+    public Attempt(Request request, Scheduler scheduler) {
+        this.scheduler = scheduler;
+        this.request = request;
+    }
+
+    /** Returns false if the request was dropped and must not be sent. */
+    public synchronized boolean markSent() {
+        if (state == State.QUEUED) {
+            state = State.SENT;
+            sentAt = scheduler.now();
+        }
+        return state == State.SENT;
+    }
+
+    /** Returns true if the server will never see the request. */
+    public synchronized boolean dropIfUnsent() {
+        if (state == State.QUEUED) {
+            state = State.DROPPED;
+        }
+        return state == State.DROPPED;
+    }
+
+    /** Returns whether a request that failed or was cancelled may have reached the server. */
+    public boolean mayHaveRun(Throwable failure) {
+        return !dropIfUnsent()
+                && Errors.causes(failure).noneMatch(ConnectException.class::isInstance);
+    }
+
+    public void startTimeout() {
+        failAfter(Protocol.ATTEMPT_TIMEOUT);
+    }
+
+    public void failAfter(long timeout) {
+        scheduler.unlessDone(
+                outcome, timeout, () -> fail(new TimeoutException("the request timed out")));
+    }
+
+    /**
+     * Watches the connection, since Lettuce keeps a request for the next one instead of failing it.
+     */
+    public void failWhen(BooleanSupplier isDisconnected) {
+        if (outcome.isDone()) {
+            return;
+        }
+        if (isDisconnected.getAsBoolean()) {
+            fail(new TimeoutException("the connection is down"));
+        } else {
+            scheduler.after(WATCH_INTERVAL, () -> failWhen(isDisconnected));
+        }
+    }
+
+    public synchronized long sentAt() {
+        return sentAt;
+    }
+
+    /** Takes what a Redis client has returned or thrown. */
+    public void complete(Object value, Throwable failure) {
+        if (failure != null) {
+            fail(failure);
+            return;
+        }
+        try {
+            request.check(value);
+            outcome.complete(value);
+            arrival.complete(value);
+        } catch (LockException unusable) {
+            fail(unusable);
+        }
+    }
+
+    public void fail(Throwable failure) {
+        outcome.completeExceptionally(Errors.unwrap(failure));
+    }
+}

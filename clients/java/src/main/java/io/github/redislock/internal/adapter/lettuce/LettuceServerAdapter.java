@@ -1,0 +1,151 @@
+package io.github.redislock.internal.adapter.lettuce;
+
+import io.github.redislock.internal.adapter.Adapter;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.adapter.BlockingConnection;
+import io.github.redislock.internal.protocol.Key;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.runtime.Scheduler;
+import io.lettuce.core.RedisChannelHandler;
+import io.lettuce.core.api.StatefulConnection;
+import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
+
+/**
+ * Lettuce with one primary, possibly under Sentinel.
+ *
+ * <p>Lettuce asks Sentinel or DNS only when it connects, so a connection stays with a silent or
+ * demoted primary. Cutting the application's connection would make Lettuce repeat the application's
+ * commands. Requests therefore move to a replacement, which only locks use.
+ */
+final class LettuceServerAdapter extends LettuceAdapter
+        implements Adapter.Server, BlockingConnection.Source {
+    private final StatefulConnection<String, ?> shared;
+    private final AtomicLong lookups = new AtomicLong();
+    private volatile StatefulConnection<String, ?> current;
+    private long currentLookup;
+
+    LettuceServerAdapter(
+            StatefulConnection<String, ?> shared,
+            Supplier<StatefulRedisPubSubConnection<String, String>> connectPubSub) {
+        super(shared, connectPubSub);
+        this.shared = shared;
+        current = shared;
+    }
+
+    @Override
+    public Server route(Key key) {
+        return this;
+    }
+
+    @Override
+    public Style style() {
+        return Style.NON_BLOCKING;
+    }
+
+    @Override
+    public void send(List<Attempt> attempts) {
+        StatefulConnection<String, ?> connection = isClosed() ? shared : current;
+        attempts.forEach(
+                attempt -> commands.dispatch(connection, attempt).whenComplete(attempt::complete));
+    }
+
+    @Override
+    public boolean isReconnecting() {
+        Object connection = current;
+        return connection instanceof RedisChannelHandler<?, ?> handler
+                && !handler.isOpen()
+                && !isClosed();
+    }
+
+    @Override
+    public void findPrimary() {
+        Optional<String> uri = LettuceInternals.uri(shared);
+        Optional<Integer> database = LettuceInternals.database(shared);
+        if (uri.isEmpty() || database.isEmpty()) {
+            // A master/replica connection has no single URI, and follows the primary by itself.
+            return;
+        }
+        long lookup = lookups.incrementAndGet();
+        StatefulRedisPubSubConnection<String, String> replacement = connectPubSub.get();
+        boolean isUsed = false;
+        try {
+            // Another server or database would grant a held lock a second time.
+            if (uri.equals(LettuceInternals.uri(replacement))) {
+                if (!database.equals(LettuceInternals.database(replacement))) {
+                    replacement.sync().select(database.get());
+                }
+                isUsed = switchTo(replacement, lookup, Protocol.ATTEMPT_TIMEOUT);
+            }
+        } finally {
+            if (!isUsed) {
+                close(replacement);
+            }
+        }
+    }
+
+    @Override
+    public BlockingConnection openBlocking() {
+        StatefulConnection<String, String> connection = connectPubSub.get();
+        // Another server might coordinate another quorum.
+        Optional<String> uri = LettuceInternals.uri(connection);
+        if (uri.isPresent() && !uri.equals(LettuceInternals.uri(shared).or(() -> uri))) {
+            close(connection);
+            throw BlockingConnection.unsupported();
+        }
+        connection.setTimeout(Duration.ZERO);
+        return new Blocking(connection, commands);
+    }
+
+    /** The shared connection may still be with the old primary. */
+    @Override
+    public boolean staysConnected() {
+        return current != shared;
+    }
+
+    @Override
+    public void disconnect() {
+        switchTo(shared, lookups.incrementAndGet(), 0);
+    }
+
+    /**
+     * Switches unless a later lookup was faster. The delay lets requests on the previous connection
+     * finish.
+     */
+    private synchronized boolean switchTo(
+            StatefulConnection<String, ?> connection, long lookup, long closeDelay) {
+        if (lookup < currentLookup) {
+            return false;
+        }
+        StatefulConnection<String, ?> previous = current;
+        current = connection;
+        currentLookup = lookup;
+        if (previous != shared && previous != connection) {
+            if (closeDelay == 0) {
+                closeAndWait(previous);
+            } else {
+                Scheduler.SYSTEM.after(closeDelay, () -> close(previous));
+            }
+        }
+        return true;
+    }
+
+    private record Blocking(StatefulConnection<String, ?> connection, LettuceCommands commands)
+            implements BlockingConnection {
+        @Override
+        public void send(Attempt attempt) {
+            commands.dispatch(connection, attempt).whenComplete(attempt::complete);
+            attempt.failWhen(() -> !connection.isOpen());
+        }
+
+        @Override
+        public void close() {
+            LettuceAdapter.close(connection);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+package io.github.redislock.internal.adapter.spring;
+
+import io.github.redislock.internal.adapter.PrivateName;
+import io.github.redislock.internal.adapter.jedis.JedisAdapter;
+import io.github.redislock.internal.adapter.jedis.JedisCommands;
+
+import org.springframework.data.redis.connection.RedisConfiguration;
+import org.springframework.data.redis.connection.RedisNode;
+import org.springframework.data.redis.connection.RedisSentinelConfiguration;
+import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
+
+import redis.clients.jedis.Connection;
+import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.JedisClientConfig;
+import redis.clients.jedis.providers.ClusterConnectionProvider;
+import redis.clients.jedis.providers.ConnectionProvider;
+import redis.clients.jedis.providers.PooledConnectionProvider;
+import redis.clients.jedis.providers.SentineledConnectionProvider;
+
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import java.util.Set;
+import java.util.stream.Collectors;
+
+/** Jedis connections with the settings of a Spring factory. */
+final class SpringJedisAdapter extends SpringAdapter {
+    private static final JedisCommands COMMANDS =
+            new JedisCommands(key -> key.getBytes(StandardCharsets.UTF_8));
+
+    private final JedisConnectionFactory factory;
+
+    SpringJedisAdapter(JedisConnectionFactory factory) {
+        super(factory);
+        this.factory = factory;
+    }
+
+    @Override
+    Opened open() {
+        if (isInState("CREATED")) {
+            // Its client settings may still be the defaults, which name another database.
+            throw new IllegalStateException("the JedisConnectionFactory has not been started");
+        }
+        JedisClientConfig config =
+                PrivateName.read(factory, JedisClientConfig.class, "clientConfig")
+                        .orElseThrow(() -> unsupported("clientConfig"));
+        if (factory.isRedisClusterAware()) {
+            var provider =
+                    new ClusterConnectionProvider(
+                            addresses(factory.getClusterConfiguration().getClusterNodes()), config);
+            return opened(provider, provider::close);
+        }
+        if (factory.isRedisSentinelAware()) {
+            RedisSentinelConfiguration sentinel = factory.getSentinelConfiguration();
+            List<Class<?>> types = List.of(RedisConfiguration.SentinelConfiguration.class);
+            var sentinelConfig =
+                    (JedisClientConfig)
+                            call(factory, "createSentinelClientConfig", types, sentinel);
+            var provider =
+                    new SentineledConnectionProvider(
+                            sentinel.getMaster().getName(),
+                            config,
+                            addresses(sentinel.getSentinels()),
+                            sentinelConfig);
+            return opened(provider, provider::close);
+        }
+        var provider =
+                new PooledConnectionProvider(
+                        new HostAndPort(factory.getHostName(), factory.getPort()), config);
+        try (Connection probe = provider.getConnection()) {
+            // Connecting once loads the classes, those of TLS above all. The pool itself is not
+            // used.
+            probe.setBroken();
+        } catch (RuntimeException failure) {
+            provider.close();
+            throw failure;
+        }
+        return opened(provider, provider::close);
+    }
+
+    @Override
+    public boolean isUnanswered(Throwable failure) {
+        return JedisCommands.isUnanswered(failure);
+    }
+
+    private static Opened opened(ConnectionProvider provider, Runnable close) {
+        return new Opened(
+                JedisAdapter.of(provider, COMMANDS).orElseThrow(() -> unsupported("known pool")),
+                close);
+    }
+
+    private static Set<HostAndPort> addresses(Set<RedisNode> nodes) {
+        return nodes.stream()
+                .map(node -> new HostAndPort(node.getHost(), node.getPort()))
+                .collect(Collectors.toSet());
+    }
+}

@@ -1,0 +1,294 @@
+package io.github.redislock.internal.lease;
+
+import io.github.redislock.LockException;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Callbacks;
+import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Retry;
+import io.github.redislock.internal.transport.Session;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BooleanSupplier;
+import java.util.function.Supplier;
+
+/** A held lock, until it is released, exported or lost. It belongs to no thread. */
+public final class Lease {
+    public final LossListeners listeners = new LossListeners();
+    public final Session session;
+    public final Grant grant;
+
+    private final Scheduler scheduler;
+    private final Term term;
+
+    /** Whether the lock was held until its release or export. */
+    private final CompletableFuture<Boolean> outcome = new CompletableFuture<>();
+
+    /** The end of the last operation that {@link #inTurn} has accepted. */
+    private final AtomicReference<CompletableFuture<Void>> lastTurn =
+            new AtomicReference<>(CompletableFuture.completedFuture(null));
+
+    private final AtomicBoolean isEnding = new AtomicBoolean();
+    private final AtomicBoolean isRenewing = new AtomicBoolean();
+    private final BooleanSupplier isWanted;
+    private volatile boolean isAbandoned;
+    private volatile String expiryCause = "no reply from the server";
+    private Future<?> timer = CompletableFuture.completedFuture(null);
+    private volatile Attempt renewal;
+    private int failedRenewals;
+
+    private Lease(Session session, Grant grant, BooleanSupplier isWanted) {
+        this.session = session;
+        scheduler = session.scheduler();
+        this.grant = grant;
+        this.isWanted = isWanted;
+        term = grant.term();
+    }
+
+    /** Puts a grant on the scheduler, which renews it while it is wanted and notices its end. */
+    public static Lease start(Session session, Grant grant, BooleanSupplier isWanted) {
+        Lease lease = new Lease(session, grant, isWanted);
+        session.keepConnectedUntil(lease.outcome);
+        lease.outcome.whenComplete((wasHeld, failure) -> lease.stop());
+        lease.schedule();
+        return lease;
+    }
+
+    /** Reads the clock. Once the lock is not held, no late reply changes that. */
+    public boolean isHeld() {
+        if (!outcome.isDone() && term.isOver()) {
+            lose(
+                    term.needsRenewals()
+                            ? "its lease expired: " + expiryCause
+                            : "its fixed lease expired");
+        }
+        return !outcome.isDone() && !isEnding.get();
+    }
+
+    public void requireHeld() {
+        if (!isHeld()) {
+            throw lost();
+        }
+    }
+
+    public LockException.Lost lost() {
+        return new LockException.Lost(grant.key().name());
+    }
+
+    /** Makes the lease end some nanoseconds from now, but not within the minimum hold. */
+    public CompletableFuture<Void> extend(long length, Caller caller) {
+        return retry(() -> renew(Math.max(length, term.minimumHoldLeft()), true, caller), 0);
+    }
+
+    /** Claims the grant if necessary, and ends this process's hold without a release. */
+    public CompletableFuture<Void> export(Caller caller) {
+        return retry(() -> renewIf(!term.isClaimed(), caller).thenRun(this::detach), 0);
+    }
+
+    /** Releases the lock once, and tells by the end of the lease whether it was held until then. */
+    public CompletableFuture<Boolean> release(Caller caller) {
+        isHeld();
+        if (isEnding.getAndSet(true)) {
+            return outcome;
+        }
+        long holdLeft = term.minimumHoldLeft();
+        if (holdLeft == 0) {
+            // An expired lease is released too: the server may have run an unanswered renewal.
+            sendRelease(caller, false);
+        } else if (session.isQuorum()) {
+            // The nodes never shorten a lease.
+            scheduler.after(holdLeft, () -> sendRelease(Caller.NONE, false));
+            outcome.complete(true);
+        } else {
+            inTurn(() -> sendRelease(caller, true));
+        }
+        return outcome;
+    }
+
+    void lose(String cause) {
+        // One step, or the holder could see the loss and close the listeners before they fire.
+        synchronized (listeners) {
+            if (!outcome.complete(false)) {
+                return;
+            }
+            listeners.fire();
+        }
+        Callbacks.run(() -> Log.lost(grant.key().name(), cause));
+    }
+
+    private void detach() {
+        if (!isHeld() || isEnding.getAndSet(true) || !outcome.complete(true)) {
+            throw lost();
+        }
+    }
+
+    private CompletableFuture<Retry.Result> sendRelease(Caller caller, boolean isEarly) {
+        return Retry.until(term.end(), session, this::releaseRequest, caller)
+                .whenComplete(
+                        (result, failure) -> {
+                            if (failure == null) {
+                                onReleaseReply(result, isEarly);
+                            } else if (session.isTransient(failure)) {
+                                lose("its lease expired: " + failure);
+                            } else {
+                                outcome.completeExceptionally(failure);
+                            }
+                        });
+    }
+
+    private Request releaseRequest() {
+        long holdLeft = term.minimumHoldLeft();
+        return holdLeft > 0 ? grant.renewal(holdLeft) : grant.release();
+    }
+
+    private void onReleaseReply(Retry.Result result, boolean isEarly) {
+        // A server remembers a release, but not a minimum hold that has ended. Nodes remember
+        // neither.
+        boolean leavesNoTrace = session.isQuorum() || (isEarly && term.minimumHoldLeft() == 0);
+        if (Protocol.wasHeld(result.reply()) || (result.mayBeRepeated() && leavesNoTrace)) {
+            outcome.complete(true);
+        } else {
+            lose("the server no longer had it at its release");
+        }
+    }
+
+    private synchronized void schedule() {
+        timer.cancel(false);
+        if (!outcome.isDone()) {
+            long time = wantsRenewal() && !isRenewing.get() ? term.renewalTime() : term.end();
+            timer = scheduler.after(time - scheduler.now(), this::onTimer);
+        }
+    }
+
+    private boolean wantsRenewal() {
+        return term.needsRenewals() && !isEnding.get() && !isAbandoned;
+    }
+
+    private boolean isRenewalDue() {
+        return wantsRenewal() && scheduler.isPast(term.renewalTime());
+    }
+
+    private void onTimer() {
+        // A fixed lease still has to be claimed, or it could outlast its time.
+        if (!term.isFixed && !isWanted.getAsBoolean()) {
+            isAbandoned = true;
+            expiryCause = "its holder ended without releasing it";
+        }
+        if (isHeld() && isRenewalDue() && !isRenewing.getAndSet(true)) {
+            // An extension that is in flight may make the renewal unnecessary.
+            inTurn(
+                    () ->
+                            renewIf(isRenewalDue(), Caller.NONE)
+                                    .whenComplete((done, failure) -> afterRenewal(failure)));
+        }
+        schedule();
+    }
+
+    private void afterRenewal(Throwable failure) {
+        if (failure == null) {
+            failedRenewals = 0;
+        } else {
+            term.renewIn(backoff(failedRenewals++));
+        }
+        isRenewing.set(false);
+        schedule();
+    }
+
+    private CompletableFuture<Void> renewIf(boolean isNeeded, Caller caller) {
+        return isNeeded
+                ? renew(term.renewalLength(), false, caller)
+                : CompletableFuture.completedFuture(null);
+    }
+
+    /** Sends one renewal. The caller must have its turn. */
+    private CompletableFuture<Void> renew(long length, boolean isExtension, Caller caller) {
+        if (!isHeld()) {
+            return CompletableFuture.failedFuture(lost());
+        }
+        term.shorten(scheduler.now(), length);
+        schedule();
+        Attempt attempt = session.send(grant.renewal(length), caller);
+        renewal = attempt;
+        if (outcome.isDone()) {
+            stop();
+        }
+        return attempt.reply.handle(
+                (reply, failure) -> {
+                    // A release may have overtaken the renewal, and then only its own reply counts.
+                    requireHeld();
+                    if (failure != null) {
+                        onRenewalFailure(failure, length);
+                        throw new CompletionException(failure);
+                    }
+                    onRenewalReply(
+                            attempt.sentAt(), length, session.validity(reply, length), isExtension);
+                    requireHeld();
+                    return null;
+                });
+    }
+
+    private void onRenewalFailure(Throwable failure, long length) {
+        expiryCause = session.realCause(failure).toString();
+        if (!session.isQuorum() && session.isUnanswered(failure)) {
+            term.capAt(length);
+        }
+    }
+
+    private void onRenewalReply(long sent, long length, long validity, boolean isExtension) {
+        if (validity == 0) {
+            lose("the server no longer had it at its renewal");
+        } else if (isExtension || session.isQuorum()) {
+            term.restart(sent, isExtension ? length : term.ttl(), validity);
+        } else {
+            term.confirm(sent, validity);
+        }
+        schedule();
+    }
+
+    /**
+     * Repeats an operation after transient failures. The end of the lease makes it fail for good.
+     */
+    private CompletableFuture<Void> retry(
+            Supplier<CompletableFuture<Void>> operation, int retries) {
+        return inTurn(operation)
+                .exceptionallyCompose(
+                        failure -> {
+                            if (!session.isTransient(Errors.unwrap(failure))) {
+                                return CompletableFuture.failedFuture(failure);
+                            }
+                            return scheduler
+                                    .within(outcome, backoff(retries))
+                                    .thenCompose(over -> retry(operation, retries + 1));
+                        });
+    }
+
+    /** Runs operations one after the other, because each renewal replaces the lease. */
+    private <T> CompletableFuture<T> inTurn(Supplier<CompletableFuture<T>> operation) {
+        CompletableFuture<Void> finished = new CompletableFuture<>();
+        return lastTurn.getAndSet(finished)
+                .thenCompose(ready -> operation.get())
+                .whenComplete((value, failure) -> finished.complete(null));
+    }
+
+    private long backoff(int retries) {
+        return Math.min(
+                session.backoff(retries), Math.max(term.ttl() / 10, Protocol.FIRST_BACKOFF));
+    }
+
+    private void stop() {
+        synchronized (this) {
+            timer.cancel(false);
+        }
+        if (renewal != null) {
+            renewal.reply.cancel(false);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+package io.github.redislock.internal.lease;
+
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.runtime.Callbacks;
+import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.internal.runtime.Scheduler;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** The tasks that want to know of the loss of one lease. */
+public final class LossListeners {
+    private final List<Runnable> waiting = new ArrayList<>();
+    private CompletableFuture<Void> finished = CompletableFuture.completedFuture(null);
+    private boolean isLost;
+    private volatile boolean isClosed;
+
+    public synchronized void add(Runnable listener) {
+        if (isLost) {
+            start(listener);
+        } else {
+            waiting.add(listener);
+        }
+    }
+
+    synchronized void fire() {
+        isLost = true;
+        waiting.forEach(this::start);
+        waiting.clear();
+    }
+
+    /**
+     * Lets the listeners that have fired finish, so that none disturbs the caller's next work. None
+     * starts afterwards. The wait is limited because a listener may itself be waiting for the
+     * caller.
+     */
+    public void close() {
+        CompletableFuture<Void> fired;
+        synchronized (this) {
+            waiting.clear();
+            fired = finished;
+        }
+        Scheduler.await(fired, Protocol.GRACE);
+        isClosed = true;
+    }
+
+    /** Lets no listener start any more, without waiting for those that run. */
+    public void discard() {
+        isClosed = true;
+    }
+
+    private void start(Runnable listener) {
+        finished = CompletableFuture.allOf(finished, Callbacks.run(() -> run(listener)));
+    }
+
+    private void run(Runnable listener) {
+        try {
+            if (!isClosed) {
+                listener.run();
+            }
+        } catch (RuntimeException failure) {
+            Log.listenerFailed(failure);
+        }
+    }
+}

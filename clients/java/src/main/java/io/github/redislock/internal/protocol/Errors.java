@@ -1,0 +1,84 @@
+package io.github.redislock.internal.protocol;
+
+import io.github.redislock.LockException;
+
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletionException;
+import java.util.stream.Stream;
+
+/** Sorts failures by their code, and converts them into what the caller sees. */
+public final class Errors {
+    private static final Set<String> NOT_PRIMARY =
+            Set.of("READONLY", "NOREPLICAS", "MASTERDOWN", "CLUSTERDOWN");
+    private static final Set<String> TRY_LATER =
+            Set.of("LOADING", "BUSY", "TRYAGAIN", "UNBLOCKED", "QUIET");
+    private static final Set<String> REFUSALS = Set.of("ERR", "NOPERM", "NOAUTH", "WRONGPASS");
+    private static final int MAX_CAUSES = 16;
+
+    private Errors() {}
+
+    public static LockException unexpectedReply() {
+        return new LockException(
+                "unexpected reply: a lock command answers an integer or nil", null);
+    }
+
+    /** Returns what the caller is to see of a failed command. */
+    public static RuntimeException explain(Throwable failure) {
+        if (String.valueOf(failure.getMessage()).startsWith("ERR unknown command")) {
+            String hint =
+                    failure.getMessage().contains("'LOCK.Q")
+                            ? "a coordinator needs libredis_quorum.so: "
+                            : "";
+            return new LockException(
+                    "the redis-lock module is not loaded: " + hint + failure.getMessage(), failure);
+        }
+        if (failure instanceof Error) {
+            return new LockException("the Redis client failed: " + failure, failure);
+        }
+        return switch (code(failure)) {
+            case "DEADLOCK" -> new LockException.Deadlock(failure.getMessage(), failure);
+            case "QUEUEFULL" -> new LockException.QueueFull(failure);
+            default ->
+                    failure instanceof RuntimeException known
+                                    && !(known instanceof CancellationException)
+                            ? known
+                            : new LockException("there is no answer from the server", failure);
+        };
+    }
+
+    /** Returns the first word of an error reply. */
+    public static String code(Throwable failure) {
+        return String.valueOf(failure.getMessage()).split(" ", 2)[0];
+    }
+
+    /** Returns whether the error suggests that another server has taken over. */
+    public static boolean isNotPrimary(Throwable failure) {
+        return hasCode(failure, NOT_PRIMARY);
+    }
+
+    public static boolean isTransientError(Throwable failure) {
+        return isNotPrimary(failure) || hasCode(failure, TRY_LATER);
+    }
+
+    /** Returns whether a subscription failed for a reason that a new connection does not change. */
+    public static boolean isRefusal(Throwable failure) {
+        return hasCode(failure, REFUSALS) || failure instanceof UnsupportedOperationException;
+    }
+
+    /** Returns a failure and its causes, outermost first. */
+    public static Stream<Throwable> causes(Throwable failure) {
+        return Stream.iterate(failure, Objects::nonNull, Throwable::getCause).limit(MAX_CAUSES);
+    }
+
+    public static Throwable unwrap(Throwable failure) {
+        return failure instanceof CompletionException && failure.getCause() != null
+                ? failure.getCause()
+                : failure;
+    }
+
+    private static boolean hasCode(Throwable failure, Set<String> codes) {
+        return causes(failure).map(Errors::code).anyMatch(codes::contains);
+    }
+}

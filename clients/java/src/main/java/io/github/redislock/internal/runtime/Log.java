@@ -1,0 +1,52 @@
+package io.github.redislock.internal.runtime;
+
+/** The package's warnings. Log handlers may block, so call these through {@link Callbacks}. */
+public final class Log {
+    private static final System.Logger LOGGER = System.getLogger("io.github.redislock");
+
+    private Log() {}
+
+    public static void lost(String key, String cause) {
+        LOGGER.log(
+                System.Logger.Level.WARNING,
+                "lock \"" + escape(key) + "\" was lost: " + escape(cause));
+    }
+
+    public static void polling(Throwable cause) {
+        LOGGER.log(
+                System.Logger.Level.WARNING,
+                "cannot subscribe, falling back to polling: " + escape(cause.toString()));
+    }
+
+    public static void listenerFailed(Throwable failure) {
+        LOGGER.log(System.Logger.Level.WARNING, "an onLost task failed", failure);
+    }
+
+    /** Keeps a key from forging log lines or controlling a terminal. */
+    public static String escape(String text) {
+        StringBuilder escaped = new StringBuilder();
+        for (char character : text.toCharArray()) {
+            if (character == '"' || character == '\\') {
+                escaped.append('\\').append(character);
+            } else if (character == '\n') {
+                escaped.append("\\n");
+            } else if (isInvisible(character)) {
+                escaped.append("\\u%04x".formatted((int) character));
+            } else {
+                escaped.append(character);
+            }
+        }
+        return escaped.toString();
+    }
+
+    private static boolean isInvisible(char character) {
+        return switch (Character.getType(character)) {
+            case Character.CONTROL,
+                    Character.FORMAT,
+                    Character.LINE_SEPARATOR,
+                    Character.PARAGRAPH_SEPARATOR ->
+                    true;
+            default -> false;
+        };
+    }
+}

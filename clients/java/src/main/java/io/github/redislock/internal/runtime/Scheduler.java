@@ -1,0 +1,52 @@
+package io.github.redislock.internal.runtime;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+
+/** The monotonic clock, its timers, and threads for blocking calls. Times are nanoseconds. */
+public interface Scheduler extends Executor {
+    Scheduler SYSTEM = new SystemScheduler();
+
+    /**
+     * The interval of housekeeping. Being due first, it also saves waking the timer for every new
+     * timeout.
+     */
+    long TICK = TimeUnit.MILLISECONDS.toNanos(250);
+
+    long now();
+
+    /** Runs a blocking call of a Redis client. Each user bounds the number of its own tasks. */
+    @Override
+    void execute(Runnable task);
+
+    /** Runs a task, which must not block, after some nanoseconds. */
+    Future<?> after(long delay, Runnable task);
+
+    /**
+     * Runs a task, which must not block, after some nanoseconds, unless the future is done by then.
+     */
+    default void unlessDone(CompletableFuture<?> future, long delay, Runnable task) {
+        Future<?> timer = after(delay, task);
+        future.whenComplete((value, failure) -> timer.cancel(false));
+    }
+
+    /** Blocks until the future is done or some nanoseconds are over. An interrupt stays pending. */
+    static void await(CompletableFuture<?> future, long timeout) {
+        if (!future.isDone()) {
+            SYSTEM.within(future, timeout).join();
+        }
+    }
+
+    /** Completes when the future is done or some nanoseconds are over. */
+    default CompletableFuture<Void> within(CompletableFuture<?> future, long timeout) {
+        CompletableFuture<Void> over = future.handle((value, failure) -> null);
+        unlessDone(over, timeout, () -> over.complete(null));
+        return over;
+    }
+
+    default boolean isPast(long time) {
+        return now() - time >= 0;
+    }
+}

@@ -1,0 +1,86 @@
+package io.github.redislock.internal.transport;
+
+import java.util.ArrayDeque;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * The thread that waits in one call of lock or unlock. It sends that call's requests itself where
+ * another thread might reach another key.
+ */
+public final class Caller {
+    /** Leaves all requests to the package's threads. */
+    public static final Caller NONE = new Caller(false);
+
+    private record Task(Runnable onCaller, Runnable otherwise) {}
+
+    private final Queue<Task> tasks = new ArrayDeque<>();
+    private volatile boolean isPresent;
+
+    Caller(boolean isPresent) {
+        this.isPresent = isPresent;
+    }
+
+    /** Runs the first task on the caller's thread, or the second if the caller leaves before. */
+    void submit(Runnable onCaller, Runnable otherwise) {
+        if (!isPresent || !offer(new Task(onCaller, otherwise))) {
+            otherwise.run();
+        }
+    }
+
+    /** Runs tasks until the future is done. Returns at once if the caller takes no tasks. */
+    public void serveInterruptibly(CompletableFuture<?> done) throws InterruptedException {
+        if (!isPresent) {
+            return;
+        }
+        done.whenComplete((value, failure) -> wake());
+        for (Task task = next(done); task != null; task = next(done)) {
+            task.onCaller().run();
+        }
+    }
+
+    /** As {@link #serveInterruptibly}, but an interrupt stays pending. */
+    public void serve(CompletableFuture<?> done) {
+        boolean wasInterrupted = false;
+        while (true) {
+            try {
+                serveInterruptibly(done);
+                break;
+            } catch (InterruptedException interrupted) {
+                wasInterrupted = true;
+            }
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Hands cleaning up to the background. The call must have its result by now. */
+    public void leave() {
+        synchronized (this) {
+            isPresent = false;
+        }
+        while (!tasks.isEmpty()) {
+            tasks.remove().otherwise().run();
+        }
+    }
+
+    private synchronized boolean offer(Task task) {
+        notifyAll();
+        return isPresent && tasks.add(task);
+    }
+
+    private synchronized void wake() {
+        notifyAll();
+    }
+
+    private synchronized Task next(CompletableFuture<?> done) throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        while (tasks.isEmpty() && !done.isDone()) {
+            wait();
+        }
+        return tasks.poll();
+    }
+}

@@ -1,0 +1,165 @@
+package io.github.redislock.internal.transport;
+
+import io.github.redislock.internal.adapter.Adapter;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Scheduler;
+
+import java.util.ArrayList;
+import java.util.Iterator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+
+/**
+ * The renewals, or the other requests, for one server: a queue in front of a bounded number of
+ * attempts in flight.
+ */
+final class Lane {
+    private final Adapter.Server server;
+    private final Scheduler scheduler;
+    private final int maxSenders;
+    private final Set<Attempt> urgent = new LinkedHashSet<>();
+    private final Set<Attempt> acquisitions = new LinkedHashSet<>();
+    private int inFlight;
+    private int senders;
+    private long lastSent;
+
+    Lane(Adapter.Server server, boolean isForRenewals, Scheduler scheduler) {
+        this.scheduler = scheduler;
+        lastSent = scheduler.now();
+        this.server = server;
+        maxSenders = isForRenewals ? server.style().renewalSenders : server.style().otherSenders;
+    }
+
+    synchronized void add(Attempt attempt) {
+        queueOf(attempt).add(attempt);
+        attempt.reply.whenComplete((reply, failure) -> remove(attempt));
+    }
+
+    /** Sends what there is room for, without blocking. */
+    void flush() {
+        if (!addSender()) {
+            return;
+        }
+        if (server.style() == Adapter.Style.NON_BLOCKING) {
+            // The caller sends one batch, which saves a thread switch, but is not kept working for
+            // others.
+            List<Attempt> batch = nextBatchOrRetire();
+            if (batch.isEmpty()) {
+                return;
+            }
+            send(batch);
+            if (retireIfIdle()) {
+                return;
+            }
+        }
+        try {
+            scheduler.execute(this::sendAll);
+        } catch (OutOfMemoryError noThread) {
+            synchronized (this) {
+                senders--;
+            }
+            drain().forEach(attempt -> attempt.fail(noThread));
+        }
+    }
+
+    synchronized Optional<Attempt> peek() {
+        return (urgent.isEmpty() ? acquisitions : urgent).stream().findFirst();
+    }
+
+    /** Removes and returns the requests that have not been sent. */
+    synchronized List<Attempt> drain() {
+        List<Attempt> all = new ArrayList<>(urgent);
+        all.addAll(acquisitions);
+        urgent.clear();
+        acquisitions.clear();
+        return all;
+    }
+
+    /** Returns whether nothing was sent for longer than an attempt may take. */
+    synchronized boolean isStill() {
+        return scheduler.isPast(lastSent + Protocol.ATTEMPT_TIMEOUT);
+    }
+
+    synchronized boolean isUnused() {
+        return senders == 0 && inFlight == 0 && !canSend();
+    }
+
+    private void sendAll() {
+        for (List<Attempt> batch = nextBatchOrRetire();
+                !batch.isEmpty();
+                batch = nextBatchOrRetire()) {
+            send(batch);
+        }
+    }
+
+    private void send(List<Attempt> batch) {
+        for (Attempt attempt : batch) {
+            attempt.startTimeout();
+            attempt.outcome.whenComplete((reply, failure) -> makeRoom());
+        }
+        try {
+            server.send(batch);
+        } catch (Throwable failure) {
+            // Errors too, such as the NoSuchMethodError of an unsupported client: the caller has to
+            // see them.
+            batch.forEach(attempt -> attempt.fail(failure));
+        }
+    }
+
+    private void makeRoom() {
+        synchronized (this) {
+            inFlight--;
+        }
+        flush();
+    }
+
+    private synchronized boolean addSender() {
+        if (senders == maxSenders || !canSend()) {
+            return false;
+        }
+        senders++;
+        return true;
+    }
+
+    private synchronized boolean retireIfIdle() {
+        if (canSend()) {
+            return false;
+        }
+        senders--;
+        return true;
+    }
+
+    private synchronized List<Attempt> nextBatchOrRetire() {
+        List<Attempt> batch = new ArrayList<>();
+        while (canSend() && batch.size() < server.style().batchSize) {
+            Iterator<Attempt> queue = (urgent.isEmpty() ? acquisitions : urgent).iterator();
+            Attempt attempt = queue.next();
+            queue.remove();
+            if (attempt.markSent()) {
+                batch.add(attempt);
+                inFlight++;
+                lastSent = attempt.sentAt();
+            }
+        }
+        if (batch.isEmpty()) {
+            senders--;
+        }
+        return batch;
+    }
+
+    private synchronized void remove(Attempt attempt) {
+        queueOf(attempt).remove(attempt);
+    }
+
+    private boolean canSend() {
+        return inFlight < Protocol.MAX_IN_FLIGHT && !(urgent.isEmpty() && acquisitions.isEmpty());
+    }
+
+    private Set<Attempt> queueOf(Attempt attempt) {
+        return attempt.request.priority() == Request.Priority.ACQUISITION ? acquisitions : urgent;
+    }
+}

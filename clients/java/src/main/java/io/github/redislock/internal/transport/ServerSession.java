@@ -1,0 +1,61 @@
+package io.github.redislock.internal.transport;
+
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.protocol.Key;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Locks on one server or cluster. */
+public record ServerSession(Transport transport, Subscriber subscriber) implements Session {
+    public ServerSession(Transport transport) {
+        this(transport, new Subscriber(transport));
+    }
+
+    @Override
+    public boolean isQuorum() {
+        return false;
+    }
+
+    @Override
+    public List<Transport> transports() {
+        return List.of(transport);
+    }
+
+    @Override
+    public Key encode(String name) {
+        return transport.adapter.encode(name);
+    }
+
+    @Override
+    public Attempt send(Request request, Caller caller) {
+        return transport.send(request, caller);
+    }
+
+    @Override
+    public long validity(Object reply, long requested) {
+        return Protocol.wasHeld(reply) ? requested : 0;
+    }
+
+    @Override
+    public long backoff(int retries) {
+        return Protocol.backoff(retries);
+    }
+
+    @Override
+    public boolean isTransient(Throwable failure) {
+        return transport.isTransient(failure);
+    }
+
+    @Override
+    public Throwable realCause(Throwable failure) {
+        return transport.realCause(failure);
+    }
+
+    @Override
+    public CompletableFuture<Void> stopWaiting() {
+        return subscriber.close();
+    }
+}

@@ -1,0 +1,208 @@
+package io.github.redislock.internal.transport;
+
+import io.github.redislock.LockException;
+import io.github.redislock.internal.adapter.Adapter;
+import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Scheduler;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
+
+/**
+ * Sends requests through an adapter without blocking, follows the primary, and closes connections
+ * that nobody needs.
+ */
+public final class Transport {
+    private record Route(Adapter.Server server, boolean isForRenewals) {}
+
+    public final Adapter adapter;
+    public final Scheduler scheduler;
+    final PrimaryLookup lookup;
+
+    private final Map<Route, Lane> lanes = new HashMap<>();
+    private int users;
+    private long lastUse;
+    private boolean isTicking;
+    private boolean isClosing;
+
+    public Transport(Adapter adapter, Scheduler scheduler) {
+        this.scheduler = scheduler;
+        lastUse = scheduler.now();
+        this.adapter = adapter;
+        // A late lookup may open a connection after the last user has left.
+        lookup = new PrimaryLookup(adapter, scheduler, this::startTicking);
+    }
+
+    public Caller newCaller() {
+        return new Caller(adapter.needsCallersThread());
+    }
+
+    /** Sends a request once. */
+    public Attempt send(Request request, Caller caller) {
+        Attempt attempt = prepare(request, failure -> {});
+        submit(attempt, caller);
+        return attempt;
+    }
+
+    /** Creates an attempt. The listener learns of a failure before the sender does. */
+    public Attempt prepare(Request request, Consumer<Throwable> onFailure) {
+        Attempt attempt = new Attempt(request, scheduler);
+        attempt.outcome.whenComplete(
+                (reply, failure) -> {
+                    if (failure == null) {
+                        lookup.confirm();
+                        attempt.reply.complete(reply);
+                        return;
+                    }
+                    onFailure.accept(failure);
+                    attempt.reply.completeExceptionally(failure);
+                    if (isUnanswered(failure) || Errors.isNotPrimary(failure)) {
+                        lookup.request();
+                    }
+                });
+        return attempt;
+    }
+
+    void submit(Attempt attempt, Caller caller) {
+        if (adapter.isReconnecting()) {
+            lookup.request();
+        }
+        caller.submit(() -> sendHere(attempt), () -> enqueue(attempt));
+    }
+
+    public boolean isUnanswered(Throwable failure) {
+        if (failure instanceof LockException || failure instanceof Error || adapter.isClosed()) {
+            return false;
+        }
+        return failure instanceof TimeoutException || adapter.isUnanswered(failure);
+    }
+
+    public boolean isTransient(Throwable failure) {
+        return isUnanswered(failure) || Errors.isTransientError(failure);
+    }
+
+    /**
+     * Replaces the package's own timeout by the reason why the server cannot be reached, if that is
+     * known.
+     */
+    public Throwable realCause(Throwable failure) {
+        return failure instanceof TimeoutException ? lookup.failure().orElse(failure) : failure;
+    }
+
+    public synchronized void keepConnectedUntil(CompletableFuture<?> done) {
+        users++;
+        startTicking();
+        done.whenComplete((value, failure) -> removeUser());
+    }
+
+    /** Disconnects as soon as no lock is in use. The future covers the case that none is now. */
+    public synchronized CompletableFuture<Void> close() {
+        isClosing = true;
+        return users == 0 ? disconnect() : CompletableFuture.completedFuture(null);
+    }
+
+    /** Blocks for as long as the adapter does. */
+    private void sendHere(Attempt attempt) {
+        if (attempt.reply.isDone() || !attempt.markSent()) {
+            return;
+        }
+        try {
+            adapter.route(attempt.request.key()).send(List.of(attempt));
+            attempt.startTimeout();
+        } catch (Throwable failure) {
+            attempt.fail(failure);
+        }
+    }
+
+    private void enqueue(Attempt attempt) {
+        Optional<Route> route = route(attempt);
+        if (route.isEmpty()) {
+            return;
+        }
+        Lane lane;
+        synchronized (this) {
+            lane =
+                    lanes.computeIfAbsent(
+                            route.get(),
+                            added -> new Lane(added.server(), added.isForRenewals(), scheduler));
+            lane.add(attempt);
+        }
+        lane.flush();
+    }
+
+    /** Fails the attempt if it has no route. */
+    private Optional<Route> route(Attempt attempt) {
+        Request request = attempt.request;
+        try {
+            return Optional.of(
+                    new Route(
+                            adapter.route(request.key()),
+                            request.priority() == Request.Priority.RENEWAL));
+        } catch (RuntimeException | LinkageError failure) {
+            attempt.fail(failure);
+            return Optional.empty();
+        }
+    }
+
+    private synchronized void removeUser() {
+        users--;
+        lastUse = scheduler.now();
+    }
+
+    private synchronized void startTicking() {
+        if (!isTicking) {
+            isTicking = true;
+            scheduler.after(Scheduler.TICK, this::tick);
+        }
+    }
+
+    private void tick() {
+        boolean isClientClosed = adapter.isClosed();
+        boolean staysConnected = adapter.staysConnected();
+        Map<Route, Lane> busy;
+        synchronized (this) {
+            lanes.values().removeIf(Lane::isUnused);
+            boolean isIdle = !staysConnected && scheduler.isPast(lastUse + Protocol.IDLE_TIME);
+            if (users == 0 && (isClosing || isClientClosed || isIdle)) {
+                isTicking = false;
+                disconnect();
+                return;
+            }
+            busy = Map.copyOf(lanes);
+        }
+        scheduler.after(Scheduler.TICK, this::tick);
+        busy.forEach(this::unblock);
+        if (!busy.isEmpty() && adapter.isReconnecting()) {
+            lookup.request();
+        }
+    }
+
+    /**
+     * Helps requests that are queued behind a silent server: unsent, they have no timeout to move
+     * them on.
+     */
+    private void unblock(Route route, Lane lane) {
+        lane.peek()
+                .flatMap(this::route)
+                .ifPresent(
+                        current -> {
+                            if (!current.equals(route)) {
+                                lane.drain().forEach(this::enqueue);
+                            } else if (lane.isStill()) {
+                                lookup.request();
+                            }
+                        });
+    }
+
+    private CompletableFuture<Void> disconnect() {
+        return CompletableFuture.runAsync(adapter::disconnect, scheduler);
+    }
+}

@@ -1,0 +1,130 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertLinesMatch;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import org.junit.jupiter.api.Test;
+
+import java.io.IOException;
+import java.io.PrintWriter;
+import java.io.StringWriter;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.function.Predicate;
+import java.util.regex.Pattern;
+import java.util.spi.ToolProvider;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+
+/** Checks the compiled package with the tools of the JDK. */
+class StructureTest {
+    private static final String ROOT = "io.github.redislock.";
+    private static final Path CLASSES = Path.of("target/classes");
+    private static final Path API = Path.of("api.txt");
+
+    /** From the bottom up. */
+    private static final List<String> LAYERS =
+            List.of("protocol", "runtime", "adapter", "transport", "lease", "acquire", "api");
+
+    /** Public types cannot move into the folder of their layer. */
+    private static final Map<String, String> PUBLIC_TYPES =
+            Map.of("LockException", "protocol", "RedisConnector", "adapter");
+
+    private static final Pattern LIBRARIES =
+            Pattern.compile(
+                    "io\\.lettuce\\.|io\\.netty\\.|redis\\.clients\\.|org\\.springframework\\.data\\.");
+
+    /** These name a library's types in their signatures. */
+    private static final Set<String> ENTRANCES =
+            Set.of(
+                    "JedisConnector",
+                    "LettuceConnector",
+                    "SpringConnector",
+                    "RedisLocksAutoConfiguration");
+
+    private static final List<Use> USES =
+            Pattern.compile("(?m)^\\s+" + Pattern.quote(ROOT) + "(\\S+)\\s+-> (\\S+)")
+                    .matcher(run("jdeps", "-verbose:class", "-filter:none", CLASSES.toString()))
+                    .results()
+                    .map(match -> new Use(match.group(1), match.group(2)))
+                    .toList();
+
+    private record Use(String user, String used) {}
+
+    @Test
+    void eachLayerUsesOnlyThoseBelowIt() {
+        assertNone(
+                use ->
+                        use.used.startsWith(ROOT)
+                                && level(use.used.substring(ROOT.length())) > level(use.user));
+    }
+
+    @Test
+    void onlyAdaptersKnowARedisLibrary() {
+        assertNone(
+                use ->
+                        LIBRARIES.matcher(use.used).lookingAt()
+                                && !use.user.startsWith("internal.adapter.")
+                                && !ENTRANCES.contains(use.user));
+    }
+
+    @Test
+    void onlyOneClassReadsPrivateNames() {
+        assertNone(
+                use ->
+                        use.used.matches("java\\.lang\\.reflect\\.(Field|Method)|.*ReflectionUtils")
+                                && !use.user.startsWith("internal.adapter.PrivateName")
+                                && !use.user.endsWith("SpringAdapter"));
+    }
+
+    /**
+     * {@code UPDATE=1 mvn test -Dtest=StructureTest} writes the list. Only additions are allowed.
+     */
+    @Test
+    void thePublicApiIsTheListedOne() throws IOException {
+        List<String> arguments = new ArrayList<>(List.of("-protected", "-constants"));
+        try (Stream<Path> files = Files.list(CLASSES.resolve(ROOT.replace('.', '/')))) {
+            files.filter(Files::isRegularFile).map(Path::toString).sorted().forEach(arguments::add);
+        }
+        String api =
+                Stream.of(
+                                run("javap", arguments.toArray(String[]::new))
+                                        .split("Compiled from .*\n"))
+                        .filter(type -> type.startsWith("public "))
+                        .collect(Collectors.joining())
+                        .replace(ROOT, "");
+        if (System.getenv("UPDATE") != null) {
+            Files.writeString(API, api);
+        }
+        assertLinesMatch(Files.readAllLines(API).stream().map(Pattern::quote), api.lines());
+    }
+
+    private static void assertNone(Predicate<Use> isWrong) {
+        assertFalse(USES.isEmpty(), "jdeps has found no classes");
+        assertEquals(List.of(), USES.stream().filter(isWrong).toList());
+    }
+
+    private static int level(String type) {
+        String[] parts = type.split("[.$]");
+        String layer =
+                parts[0].equals("internal") ? parts[1] : PUBLIC_TYPES.getOrDefault(parts[0], "api");
+        assertTrue(LAYERS.contains(layer), type + " is in no layer");
+        return LAYERS.indexOf(layer);
+    }
+
+    private static String run(String tool, String... arguments) {
+        StringWriter output = new StringWriter();
+        PrintWriter writer = new PrintWriter(output);
+        assertEquals(
+                0,
+                ToolProvider.findFirst(tool).orElseThrow().run(writer, writer, arguments),
+                output::toString);
+        return output.toString();
+    }
+}
