@@ -7,10 +7,12 @@ from collections.abc import Callable
 TIMEOUT_S = 120
 
 
-def wait_until(what: str, condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:
+def wait_until(
+    what: str, condition: Callable[[], object], timeout: float = TIMEOUT_S, interval: float = 0.01
+) -> None:
     """Polls until the condition is true. `what` describes it in the error."""
     deadline = time.monotonic() + timeout
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"timed out after {timeout} s waiting until {what}")
-        time.sleep(0.01)
+        time.sleep(interval)

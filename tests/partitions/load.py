@@ -1,0 +1,72 @@
+"""The applications of a layout, and the holds that they have written down."""
+
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from testkit import Process, wait_until
+
+
+class Hold(NamedTuple):
+    """Times are seconds of the monotonic clock, which all hosts share."""
+
+    key: str
+    host: str
+    worker: str
+    token: int
+    since: float
+    until: float
+
+
+class Load:
+    """Runs `script` on each client host of the layout."""
+
+    def __init__(self, layout, script):
+        self._holds = {}
+        self._files = {}
+        self._rest = dict.fromkeys(layout.clients, "")
+        self.applications = {}
+        for site, host in enumerate(layout.clients):
+            home = layout.home / host
+            home.mkdir()
+            self._files[host] = (home / "holds").open("w+")
+            kind, addresses, fixed = layout.connection(site)
+            command = [sys.executable, Path(__file__).with_name(script), layout.ttl_ms, kind]
+            command = [*layout.network.on(host), *command, fixed, *addresses]
+            self.applications[host] = Process(command, home)
+        for application in self.applications.values():
+            application.wait_until_ready(lambda log=application.log: "ready" in log())
+
+    def holds(self):
+        for host, file in self._files.items():
+            *lines, self._rest[host] = (self._rest[host] + file.read()).split("\n")
+            for line in lines:
+                key, worker, token, since, until = line.split()
+                hold = Hold(key, host, worker, int(token), float(since), float(until))
+                self._holds[hold[:-1]] = hold
+        return list(self._holds.values())
+
+    def _check_applications(self):
+        for host, application in self.applications.items():
+            if application.poll() is not None:
+                raise RuntimeError(f"the application on {host} failed:\n{application.log()}")
+
+    def wait_for(self, what, wanted, timeout=120):
+        """Waits until a grant from now on matches each of `wanted`, a list of fields of a hold."""
+        start = time.monotonic()
+
+        def missing():
+            self._check_applications()
+            new = [hold._asdict().items() for hold in self.holds() if hold.since > start]
+            return [fields for fields in wanted if not any(fields.items() <= it for it in new)]
+
+        try:
+            wait_until(what, lambda: not missing(), timeout, interval=0.25)
+        except TimeoutError as error:
+            raise TimeoutError(f"{error}. No grant for {missing()}") from None
+
+    def wind_down(self):
+        for application in self.applications.values():
+            application.send_signal(signal.SIGUSR1)

@@ -1,0 +1,57 @@
+"""Checks histories of locks under real network partitions. Needs root.
+
+`make test-partitions` builds what this needs, and puts tools/ and the package on the module path.
+Without --seeds, it runs the short histories. REDIS_LOCK_SERVER chooses the server.
+"""
+
+import argparse
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import checker
+import sandbox
+from history import LAYOUTS
+
+# Under Sentinel there is one for a cut that moves, and one for restarts.
+SHORT = [("sentinel", 0), ("sentinel", 1), ("cluster", 1), ("quorum3", 0), ("quorum5", 2)]
+
+
+def seeds(text):
+    first, _, last = text.partition("-")
+    if not (numbers := range(int(first), int(last or first) + 1)):
+        raise ValueError(text)
+    return numbers
+
+
+def run_history(layout, seed, length):
+    started, name = time.monotonic(), f"{layout}-{seed}-{length}"
+    status, folder = sandbox.run("history.py", name, layout, seed, length)
+    story = (folder / "story").read_text()
+    verdict = story.rstrip().rpartition("\n")[2]
+    report = f"{'FAILED' if status else 'ok':7}{name:19}{time.monotonic() - started:4.0f} s"
+    report += f"  {verdict}\n"
+    print(f"{story}Logs are in {folder}\n{report}" if status else report, end="", flush=True)
+    return status == 0
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--layouts", nargs="+", choices=LAYOUTS, default=LAYOUTS)
+    parser.add_argument("--seeds", type=seeds, help="a long history for each, as in 7 or 1-25")
+    parser.add_argument("--jobs", type=int, default=8, help="histories side by side (default: 8)")
+    options = parser.parse_args()
+    sandbox.prepare()
+    checker.build()
+    if options.seeds:
+        cases = [(layout, seed, "long") for seed in options.seeds for layout in options.layouts]
+    else:
+        cases = [(layout, seed, "short") for layout, seed in SHORT if layout in options.layouts]
+    with ThreadPoolExecutor(options.jobs) as pool:
+        results = list(pool.map(lambda case: run_history(*case), cases))
+    if not all(results):
+        sys.exit(f"{results.count(False)} of {len(results)} histories failed")
+
+
+if __name__ == "__main__":
+    main()
