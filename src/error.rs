@@ -31,8 +31,9 @@ pub(crate) enum Error {
     UnknownMessage(Printable),
     #[error("ERR {0} is ahead of the clock of this server by more than a day")]
     TokenAhead(&'static str),
-    #[error("ERR ttl is longer than lock.quorum-max-ttl allows")]
-    TtlOverMax,
+    /// Client packages read the limit from this text.
+    #[error("ERR ttl is longer than lock.quorum-max-ttl allows: {0} ms")]
+    TtlOverMax(u64),
     #[error(
         "NOVOTE this node may have forgotten locks and waits for lock.quorum-max-ttl; \
          if all are new, send LOCK.QUIET END"

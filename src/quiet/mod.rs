@@ -174,7 +174,7 @@ pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
 /// Makes sure that a ttl is one that a restarted node waits for.
 pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
     if ttl.millis() > locks.quorum_max_ttl_ms {
-        return Err(Error::TtlOverMax);
+        return Err(Error::TtlOverMax(locks.quorum_max_ttl_ms));
     }
     Ok(())
 }

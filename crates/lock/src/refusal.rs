@@ -23,8 +23,9 @@ pub enum Refusal {
          not know all that are held"
     )]
     Quiet(u64),
-    #[error("ERR ttl is longer than lock.max-ttl allows")]
-    TtlOverMax,
+    /// Client packages read the limit from this text.
+    #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]
+    TtlOverMax(u64),
     /// In the server's own words.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,

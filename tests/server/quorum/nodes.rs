@@ -796,7 +796,7 @@ on_every_server! {
         let node = node(flavour);
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 1000"), "OK");
         let mut witness = node.witness();
-        let error = "ERR ttl is longer than lock.quorum-max-ttl allows";
+        let error = "ERR ttl is longer than lock.quorum-max-ttl allows: 1000 ms";
         let at = time(&node);
         for command in [
             "LOCK.NODE VOTE k o 1001 5 7".to_owned(),

@@ -145,7 +145,7 @@ on_every_server! {
             "LOCK.RENEW k a 1001",
             "LOCK.MRENEW 1 k a 1001",
         ] {
-            let error = "ERR ttl is longer than lock.max-ttl allows";
+            let error = "ERR ttl is longer than lock.max-ttl allows: 1000 ms";
             assert_eq!(server.call(request), Reply::Error(error.to_owned()), "{request}");
         }
         witness.saw_nothing("a ttl that is too long");

@@ -121,7 +121,7 @@ impl<C: Client> Engine<C> {
         if self.max_ttl.allows(ttl) {
             Ok(())
         } else {
-            Err(Refusal::TtlOverMax)
+            Err(Refusal::TtlOverMax(self.max_ttl.millis()))
         }
     }
 

@@ -1138,7 +1138,7 @@ mod tests {
         server.engine.max_ttl.set(9, SteadyMillis(0));
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
         assert_eq!(server.told(), []);
-        assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax)]);
+        assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax(9))]);
         assert!(server.keys.keys.is_empty());
     }
 
