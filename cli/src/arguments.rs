@@ -1,10 +1,10 @@
 //! The command line.
 
 use crate::{connect, doctor, failover, list, release, run, show, top};
-use clap::{Parser, Subcommand};
+use clap::{ArgAction, Args, Parser, Subcommand};
 
-const ENVIRONMENT: &str = "Without a URL, the server is REDIS_URL, or redis://127.0.0.1:6379.
-The password is read from REDISCLI_AUTH, or stands in REDIS_URL; never on the command line.";
+const ENVIRONMENT: &str = "Without an address, the server is REDIS_URL, or redis://127.0.0.1:6379.
+The password is read from REDISCLI_AUTH or VALKEYCLI_AUTH, or stands in REDIS_URL; never on the command line.";
 
 /// Runs jobs under a lock, and operates the locks of a Redis or Valkey server
 #[derive(Parser)]
@@ -13,7 +13,18 @@ pub struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,
     #[command(flatten)]
+    help: Help,
+    #[command(flatten)]
     pub(crate) connection: connect::Options,
+}
+
+// Replaces clap's own, which would take `-h`.
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+struct Help {
+    /// Print help, as -h does without a host
+    #[arg(long, action = ArgAction::Help, global = true)]
+    help: Option<bool>,
 }
 
 #[derive(Subcommand)]
@@ -28,6 +39,8 @@ pub(crate) enum Command {
     Release(release::Options),
     /// Say what is wrong with the servers for locks
     Doctor(doctor::Options),
+    /// Succeed only if this node of a quorum votes
+    Ready,
     /// Watch the locks live
     Top(top::Options),
     /// Move the primary to a replica, without the quiet time
@@ -40,6 +53,8 @@ pub(crate) enum Command {
 pub(crate) struct TopArguments {
     #[command(flatten)]
     pub(crate) top: top::Options,
+    #[command(flatten)]
+    help: Help,
     #[command(flatten)]
     pub(crate) connection: connect::Options,
 }

@@ -5,14 +5,27 @@ use std::time::Duration;
 /// Keeps sums of durations and instants far from overflowing.
 const MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 
-/// Parses `500ms`, `30s` or `1h30m`. A bare number would be seconds to users of `flock`, and
-/// milliseconds to users of the module.
+/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. A bare number would be seconds to
+/// users of `flock`, and milliseconds to users of the module.
 pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
+    let lower = text.to_ascii_lowercase();
+    let time_of_iso = lower.strip_prefix("pt");
+    if time_of_iso.is_none() && may_mean_months(text) {
+        return Err(
+            "M may mean minutes or months: write 5m for five minutes, 30d for a month".to_owned(),
+        );
+    }
+    match humantime::parse_duration(time_of_iso.unwrap_or(&lower)) {
         Ok(duration) if duration > MAX => Err("longer than ten years".to_owned()),
         Ok(duration) => Ok(duration),
         Err(_) => Err("expected a number with a unit, such as 500ms, 30s or 5m".to_owned()),
     }
+}
+
+/// Beside hours or seconds, as in `1H30M`, an `M` can only be minutes.
+fn may_mean_months(text: &str) -> bool {
+    let units: Vec<&str> = text.split(|char: char| !char.is_alphabetic()).collect();
+    units.contains(&"M") && !["h", "H", "s", "S"].iter().any(|unit| units.contains(unit))
 }
 
 /// Also accepts a bare number of seconds, as `flock -w` does.
@@ -28,6 +41,23 @@ pub(crate) fn seconds_by_default(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn letter_case_changes_nothing() {
+        for (text, ms) in [
+            ("500MS", 500),
+            ("30S", 30_000),
+            ("5MIN", 300_000),
+            ("PT5M", 300_000),
+            ("1H30M", 5_400_000),
+            ("1D", 86_400_000),
+        ] {
+            assert_eq!(with_unit(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in ["5M", "5 M", "0.5M", "1M2d", "1y6M"] {
+            assert!(with_unit(text).unwrap_err().contains("5m"), "{text}");
+        }
+    }
 
     #[test]
     fn only_a_wait_may_lack_its_unit() {

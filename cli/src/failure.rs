@@ -1,6 +1,7 @@
 //! Why a subcommand failed, and the exit status that says so.
 
 use crate::text::printable;
+use crate::tls_errors::explain as explain_tls;
 use redis::{ErrorKind, RedisError};
 use std::fmt::{self, Display};
 use std::io::{self, Write};
@@ -67,6 +68,9 @@ impl From<RedisError> for Failure {
             }
             _ => status::UNREACHABLE,
         };
+        if let Some(words) = explain_tls(&error.to_string()) {
+            return Self::new(status, words);
+        }
         match (error.code(), error.detail()) {
             (Some("NOAUTH"), _) => Self::new(status, "NOAUTH the server needs a password"),
             (_, Some(detail)) if lacks_coordinator(detail) => Self::new(

@@ -2,6 +2,7 @@
 //! for all of them, and `inspect` reads the locks.
 
 mod arguments;
+mod command_line;
 mod connect;
 mod doctor;
 mod duration;
@@ -11,17 +12,18 @@ mod inspect;
 mod key;
 mod list;
 mod output;
+mod ready;
 mod release;
 mod reply;
 mod run;
 mod show;
 mod text;
+mod tls_errors;
 mod top;
 
 pub use arguments::Arguments;
 
 use arguments::{Command, TopArguments};
-use clap::Parser;
 use failure::{Result, report, status};
 use std::env;
 use std::io::{self, Write};
@@ -37,7 +39,8 @@ pub fn main() -> ExitCode {
     if program.ends_with(run::guard::NAME) {
         return run::guard::main();
     }
-    ExitCode::from(match Arguments::try_parse() {
+    let words: Vec<_> = env::args_os().collect();
+    ExitCode::from(match command_line::parse(&words) {
         Ok(arguments) => {
             execute(arguments.command, arguments.connection).unwrap_or_else(|failure| {
                 report(&failure);
@@ -57,7 +60,10 @@ pub fn main() -> ExitCode {
 
 /// Runs `redis-lock-top`, which exits with 2 for a wrong option and with 1 for any other failure.
 pub fn top_main() -> ExitCode {
-    let TopArguments { top, connection } = TopArguments::parse();
+    let words: Vec<_> = env::args_os().collect();
+    let TopArguments {
+        top, connection, ..
+    } = command_line::parse_as(&words).unwrap_or_else(|error| error.exit());
     match execute(Command::Top(top), connection) {
         Ok(status) => status.into(),
         Err(failure) => {
@@ -78,6 +84,7 @@ fn execute(command: Command, mut connection: connect::Options) -> Result<u8> {
         Command::Show(options) => show::run(&target, &options),
         Command::Release(options) => release::run(&target, &options),
         Command::Doctor(options) => doctor::run(&target, &options),
+        Command::Ready => ready::run(&target),
         Command::Top(options) => top::run(target, &options),
         Command::Failover(options) => failover::run(&target, &options),
     }

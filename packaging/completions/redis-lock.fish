@@ -1,6 +1,6 @@
 # Print an optspec for argparse to handle cmd's options that are independent of any subcommand.
 function __fish_redis_lock_global_optspecs
-    string join \n u/url= user= sentinel= sentinel-user= cacert= cert= key= h/help V/version
+    string join \n help u/url= h/host= p/port= tls user= sentinel= sentinel-user= cacert= cert= key= V/version
 end
 
 function __fish_redis_lock_needs_command
@@ -24,29 +24,37 @@ function __fish_redis_lock_using_subcommand
     contains -- $cmd[1] $argv
 end
 
-complete -c redis-lock -n "__fish_redis_lock_needs_command" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l sentinel-user -d 'The ACL user on the Sentinels' -r
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -l key -d 'The private key of the client certificate' -r -F
-complete -c redis-lock -n "__fish_redis_lock_needs_command" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -s V -l version -d 'Print version'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "run" -d 'Run a command while holding a lock'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "list" -d 'List the locks that are held'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "show" -d 'Show who holds a lock, who waits for it, and its slow log'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "release" -d 'Release a lock whose holder is gone'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "doctor" -d 'Say what is wrong with the servers for locks'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "ready" -d 'Succeed only if this node of a quorum votes'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "top" -d 'Watch the locks live'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "failover" -d 'Move the primary to a replica, without the quiet time'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s c -l command -d 'The job as one string for $SHELL, after the key' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s w -l wait -d 'Fail if the lock is still busy after this time' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l limit -d 'Share the lock among this many jobs at most' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s E -l conflict-exit-code -d 'The exit status if the lock is busy' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'The lease, which is renewed while the job runs' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'The lease, which is renewed while the job runs: by default 30s, or the server\'s limit if lower' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-least -d 'Keep the lock for this long even if the job ends sooner; raises a shorter lease' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l grace -d 'The time between TERM and KILL: by default a fifth of the lease, and 10s at most' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l failover-timeout -d 'For how long an outage is put up with, even with -n' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -56,11 +64,15 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l key -d 'Th
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s n -l nonblock -d 'Fail at once if the lock is busy'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s s -l shared -d 'Share the lock with other jobs that share it'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s x -l exclusive -d 'Hold the lock alone, which is the default'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s o -l close -d 'As for flock. The job never inherits the connection'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l quorum -d 'Acquire the lock over a quorum; the URLs are those of coordinators'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l verbose -d 'Say when the lock is acquired, or busy'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l match -d 'List only keys like this' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -69,9 +81,12 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l cert -d '
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l foreign -d 'List strings and hashes as well that other software uses as locks'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l json -d 'Print JSON'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l count -d 'How many holders and waiters to show at most' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -80,9 +95,12 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l cert -d '
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l quorum -d 'The lock is held over a quorum, and the URLs are those of coordinators'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l json -d 'Print JSON'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l token -d 'The token of the grant to release, as `show` prints it' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -92,8 +110,11 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l key -d
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l quorum -d 'The lock is held over a quorum, and the URLs are those of coordinators'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l local -d 'Release on this server alone, although it is a node of a quorum'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l json -d 'Print JSON'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -s h -l help -d 'Print help'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l tls -d 'Connect with TLS, as rediss:// does'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -101,11 +122,25 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l cacert 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l json -d 'Print JSON'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l tls -d 'Connect with TLS, as rediss:// does'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -s p -l port -d 'The server\'s port, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l user -d 'The ACL user, if the URL names none' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l sentinel-user -d 'The ACL user on the Sentinels' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l cert -d 'The client certificate, in PEM format' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l key -d 'The private key of the client certificate' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Look for held locks among keys like this; contended and watched ones are always shown' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'How many keys of a node are looked at in one refresh: by default 1000, or all when printing once' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l interval -d 'Milliseconds between two refreshes' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -116,10 +151,13 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l foreign -d
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l slowlog -d 'Show the slow log instead of the locks'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l once -d 'Print a table once'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l json -d 'Print JSON once'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l to -d 'The replica to promote, instead of the one that is furthest ahead' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l timeout -d 'How long each step may take' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s u -l url -d 'The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s p -l port -d 'The server\'s port, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l user -d 'The ACL user, if the URL names none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l sentinel-user -d 'The ACL user on the Sentinels' -r
@@ -127,4 +165,5 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cacer
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if a server is too old for proofs, so that the new primary stays quiet'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s h -l help -d 'Print help'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l tls -d 'Connect with TLS, as rediss:// does'

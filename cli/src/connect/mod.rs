@@ -1,10 +1,13 @@
 //! How every subcommand finds its servers and logs in.
 
+mod address;
 pub(crate) mod cluster;
 mod node;
 mod options;
 mod target;
+mod tls;
 
+pub(crate) use address::ALWAYS_VERIFIED;
 pub(crate) use node::{Address, Connection, Mode, Node, TIMEOUT, in_parallel};
-pub(crate) use options::Options;
+pub(crate) use options::{Options, VISIBLE_PASSWORD};
 pub(crate) use target::Target;

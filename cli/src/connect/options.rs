@@ -1,26 +1,34 @@
 //! The options and variables that say where to connect.
 
+use super::address::{Addresses, Parts, Seed, host_and_port};
 use super::node::Node;
 use super::target::Target;
-use crate::failure::{Failure, Result};
+use super::tls;
+use crate::failure::{Failure, Result, report};
 use clap::Args;
-use redis::{
-    Client, ClientTlsConfig, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo,
-    TlsCertificates,
-};
-use std::path::{Path, PathBuf};
-use std::{env, fs};
+use redis::{Client, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, TlsCertificates};
+use std::env;
+use std::path::PathBuf;
 
-const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
+const DEFAULT_HOST: &str = "127.0.0.1";
 
 #[derive(Args)]
 #[group(id = "connection")]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Options {
-    /// The server: redis://[user@]host[:port][/database], or rediss:// for TLS. Repeat it for
-    /// more Sentinels, cluster nodes or coordinators
+    /// The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat
+    /// it for more Sentinels, cluster nodes or coordinators
     #[arg(short, long = "url", value_name = "URL", global = true)]
     pub(crate) urls: Vec<String>,
+    /// The server's host, as for redis-cli
+    #[arg(short, long, global = true)]
+    host: Option<String>,
+    /// The server's port, as for redis-cli
+    #[arg(short, long, global = true, value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// Connect with TLS, as rediss:// does
+    #[arg(long, global = true)]
+    tls: bool,
     /// The ACL user, if the URL names none
     #[arg(long, env = "REDIS_LOCK_USER", value_name = "NAME", global = true)]
     user: Option<String>,
@@ -54,119 +62,214 @@ pub(crate) struct Options {
 impl Options {
     /// Checks the options and reads the certificates, without connecting.
     pub(crate) fn target(&self) -> Result<Target> {
-        let certificates = self.certificates()?;
-        let mut seeds = Vec::new();
-        for url in self.parse_urls()? {
-            let login = url.redis_settings().clone();
-            let login = complete(login, self.user.as_deref(), "REDISCLI_AUTH");
-            let url = url.set_redis_settings(login);
-            let client = match &certificates {
-                Some(certificates) => Client::build_with_tls(url, certificates.clone()),
-                None => Client::open(url),
-            };
-            seeds.push(Node::new(&client.map_err(Failure::usage)?));
+        let mut addresses = self.addresses()?;
+        let seeds = addresses.seeds.clone();
+        let service = self.sentinel.clone().filter(|name| !name.is_empty());
+        let service = choose("--sentinel", service, &mut addresses, |parts| {
+            &parts.sentinel
+        })?;
+        let certificates = self.certificates(&mut addresses)?;
+        let password = variable("REDISCLI_AUTH")?.or(variable("VALKEYCLI_AUTH")?);
+        let user = self.user.as_ref().filter(|user| !user.is_empty());
+
+        let mut nodes = Vec::new();
+        for Seed { server, parts } in seeds {
+            if parts
+                .user
+                .as_ref()
+                .zip(user)
+                .is_some_and(|(one, other)| one != other)
+            {
+                addresses
+                    .warn("--user or REDIS_LOCK_USER is ignored, as the URL names another user");
+            }
+            let settings = server.redis_settings().clone().set_db(database(&parts)?);
+            let user = parts.user.or(user.cloned());
+            let login = log_in(settings, user, parts.password.or(password.clone()));
+            let server = server.set_redis_settings(login);
+            nodes.push(node(
+                server,
+                self.tls || parts.is_tls,
+                certificates.as_ref(),
+            )?);
         }
+        // The first to reply is used, so the database would be left to chance.
+        let mut databases = nodes.iter().map(|node| node.0.redis_settings().db());
+        let first = databases.next();
+        if service.is_some() && databases.any(|other| Some(other) != first) {
+            return Err(Failure::usage(
+                "give the same database in the URLs of all Sentinels",
+            ));
+        }
+        addresses.warnings.iter().for_each(report);
         Ok(Target {
-            seeds,
+            seeds: nodes,
             certificates,
-            service: self.sentinel.clone().filter(|name| !name.is_empty()),
-            sentinel_login: complete(
+            service,
+            sentinel_login: log_in(
                 RedisConnectionInfo::default(),
-                self.sentinel_user.as_deref(),
-                "REDIS_LOCK_SENTINEL_AUTH",
+                self.sentinel_user.clone().filter(|user| !user.is_empty()),
+                variable("REDIS_LOCK_SENTINEL_AUTH")?,
             ),
         })
     }
 
-    fn parse_urls(&self) -> Result<Vec<ConnectionInfo>> {
-        if self.urls.is_empty() {
-            return match env::var("REDIS_URL") {
-                Ok(list) => parse_list(&list),
-                Err(env::VarError::NotPresent) => parse_list(DEFAULT_URL),
-                Err(env::VarError::NotUnicode(_)) => Err(Failure::usage("REDIS_URL is not UTF-8")),
-            };
+    /// An address on the command line replaces `REDIS_URL` as a whole.
+    fn addresses(&self) -> Result<Addresses> {
+        let mut addresses = Addresses::default();
+        if self.host.is_some() || self.port.is_some() {
+            addresses.seeds.push(Seed {
+                server: host_and_port(self.host()?, self.port)?,
+                parts: Parts::default(),
+            });
+        } else if self.urls.is_empty() {
+            return from_environment();
         }
-        let mut urls = Vec::new();
         for list in &self.urls {
-            urls.extend(parse_list(list)?);
+            addresses.add_list(list)?;
         }
-        if urls
+        if addresses
+            .seeds
             .iter()
-            .any(|url| url.redis_settings().password().is_some())
+            .any(|seed| seed.parts.password.is_some())
         {
+            return Err(Failure::usage(VISIBLE_PASSWORD));
+        }
+        Ok(addresses)
+    }
+
+    fn host(&self) -> Result<&str> {
+        if !self.urls.is_empty() {
+            return Err(Failure::usage("give either a URL, or -h and -p"));
+        }
+        if let Some(host) = &self.host {
+            return Ok(host);
+        }
+        let is_local = |seed: &Seed| match seed.server.addr() {
+            ConnectionAddr::Tcp(host, _) => [DEFAULT_HOST, "localhost"].contains(&host.as_str()),
+            _ => true,
+        };
+        if !from_environment()?.seeds.iter().all(is_local) {
             return Err(Failure::usage(
-                "everybody on this machine can see a password on the command line: \
-                 put it into REDISCLI_AUTH",
+                "-p alone means this machine, but REDIS_URL names another host: add -h",
             ));
         }
-        Ok(urls)
+        Ok(DEFAULT_HOST)
     }
 
-    fn certificates(&self) -> Result<Option<TlsCertificates>> {
-        let client_tls = match (&self.cert, &self.cert_key) {
-            (Some(cert), Some(key)) => Some(ClientTlsConfig {
-                client_cert: read(cert)?,
-                client_key: read(key)?,
-            }),
-            (None, None) if self.cacert.is_none() => return Ok(None),
-            (None, None) => None,
-            _ => return Err(Failure::usage("--cert and --key must be given together")),
+    fn certificates(&self, addresses: &mut Addresses) -> Result<Option<TlsCertificates>> {
+        let is_plain = !self.tls && !addresses.seeds.iter().any(|seed| seed.parts.is_tls);
+        let mut file = |name, option: &Option<PathBuf>, part| {
+            let file = choose(name, option.clone(), addresses, part)?;
+            if is_plain && option.is_none() && file.is_some() {
+                addresses.warn(
+                    "the URL's certificates are ignored, as it does not start with rediss://",
+                );
+                return Ok(None);
+            }
+            Ok::<_, Failure>(file)
         };
-        let root_cert = self.cacert.as_deref().map(read).transpose()?;
-        Ok(Some(TlsCertificates {
-            client_tls,
-            root_cert,
-        }))
+        tls::certificates(
+            file("--cacert", &self.cacert, |parts| &parts.cacert)?,
+            file("--cert", &self.cert, |parts| &parts.cert)?,
+            file("--key", &self.cert_key, |parts| &parts.cert_key)?,
+        )
     }
 }
 
-/// Splits only at commas that a scheme follows, since a password may contain commas too.
-fn parse_list(list: &str) -> Result<Vec<ConnectionInfo>> {
-    let mut urls: Vec<String> = Vec::new();
-    for part in list.split(',') {
-        match urls.last_mut() {
-            Some(url) if !part.contains("://") => url.extend([",", part]),
-            _ => urls.push(part.to_owned()),
-        }
-    }
-    let parse = |url: String| {
-        url.into_connection_info().map_err(|error| {
-            Failure::usage(format!("expected a URL such as {DEFAULT_URL}: {error}"))
-        })
+pub(crate) const VISIBLE_PASSWORD: &str =
+    "everybody on this machine can see a password on the command line: put it into REDISCLI_AUTH";
+
+fn from_environment() -> Result<Addresses> {
+    let mut addresses = Addresses::default();
+    let list = match env::var_os("REDIS_URL") {
+        Some(_) => variable("REDIS_URL")?.unwrap_or_default(),
+        None => format!("redis://{DEFAULT_HOST}"),
     };
-    urls.into_iter().map(parse).collect()
+    let outcome = addresses.add_list(&list);
+    outcome.map_err(|failure| failure.context("REDIS_URL"))?;
+    Ok(addresses)
 }
 
-/// Adds the user and the password, where the login lacks them.
-fn complete(
-    mut login: RedisConnectionInfo,
-    user: Option<&str>,
-    password_variable: &str,
-) -> RedisConnectionInfo {
-    if let Some(user) = user.filter(|user| !user.is_empty() && login.username().is_none()) {
-        login = login.set_username(user);
+/// A setting for all servers: the option, or else what the URLs say.
+fn choose<T: From<String> + PartialEq>(
+    name: &str,
+    option: Option<T>,
+    addresses: &mut Addresses,
+    part: fn(&Parts) -> &Option<String>,
+) -> Result<Option<T>> {
+    let values = addresses
+        .seeds
+        .iter()
+        .filter_map(|seed| part(&seed.parts).clone());
+    let mut values: Vec<T> = values.map(T::from).collect();
+    values.dedup();
+    match option {
+        Some(option) if values.iter().any(|value| *value != option) => {
+            addresses.warn(&format!("{name} overrides what the URL says"));
+            Ok(Some(option))
+        }
+        None if values.len() > 1 => Err(Failure::usage(format!(
+            "the URLs disagree on {name}: give it once for all"
+        ))),
+        option => Ok(option.or(values.pop())),
     }
-    let password = env::var(password_variable).unwrap_or_default();
+}
+
+fn database(parts: &Parts) -> Result<i64> {
+    let number = parts.database.as_deref().map_or(Ok(0), str::parse::<u32>);
+    let number = number.map_err(|_| Failure::usage("the URL's database must be a number"))?;
+    Ok(number.into())
+}
+
+fn node(
+    mut server: ConnectionInfo,
+    is_tls: bool,
+    certificates: Option<&TlsCertificates>,
+) -> Result<Node> {
+    if is_tls {
+        let ConnectionAddr::Tcp(host, port) = server.addr().clone() else {
+            return Err(Failure::usage("a socket has no TLS"));
+        };
+        server = server.set_addr(ConnectionAddr::TcpTls {
+            host,
+            port,
+            insecure: false,
+            tls_params: None,
+        });
+    }
+    let client = match certificates {
+        Some(_) if !is_tls => {
+            return Err(Failure::usage(
+                "certificates need TLS: add --tls, or start the URL with rediss://",
+            ));
+        }
+        Some(certificates) => Client::build_with_tls(server, certificates.clone()),
+        None => Client::open(server),
+    };
+    Ok(Node::new(&client.map_err(Failure::usage)?))
+}
+
+fn log_in(
+    mut login: RedisConnectionInfo,
+    user: Option<String>,
+    password: Option<String>,
+) -> RedisConnectionInfo {
     // Without any password, redis-rs would skip AUTH and act as the default user.
-    if login.password().is_none() && (!password.is_empty() || login.username().is_some()) {
-        login = login.set_password(password);
+    if user.is_some() || password.is_some() {
+        login = login.set_password(password.unwrap_or_default());
+    }
+    if let Some(user) = user {
+        login = login.set_username(user);
     }
     // CLIENT SETINFO would fill the ACL log for users with few rights.
     login.set_skip_set_lib_name()
 }
 
-fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).map_err(|error| Failure::usage(error).context(path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_comma_in_a_password_separates_nothing() {
-        let urls = parse_list("redis://:a,b@127.0.0.1:1,rediss://127.0.0.1:2").unwrap();
-        assert_eq!(urls.len(), 2);
-        assert_eq!(urls[0].redis_settings().password(), Some("a,b"));
+/// An empty variable counts as not set.
+fn variable(name: &str) -> Result<Option<String>> {
+    match env::var(name) {
+        Err(env::VarError::NotUnicode(_)) => Err(Failure::usage(format!("{name} is not UTF-8"))),
+        value => Ok(value.ok().filter(|value| !value.is_empty())),
     }
 }

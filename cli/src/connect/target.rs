@@ -55,7 +55,14 @@ impl Target {
     }
 
     fn open_sentinel(&self, seed: &Node) -> Result<Connection> {
-        let sentinel = seed.with_login(&self.sentinel_login).open()?;
+        let sentinel = seed.with_login(&self.sentinel_login).open();
+        let sentinel = sentinel.map_err(|failure| match failure.status {
+            status::REFUSED => Failure::new(
+                failure.status,
+                format!("{failure}; a Sentinel's login comes from REDIS_LOCK_SENTINEL_AUTH and --sentinel-user"),
+            ),
+            _ => failure,
+        })?;
         if sentinel.mode != Mode::Sentinel {
             return Err(Failure::usage(format!("{seed} is not a Sentinel")));
         }

@@ -3,25 +3,34 @@
 use super::client;
 use super::options::Options;
 use super::timing::Timing;
-use crate::connect::Target;
-use crate::failure::{Failure, Result, status};
+use crate::connect::{TIMEOUT, Target};
+use crate::failure::{Failure, Result, report, status};
 use redis_lock_client::{Error, LockGuard, Locks};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
-
-/// How long even `-n` puts up with an outage. Otherwise every machine would skip a job that is due
-/// during a planned failover.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Gives up even if the wait has no limit, since a wrong address would hang for ever.
 pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
-    let deadline = Instant::now() + options.wait().unwrap_or_default().max(FAILOVER_TIMEOUT);
+    let start = Instant::now();
+    // Without this, every machine would skip a job that is due during a planned failover.
+    let deadline = start
+        + options
+            .wait()
+            .unwrap_or_default()
+            .max(options.failover_timeout);
+    let mut warn_at = Some(start + TIMEOUT);
     loop {
         match client::connect(target, options.quorum).await {
             Err(failure) if failure.status == status::UNREACHABLE && Instant::now() < deadline => {
+                if warn_at
+                    .take_if(|warn_at| Instant::now() > *warn_at)
+                    .is_some()
+                {
+                    report(format!("cannot reach the server, still waiting: {failure}"));
+                }
                 sleep(RETRY_INTERVAL).await;
             }
             outcome => return outcome,
@@ -41,12 +50,10 @@ pub(super) async fn acquire(
     let is_endless = options.wait().is_none() && !options.quorum;
     let mut first_refusal = None;
     loop {
-        let lock = options
-            .lock(start.elapsed())
-            .failover_timeout(FAILOVER_TIMEOUT);
+        let lock = options.lock(start.elapsed());
         let outcome = tokio::select! {
             outcome = lock.acquire(locks) => outcome,
-            failure = demotion(target), if is_endless => return Err(failure),
+            failure = demotion(target, options), if is_endless => return Err(failure),
         };
         match outcome {
             Ok(lock) => return claimed(lock, timing).await.map(Some),
@@ -60,7 +67,9 @@ pub(super) async fn acquire(
             // Others may have taken the probe for a job, so this machine must not skip it too.
             Ok(client::Probe::Granted) => {}
             Err(failure) => {
-                if failure.status != status::UNREACHABLE || since.elapsed() >= FAILOVER_TIMEOUT {
+                if failure.status != status::UNREACHABLE
+                    || since.elapsed() >= options.failover_timeout
+                {
                     return Err(failure);
                 }
             }
@@ -71,10 +80,10 @@ pub(super) async fn acquire(
 
 /// Returns once the URL has led to a replica for longer than a failover takes. The package would
 /// wait for its promotion, while cron starts more and more jobs.
-async fn demotion(target: &Target) -> Failure {
+async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {
-        sleep(FAILOVER_TIMEOUT).await;
+        sleep(options.failover_timeout.max(RETRY_INTERVAL)).await;
         let server = client::in_thread(target, Target::connect).await;
         match server
             .ok()

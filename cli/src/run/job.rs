@@ -1,8 +1,9 @@
 //! A job: a command, and everything in its process group.
 
 use super::guard::Guard;
-use super::signals::{TERMINATING, exit_status, ignore, restore_default};
-use super::terminal::Loan;
+use super::signals::{TERMINATING, USER, exit_status, ignore, restore_default};
+use super::terminal::{LENDERS, Loan, lenders};
+use super::witness::Witness;
 use crate::failure::{Failure, Result, status};
 use nix::errno::Errno;
 use nix::libc;
@@ -10,10 +11,27 @@ use nix::libc;
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use std::collections::HashMap;
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::time::Instant;
+
+/// How `run` ends.
+pub(super) struct Ending {
+    pub(super) status: u8,
+    /// Whether the command got INT while it ran.
+    pub(super) got_interrupt: bool,
+}
+
+impl Ending {
+    pub(super) fn without_job(status: u8) -> Self {
+        Self {
+            status,
+            got_interrupt: false,
+        }
+    }
+}
 
 pub(super) struct Job {
     /// The id of the command's process, and of its group.
@@ -25,6 +43,11 @@ pub(super) struct Job {
     status: Option<u8>,
     wants_terminal: bool,
     terminal: Option<Loan>,
+    /// Only while the command runs, since it keeps the group from being empty.
+    witness: Option<Witness>,
+    /// When each signal was last seen to reach the job from somebody else.
+    direct: HashMap<Signal, Instant>,
+    got_interrupt: bool,
 }
 
 impl Job {
@@ -46,7 +69,7 @@ impl Job {
             restore_default(Signal::SIGTTOU)?;
             inherited.kill_at(Pid::this(), deadline)
         };
-        command.process_group(0);
+        command.process_group(0).env(LENDERS, lenders());
         // SAFETY: the closure makes only async-signal-safe system calls, and does not allocate.
         let child = unsafe { command.pre_exec(prepare) }
             .spawn()
@@ -63,13 +86,17 @@ impl Job {
         for signal in [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU] {
             ignore(signal)?;
         }
+        let group = Pid::from_raw(child.id().cast_signed());
         Ok(Self {
-            group: Pid::from_raw(child.id().cast_signed()),
+            group,
             guard,
             deadline,
             status: None,
             wants_terminal: false,
             terminal: None,
+            witness: Witness::join(group),
+            direct: HashMap::new(),
+            got_interrupt: false,
         })
     }
 
@@ -85,13 +112,42 @@ impl Job {
         }
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub(super) fn signal(&mut self, signal: Signal) {
         // The group may have just ended.
         let _ = killpg(self.group, signal);
+        self.got_interrupt |= signal == Signal::SIGINT && !self.has_command_ended();
+        self.ask_witness(Some(signal));
         // A stopped process would not run its handler.
         if TERMINATING.contains(&signal) {
             self.signal(Signal::SIGCONT);
         }
+    }
+
+    /// Whether somebody else has sent the job this signal since then. Each counts once.
+    pub(super) fn take_direct(&mut self, signal: Signal, since: Instant) -> bool {
+        self.ask_witness(None);
+        self.direct.remove(&signal).is_some_and(|at| at >= since)
+    }
+
+    /// Notes the signals that the group got, apart from our own. Pending signals cannot be cleared,
+    /// so a new witness takes over.
+    fn ask_witness(&mut self, own: Option<Signal>) {
+        let seen = |witness: &Witness| witness.seen(TERMINATING.into_iter().chain(USER));
+        let Some(witness) = self.witness.take_if(|witness| !seen(witness).is_empty()) else {
+            return;
+        };
+        self.witness = Witness::join(self.group);
+        for signal in seen(&witness)
+            .into_iter()
+            .filter(|&signal| Some(signal) != own)
+        {
+            self.direct.insert(signal, Instant::now());
+            if signal == Signal::SIGINT {
+                self.got_interrupt = true;
+                self.terminal.iter().for_each(Loan::interrupt_lenders);
+            }
+        }
+        witness.dismiss();
     }
 
     pub(super) fn has_command_ended(&self) -> bool {
@@ -99,7 +155,7 @@ impl Job {
     }
 
     /// Returns the command's exit status once the whole group has ended.
-    pub(super) fn poll(&mut self) -> Option<u8> {
+    pub(super) fn poll(&mut self) -> Option<Ending> {
         while let Some((process, change)) = next_child_event() {
             match change.stopped_signal() {
                 Some(libc::SIGTTIN | libc::SIGTTOU) => self.wants_terminal = true,
@@ -109,8 +165,15 @@ impl Job {
                     let code = change.code().and_then(|code| code.try_into().ok());
                     self.status = code.or(change.signal().map(exit_status));
                 }
+                None => drop(self.witness.take_if(|witness| witness.id() == process)),
                 _ => {}
             }
+        }
+        self.ask_witness(None);
+        if self.has_command_ended()
+            && let Some(witness) = self.witness.take()
+        {
+            witness.dismiss();
         }
         if self.wants_terminal {
             self.lend_terminal();
@@ -119,7 +182,10 @@ impl Job {
             .status
             .filter(|_| killpg(self.group, None) == Err(Errno::ESRCH))?;
         self.guard.dismiss();
-        Some(status)
+        Some(Ending {
+            status,
+            got_interrupt: self.got_interrupt,
+        })
     }
 
     fn lend_terminal(&mut self) {

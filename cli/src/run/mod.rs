@@ -9,12 +9,14 @@ mod signals;
 mod supervisor;
 mod terminal;
 mod timing;
+mod warnings;
+mod witness;
 
 pub(crate) use options::Options;
 
 use crate::connect::{TIMEOUT, Target};
 use crate::failure::{Failure, Result, report, status};
-use job::Job;
+use job::{Ending, Job};
 use nix::sys::signal::Signal;
 use redis_lock_client::{Error, LockGuard, Locks};
 use signals::Signals;
@@ -30,17 +32,31 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
+    warnings::show();
+    let mut signals = Signals::default();
     let outcome = runtime.block_on(async {
         let start = Instant::now();
         let locks = acquire::connect(target, options).await?;
-        let outcome = run_locked(target, &locks, options, timing, start).await;
+        let outcome = run_locked(target, &locks, options, timing, start, &mut signals).await;
         // Gives up the place in the queue, or the lock, after an early return.
         locks.close().await;
+        signals.note_arrivals().await;
         outcome
     });
     // A name lookup that hangs must not delay the exit.
     runtime.shutdown_background();
-    outcome.map_err(|failure| failure.context(&options.key))
+    let ending = outcome.map_err(|failure| failure.context(&options.key));
+    let ending = ending.unwrap_or_else(|failure| {
+        report(&failure);
+        Ending::without_job(failure.status)
+    });
+    // Bash goes on after Ctrl-C unless its child dies of it. A job may choose to, by handling it.
+    let is_handled =
+        ending.got_interrupt && ending.status != signals::exit_status(Signal::SIGINT as i32);
+    if signals.was_interrupted() && !is_handled {
+        signals::die_of(Signal::SIGINT);
+    }
+    Ok(ending.status)
 }
 
 async fn run_locked(
@@ -49,13 +65,13 @@ async fn run_locked(
     options: &Options,
     timing: Timing,
     start: Instant,
-) -> Result<u8> {
-    let mut signals = Signals::default();
+    signals: &mut Signals,
+) -> Result<Ending> {
     signals.listen(&signals::TERMINATING)?;
     signals.listen(&signals::USER)?;
     let outcome = tokio::select! {
         biased;
-        signal = signals.next() => return Ok(signals::exit_status(signal as i32)),
+        signal = signals.next() => return Ok(Ending::without_job(signals::exit_status(signal as i32))),
         outcome = acquire::acquire(target, locks, options, timing, start) => outcome?,
     };
     let Some((lock, lease_end)) = outcome else {
@@ -63,7 +79,7 @@ async fn run_locked(
         if options.verbose {
             report(format!("{}: the lock is busy", options.key));
         }
-        return Ok(options.conflict_exit_code);
+        return Ok(Ending::without_job(options.conflict_exit_code));
     };
     if options.verbose {
         let (key, token) = (&options.key, lock.token());
@@ -75,16 +91,14 @@ async fn run_locked(
 
     signals.listen(&[Signal::SIGCHLD, Signal::SIGWINCH])?;
     let job = Job::start(command(options, &lock)?, timing.kill_at(lease_end))?;
-    let status = Supervisor::new(job, &lock, timing)
-        .run(&mut signals)
-        .await?;
+    let ending = Supervisor::new(job, &lock, timing).run(signals).await?;
     release(lock, options, timing).await?;
-    Ok(status)
+    Ok(ending)
 }
 
 fn command(options: &Options, lock: &LockGuard) -> Result<Command> {
-    let (program, arguments) = options
-        .command
+    let job = options.job();
+    let (program, arguments) = job
         .split_first()
         .ok_or_else(|| Failure::usage("no command"))?;
     let mut command = Command::new(program);

@@ -7,7 +7,12 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueHint};
 use redis_lock_client::Lock;
 use std::ffi::OsString;
+use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
+use std::{env, fs};
+
+/// That of the client package.
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -16,8 +21,17 @@ pub(crate) struct Options {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(super) key: String,
     /// The job and its arguments, which pass through no shell
-    #[arg(last = true, required = true, value_hint = ValueHint::CommandWithArguments)]
-    pub(super) command: Vec<OsString>,
+    #[arg(trailing_var_arg = true, required_unless_present = "script", value_name = "COMMAND",
+          value_hint = ValueHint::CommandWithArguments)]
+    job: Vec<OsString>,
+    /// The job as one string for $SHELL, after the key
+    #[arg(
+        short = 'c',
+        long = "command",
+        value_name = "STRING",
+        conflicts_with = "job"
+    )]
+    script: Option<OsString>,
     /// Fail at once if the lock is busy
     #[arg(short, long, aliases = ["nb", "nonblocking"], conflicts_with = "wait")]
     nonblock: bool,
@@ -30,6 +44,9 @@ pub(crate) struct Options {
     /// Hold the lock alone, which is the default
     #[arg(short = 'x', short_alias = 'e', long, group = "mode")]
     exclusive: bool,
+    /// As for flock. The job never inherits the connection
+    #[arg(short = 'o', long = "close")]
+    _close: bool,
     /// Share the lock among this many jobs at most
     #[arg(long, value_name = "N", group = "mode", conflicts_with = "quorum",
           value_parser = clap::value_parser!(u32).range(1..))]
@@ -37,15 +54,18 @@ pub(crate) struct Options {
     /// The exit status if the lock is busy
     #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::BUSY)]
     pub(super) conflict_exit_code: u8,
-    /// The lease, which is renewed while the job runs
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = with_unit)]
-    ttl: Duration,
+    /// The lease, which is renewed while the job runs: by default 30s, or the server's limit if lower
+    #[arg(long, value_name = "DURATION", value_parser = with_unit)]
+    ttl: Option<Duration>,
     /// Keep the lock for this long even if the job ends sooner; raises a shorter lease
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     at_least: Option<Duration>,
     /// The time between TERM and KILL: by default a fifth of the lease, and 10s at most
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     grace: Option<Duration>,
+    /// For how long an outage is put up with, even with -n
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = with_unit)]
+    pub(super) failover_timeout: Duration,
     /// Acquire the lock over a quorum; the URLs are those of coordinators
     #[arg(long)]
     pub(super) quorum: bool,
@@ -55,6 +75,49 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Refuses a command line in which a value of redis-cli's `-n`, `-s` or `-c` would pass for the
+    /// key or the job.
+    pub(crate) fn ensure_unambiguous(
+        &self,
+        words: &[OsString],
+    ) -> std::result::Result<(), &'static str> {
+        let mut before_job = words.iter().rev().skip(self.job.len());
+        if self.script.is_some() {
+            let mut before_script = words
+                .iter()
+                .take_while(|word| !["-c", "--command"].iter().any(|name| word == name));
+            if !before_script.any(|word| *word == *self.key) {
+                return Err(
+                    "flock's -c follows the key; a cluster is detected without redis-cli's -c",
+                );
+            }
+        } else if before_job.next().is_some_and(|word| word != "--") {
+            if self.nonblock && self.key.parse::<u32>().is_ok() && self.job.contains(&"--".into()) {
+                return Err(
+                    "-n takes no database, which belongs in the URL; if the number is the key, put -- behind it",
+                );
+            }
+            if self.shared && fs::metadata(&self.key).is_ok_and(|file| file.file_type().is_socket())
+            {
+                return Err("-s shares the lock; give a socket as -u /path/to/socket");
+            }
+        }
+        Ok(())
+    }
+
+    /// The program and its arguments.
+    pub(super) fn job(&self) -> Vec<OsString> {
+        let Some(script) = &self.script else {
+            return self.job.clone();
+        };
+        let shell = env::var_os("SHELL").filter(|shell| !shell.is_empty());
+        vec![
+            shell.unwrap_or("/bin/sh".into()),
+            "-c".into(),
+            script.clone(),
+        ]
+    }
+
     /// `None` stands for no limit.
     pub(super) fn wait(&self) -> Option<Duration> {
         self.wait.or(self.nonblock.then_some(Duration::ZERO))
@@ -65,7 +128,9 @@ impl Options {
     }
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
-        let mut lock = Lock::new(&self.key).ttl(self.lease());
+        let mut lock = Lock::new(&self.key)
+            .ttl(self.lease())
+            .failover_timeout(self.failover_timeout);
         if let Some(wait) = self.wait() {
             lock = lock.wait(wait.saturating_sub(waited));
         }
@@ -81,6 +146,8 @@ impl Options {
 
     /// The first lease covers the minimum hold, so that it holds even if this machine crashes.
     pub(super) fn lease(&self) -> Duration {
-        self.ttl.max(self.at_least.unwrap_or_default())
+        self.ttl
+            .unwrap_or(DEFAULT_TTL)
+            .max(self.at_least.unwrap_or_default())
     }
 }

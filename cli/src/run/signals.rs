@@ -4,7 +4,9 @@ use crate::failure::Result;
 use nix::sys::signal::{self, SigHandler, Signal};
 use std::future::poll_fn;
 use std::task::Poll;
+use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
+use tokio::time::timeout;
 
 /// The signals that ask a job to end.
 pub(super) const TERMINATING: [Signal; 4] = [
@@ -18,7 +20,10 @@ pub(super) const TERMINATING: [Signal; 4] = [
 pub(super) const USER: [Signal; 2] = [Signal::SIGUSR1, Signal::SIGUSR2];
 
 #[derive(Default)]
-pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(super) struct Signals {
+    streams: Vec<(Signal, unix::Signal)>,
+    was_interrupted: bool,
+}
 
 impl Signals {
     pub(super) fn listen(&mut self, signals: &[Signal]) -> Result<()> {
@@ -27,22 +32,34 @@ impl Signals {
             if signal == Signal::SIGHUP && ignore(signal)? {
                 continue;
             }
-            self.0
+            self.streams
                 .push((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
         }
         Ok(())
     }
 
     pub(super) async fn next(&mut self) -> Signal {
-        poll_fn(|context| {
-            self.0
+        let signal = poll_fn(|context| {
+            self.streams
                 .iter_mut()
                 .find_map(|(signal, stream)| {
                     stream.poll_recv(context).is_ready().then_some(*signal)
                 })
                 .map_or(Poll::Pending, Poll::Ready)
         })
-        .await
+        .await;
+        self.was_interrupted |= signal == Signal::SIGINT;
+        signal
+    }
+
+    /// Reads the signals that nobody has waited for.
+    pub(super) async fn note_arrivals(&mut self) {
+        // The runtime looks for signals when it has nothing else to do.
+        while timeout(Duration::from_millis(1), self.next()).await.is_ok() {}
+    }
+
+    pub(super) fn was_interrupted(&self) -> bool {
+        self.was_interrupted
     }
 }
 
@@ -56,6 +73,11 @@ pub(super) fn ignore(signal: Signal) -> nix::Result<bool> {
 pub(super) fn restore_default(signal: Signal) -> nix::Result<()> {
     // SAFETY: no handler is installed, and the previous one is never called.
     unsafe { signal::signal(signal, SigHandler::SigDfl) }.map(drop)
+}
+
+/// Returns only in the first process of a container, which the kernel protects.
+pub(super) fn die_of(signal: Signal) {
+    let _ = restore_default(signal).and_then(|()| signal::raise(signal));
 }
 
 /// The exit status by which shells report a signal.

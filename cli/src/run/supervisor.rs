@@ -1,16 +1,23 @@
 //! Keeps a job within its lease.
 
-use super::job::Job;
+use super::job::{Ending, Job};
 use super::signals::{Signals, TERMINATING};
 use super::timing::Timing;
 use crate::failure::{Failure, Result, report, status};
 use nix::sys::signal::Signal;
 use redis_lock_client::LockGuard;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
 /// Nothing announces a renewal, or the end of a process that is not a child.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a signal waits before it is forwarded. Its sender may be about to signal the job too.
+const FORWARDING_DELAY: Duration = Duration::from_millis(200);
+
+/// How long before the wrapper such a sender may have signalled the job.
+const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
 /// How long after KILL the wrapper says that the job is still there.
 const SURVIVAL_WARNING: Duration = Duration::from_secs(5);
@@ -19,8 +26,12 @@ pub(super) struct Supervisor<'a> {
     job: Job,
     lock: &'a LockGuard,
     timing: Timing,
-    /// Whether a terminating signal was forwarded.
+    /// The signals that are yet to be forwarded, and when they came.
+    arrivals: VecDeque<(Signal, Instant)>,
+    /// Whether a terminating signal has come, and reached the job.
     is_interrupted: bool,
+    /// Whether one of those was TERM.
+    has_got_term: bool,
 }
 
 impl<'a> Supervisor<'a> {
@@ -29,12 +40,14 @@ impl<'a> Supervisor<'a> {
             job,
             lock,
             timing,
+            arrivals: VecDeque::new(),
             is_interrupted: false,
+            has_got_term: false,
         }
     }
 
     /// Returns the job's exit status, or why the lock was lost. The job has ended in either case.
-    pub(super) async fn run(mut self, signals: &mut Signals) -> Result<u8> {
+    pub(super) async fn run(mut self, signals: &mut Signals) -> Result<Ending> {
         loop {
             let status = self.job.poll();
             let term_at = match self.follow_lease() {
@@ -82,11 +95,16 @@ impl<'a> Supervisor<'a> {
             .ok_or(NOT_RENEWED)
     }
 
-    /// Sends TERM, and KILL after the grace or at the job's deadline.
-    async fn stop(&mut self, signals: &mut Signals) -> u8 {
+    /// Sends TERM unless the job has had it, and KILL after the grace or at the job's deadline.
+    async fn stop(&mut self, signals: &mut Signals) -> Ending {
         let kill_at = self.job.deadline().min(Instant::now() + self.timing.grace);
         self.job.set_deadline(kill_at);
-        self.job.signal(Signal::SIGTERM);
+        while let Some((signal, at)) = self.arrivals.pop_front() {
+            self.forward(signal, at);
+        }
+        if !self.has_got_term {
+            self.job.signal(Signal::SIGTERM);
+        }
         let mut warn_at = Some(kill_at.max(Instant::now()) + SURVIVAL_WARNING);
         loop {
             if let Some(status) = self.job.poll() {
@@ -103,16 +121,31 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Waits until something may have changed, and forwards a signal.
+    /// Waits until something may have changed, and forwards the signals that are due.
     async fn wait(&mut self, signals: &mut Signals, until: Option<Instant>) {
         let next_poll = Instant::now() + POLL_INTERVAL.min(self.timing.margin);
         let until = until.map_or(next_poll, |until| until.min(next_poll));
-        let signal = tokio::select! {
-            signal = signals.next() => signal,
-            () = sleep_until(until.into()) => return,
-        };
-        if signal != Signal::SIGCHLD {
-            self.is_interrupted |= TERMINATING.contains(&signal);
+        tokio::select! {
+            signal = signals.next() => match signal {
+                Signal::SIGCHLD => {}
+                Signal::SIGWINCH => self.job.signal(signal),
+                _ => self.arrivals.push_back((signal, Instant::now())),
+            },
+            () = sleep_until(until.into()) => {}
+        }
+        while let Some(&(signal, at)) = self.arrivals.front()
+            && at.elapsed() >= FORWARDING_DELAY
+        {
+            self.arrivals.pop_front();
+            self.forward(signal, at);
+        }
+    }
+
+    fn forward(&mut self, signal: Signal, arrival: Instant) {
+        self.is_interrupted |= TERMINATING.contains(&signal);
+        self.has_got_term |= signal == Signal::SIGTERM;
+        let since = arrival.checked_sub(SAME_SIGNAL).unwrap_or(arrival);
+        if !self.job.take_direct(signal, since) {
             self.job.signal(signal);
         }
     }

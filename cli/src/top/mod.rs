@@ -1,5 +1,6 @@
 //! `redis-lock top`: which locks are held, contended and watched, and what happens each second.
 
+mod fit;
 mod view;
 
 use crate::connect::Target;

@@ -1,5 +1,6 @@
 //! The live screen: what it shows, and what the keys do.
 
+use super::fit::{column_widths, shorten, wrap};
 use crate::failure::Result;
 use crate::inspect::table::{HEADINGS, details, line, summary};
 use crate::inspect::{Lock, Snapshot, slowlog};
@@ -154,11 +155,18 @@ impl View {
     }
 
     pub(super) fn draw(&mut self, frame: &mut Frame<'_>) {
-        let [top, rates, middle, bottom] = Layout::vertical([
-            Constraint::Length(1),
-            Constraint::Length(1),
+        let width = frame.area().width;
+        let what = self.snapshot.as_ref().map(summary).unwrap_or_default();
+        let title = wrap(&format!("{}  {what}", self.title), width);
+        let rates = wrap(&self.rates(), width);
+        let help = wrap(&self.help(), width);
+        let height =
+            |lines: &[String]| Constraint::Length(lines.len().try_into().unwrap_or(u16::MAX));
+        let [top, below_top, middle, bottom] = Layout::vertical([
+            height(&title),
+            height(&rates),
             Constraint::Fill(1),
-            Constraint::Length(1),
+            height(&help),
         ])
         .areas(frame.area());
         match (&self.page, &self.snapshot) {
@@ -170,11 +178,9 @@ impl View {
             }
             _ => self.draw_table(frame, middle),
         }
-        let what = self.snapshot.as_ref().map(summary).unwrap_or_default();
-        let title = format!("{}  {what}", self.title);
-        frame.render_widget(Paragraph::new(title).style(BOLD), top);
-        frame.render_widget(Paragraph::new(self.rates()), rates);
-        frame.render_widget(Paragraph::new(self.help()).style(REVERSED), bottom);
+        frame.render_widget(Paragraph::new(title.join("\n")).style(BOLD), top);
+        frame.render_widget(Paragraph::new(rates.join("\n")), below_top);
+        frame.render_widget(Paragraph::new(help.join("\n")).style(REVERSED), bottom);
     }
 
     fn draw_text(&self, frame: &mut Frame<'_>, area: Rect, lines: &[String]) {
@@ -187,25 +193,22 @@ impl View {
             .snapshot
             .as_ref()
             .is_some_and(|snapshot| snapshot.nodes.len() > 1);
-        let rows = self.locks().map(|lock| {
-            let style = if lock.waiters > 0 { BOLD } else { Style::new() };
+        let cells = |lock: &Lock| -> Vec<String> {
             let node = has_nodes.then(|| lock.node.clone());
-            Row::new(line(lock).into_iter().chain(node)).style(style)
-        });
-        let widths = [
-            Constraint::Fill(3),
-            Constraint::Length(9),
-            Constraint::Fill(2),
-            Constraint::Fill(2),
-            Constraint::Length(8),
-            Constraint::Length(8),
-            Constraint::Length(7),
-        ];
-        let widths = widths
+            line(lock).into_iter().chain(node).collect()
+        };
+        let headings: Vec<_> = HEADINGS
             .into_iter()
-            .chain(has_nodes.then_some(Constraint::Length(21)));
-        let headings = HEADINGS.into_iter().chain(has_nodes.then_some("NODE"));
-        let table = Table::new(rows, widths)
+            .chain(has_nodes.then_some("NODE"))
+            .collect();
+        let rows: Vec<_> = self.locks().map(cells).collect();
+        let widths = column_widths(&headings, &rows, area.width);
+        let rows = rows.iter().zip(self.locks()).map(|(row, lock)| {
+            let style = if lock.waiters > 0 { BOLD } else { Style::new() };
+            let cells = row.iter().zip(&widths);
+            Row::new(cells.map(|(text, &width)| shorten(text, width))).style(style)
+        });
+        let table = Table::new(rows, widths.clone())
             .header(Row::new(headings).style(REVERSED))
             .row_highlight_style(REVERSED);
         frame.render_stateful_widget(table, area, &mut self.table);

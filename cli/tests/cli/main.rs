@@ -8,8 +8,10 @@
     clippy::indexing_slicing
 )]
 
+mod certificates;
 mod connecting;
 mod failover;
+mod habits;
 mod inspecting;
 mod manual;
 mod outages;
@@ -18,5 +20,7 @@ mod overlap;
 mod page;
 #[cfg(target_os = "linux")]
 mod run;
+#[cfg(target_os = "linux")]
+mod signals;
 mod support;
 mod top;

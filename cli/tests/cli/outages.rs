@@ -26,6 +26,15 @@ on_servers! {
         });
     }
 
+    fn the_time_for_a_failover_is_an_option(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
+        let start = |time| Wrapper::start(&mut redis_lock(&server, &format!("run -n --failover-timeout {time} job --")), "exit 3");
+        let mut patient = start("10m");
+        assert_eq!(start("6s").status(), Some(69));
+        server.call("LOCK.QUIET END");
+        assert_eq!(patient.status(), Some(3));
+    }
+
     fn nobody_waits_for_ever_on_a_replica(flavour) needs(replicaof) {
         let [old, new] = [(); 2].map(|()| Server::build(flavour).without_follower().start());
         old.call("LOCK.ACQUIRE job other 600000");

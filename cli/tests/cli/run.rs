@@ -52,6 +52,10 @@ on_servers! {
         redis_lock(&server, &format!("release job --token {token}")).succeeds();
         assert_eq!(holder.finish(), Some(76));
 
+        server.call("LOCK.ACQUIRE job other 600000");
+        server.call("CONFIG SET lock.max-waiters 0");
+        redis_lock(&server, "run -E 0 job -- echo ran").fails(0, "QUEUEFULL");
+
         server.call("RPUSH list a");
         redis_lock(&server, "run list -- true").fails(77, "WRONGTYPE");
         let bare = Server::build(flavour).without_module().start();

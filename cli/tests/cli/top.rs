@@ -164,6 +164,19 @@ on_every_server! {
         });
     }
 
+    fn eighty_columns_lose_nothing_unmarked(flavour) {
+        let server = Server::start(flavour);
+        let owner = "worker-7f9c6d5b8-x2x4z:4711:0123456789abcdef";
+        for key in ["billing:invoice:2026:17", &format!("start:{}:end", "x".repeat(80))] {
+            server.call(("LOCK.ACQUIRE", key, owner, 600_000));
+        }
+        let terminal = Terminal::with_width(80, &["redis-lock", "top", &url(&server)]);
+        terminal.wait_for_line(&["billing:invoice:2026:17", "exclusive", "worker", "…", "9m"]);
+        for parts in [&["start:", "…", ":end"][..], &["keys 2"], &["lost"], &["WATCHED"], &["enter details"]] {
+            terminal.wait_for_line(parts);
+        }
+    }
+
     fn once_prints_a_table(flavour) {
         let server = Server::start(flavour);
         let clients = fill(&server);

@@ -58,6 +58,11 @@ impl Wrapper {
         assert_eq!(self.lines.recv_timeout(TIMEOUT).as_deref(), Ok(line));
     }
 
+    #[track_caller]
+    pub(crate) fn next_line(&self) -> String {
+        self.lines.recv_timeout(TIMEOUT).unwrap()
+    }
+
     /// Waits until no process has the output open.
     #[track_caller]
     pub(crate) fn prints_nothing_more(&self) {

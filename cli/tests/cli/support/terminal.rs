@@ -11,12 +11,17 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Starts a command. The terminal outlives it, and then shows how it ended.
     pub(crate) fn start(arguments: &[&str]) -> Self {
+        Self::with_width(150, arguments)
+    }
+
+    pub(crate) fn with_width(width: u16, arguments: &[&str]) -> Self {
+        let width = width.to_string();
         let terminal = Self {
             dir: tempfile::tempdir().unwrap(),
         };
-        let shell = "\"$@\"; echo \"ended with $?\"; read -r line";
+        let shell = "trap : INT; \"$@\"; echo \"ended with $?\"; read -r line";
         let mut command = vec!["-u", "-f", "/dev/null", "new-session", "-d"];
-        command.extend(["-x", "150", "-y", "30", "sh", "-c", shell, "sh"]);
+        command.extend(["-x", &width, "-y", "30", "sh", "-c", shell, "sh"]);
         command.extend(arguments);
         terminal.tmux(&command);
         terminal

@@ -1,0 +1,86 @@
+//! Parses the command line, and catches what users of redis-cli and flock would mean otherwise.
+
+use crate::arguments::{Arguments, Command};
+use crate::connect::{ALWAYS_VERIFIED, VISIBLE_PASSWORD};
+use clap::error::{ContextKind, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory, Error, Parser};
+use std::ffi::OsString;
+
+pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
+    let arguments: Arguments = parse_as(words)?;
+    ensure_nothing_is_overridden(words)?;
+    if let Command::Run(options) = &arguments.command {
+        options.ensure_unambiguous(words).map_err(refusal)?;
+    }
+    Ok(arguments)
+}
+
+pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
+    T::try_parse_from(words).or_else(|error| match words.split_last() {
+        // Anywhere else, as before a job, the host is missing: help and status 0 would hide that.
+        Some((last, rest)) if last == "-h" && rest.last().is_none_or(|word| word != "-h") => {
+            T::try_parse_from(rest.iter().cloned().chain(["--help".into()]))
+        }
+        _ => Err(remedy(&error).map_or(error, refusal)),
+    })
+}
+
+/// What to write instead of an option of redis-cli or flock.
+fn remedy(error: &Error) -> Option<String> {
+    if error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let option = error.get(ContextKind::InvalidArg)?.to_string();
+    let remedy = match option.as_str() {
+        "-a" | "--pass" | "--password" => VISIBLE_PASSWORD,
+        "--askpass" => "put the password into REDISCLI_AUTH",
+        "--insecure" => ALWAYS_VERIFIED,
+        "--cacertdir" => "name a file with --cacert, or set SSL_CERT_DIR",
+        "--sni" => "the certificate must be for the host in the address",
+        "-n" => {
+            "the database belongs in the URL, as in redis://host:6379/3; flock's -n follows run"
+        }
+        "-s" => "give a socket as -u /path/to/socket; flock's -s follows run",
+        "-c" => "a cluster is detected without it; flock's -c follows run and the key",
+        "-F" | "--no-fork" => "redis-lock must stay, to renew the lease",
+        "--unlock" => "the lock is released when the job ends, or by redis-lock release",
+        _ => return None,
+    };
+    Some(format!("{option} is not taken here: {remedy}"))
+}
+
+/// clap lets an option after the subcommand replace the same one before it, even a repeatable one.
+fn ensure_nothing_is_overridden(words: &[OsString]) -> Result<(), Error> {
+    let program = Arguments::command();
+    let all = program.clone().try_get_matches_from(words)?;
+    let before = program
+        .clone()
+        .mut_args(|option| option.global(false))
+        .ignore_errors(true)
+        .try_get_matches_from(words)?;
+    for option in program.get_arguments() {
+        let id = option.get_id().as_str();
+        let values = |matches: &ArgMatches| -> Vec<OsString> {
+            matches
+                .get_raw(id)
+                .into_iter()
+                .flatten()
+                .map(Into::into)
+                .collect()
+        };
+        if before.value_source(id) == Some(ValueSource::CommandLine)
+            && values(&before) != values(&all)
+        {
+            let name = option.get_long().unwrap_or(id);
+            return Err(refusal(format!(
+                "--{name} stands both before and after the subcommand: keep to one side"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(message: impl std::fmt::Display) -> Error {
+    Error::raw(ErrorKind::ArgumentConflict, format!("{message}\n"))
+}

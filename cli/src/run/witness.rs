@@ -1,0 +1,48 @@
+//! Finds out which signals reach the job without the wrapper: systemd signals every process of a
+//! service, and a terminal that the job has borrowed signals only the job.
+//!
+//! The witness is an idle `cat` in the job's process group. It blocks all signals, so Linux shows
+//! them as pending. It is not `redis-lock` itself, which `pkill` or `pidof` would find along with the
+//! wrapper. Without `cat` or `/proc` there is no witness, and every signal is forwarded.
+
+use nix::sys::signal::{SigSet, Signal};
+use nix::unistd::Pid;
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
+/// The job reaps the process, as it does all children.
+pub(super) struct Witness(Child);
+
+impl Witness {
+    pub(super) fn join(group: Pid) -> Option<Self> {
+        let mut command = Command::new("cat");
+        // It ends with its input, also if the wrapper is killed.
+        command
+            .process_group(group.as_raw())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        // SAFETY: setting the signal mask is async-signal-safe.
+        unsafe { command.pre_exec(|| Ok(SigSet::all().thread_block()?)) };
+        command.spawn().ok().map(Self)
+    }
+
+    pub(super) fn id(&self) -> Pid {
+        Pid::from_raw(self.0.id().cast_signed())
+    }
+
+    /// Which of these signals it has got.
+    pub(super) fn seen(&self, signals: impl IntoIterator<Item = Signal>) -> Vec<Signal> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
+        let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
+        let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        let is_pending = |signal: &Signal| mask.unwrap_or(0) & (1 << (*signal as i32 - 1)) != 0;
+        signals.into_iter().filter(is_pending).collect()
+    }
+
+    /// Must not be called once it is reaped, since its id can be reused.
+    pub(super) fn dismiss(mut self) {
+        let _ = self.0.kill();
+    }
+}

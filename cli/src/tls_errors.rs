@@ -1,0 +1,92 @@
+//! Says in words why TLS failed. rustls prints most causes as the names of its error values, and
+//! redis-rs passes on only that text.
+
+/// What redis-rs says when rustls cannot use the files of `--cert` and `--key`.
+const OWN_FILES: &str = "Unable to build client with TLS parameters";
+
+/// A part of the error's text, and what it means. The first that matches counts.
+const CAUSES: &[(&str, &str)] = &[
+    (
+        "CaUsedAsEndEntity",
+        "the server's certificate is marked as that of an authority (CA:TRUE), as `openssl req -x509` \
+         does by default: make it again with -addext basicConstraints=critical,CA:FALSE",
+    ),
+    (
+        "UnsupportedCertVersion",
+        "the server's certificate is of X.509 version 1, which has no subjectAltName: \
+         issue it again with that extension",
+    ),
+    (
+        "UnknownIssuer",
+        "the server's certificate is from an unknown authority: name that authority's certificate, \
+         or a self-signed one itself, with --cacert",
+    ),
+    (
+        "BadSignature",
+        "the server's certificate is not signed by the authority of that name: \
+         check that --cacert has the present one",
+    ),
+    (
+        "is not valid for any names",
+        "the server's certificate has no subjectAltName, and its common name does not count: \
+         issue it again with that extension",
+    ),
+    (
+        "UnsupportedSignatureAlgorithm",
+        "the server's certificate has a signature or key that is too weak or unknown: \
+         issue it again with SHA-256, and RSA of 2048 bits or P-256",
+    ),
+    (
+        "alert: CertificateRequired",
+        "the server demands a client certificate: give --cert and --key",
+    ),
+    (
+        "alert: UnknownCA",
+        "the server does not trust the authority of the client certificate: see its tls-ca-cert-file",
+    ),
+    (
+        "alert: CertificateExpired",
+        "the client certificate has expired",
+    ),
+    (
+        "alert: UnsupportedCertificate",
+        "the client certificate is not for clients: it needs extendedKeyUsage=clientAuth",
+    ),
+    (
+        "alert: HandshakeFailure",
+        "the server ended the TLS handshake: it may demand --cert and --key, or offer only old ciphers",
+    ),
+    (
+        "alert: ProtocolVersion",
+        "the server offers neither TLS 1.2 nor 1.3",
+    ),
+    (
+        "received corrupt message",
+        "the server does not speak TLS on this port",
+    ),
+];
+
+/// Returns `None` for an error that is not about TLS.
+pub(crate) fn explain(error: &str) -> Option<String> {
+    if error.contains(OWN_FILES) {
+        let cause = if error.contains("UnsupportedCertVersion") {
+            "the client certificate is of X.509 version 1: issue it again with an extension, \
+             such as extendedKeyUsage=clientAuth"
+        } else if error.contains("KeyMismatch") {
+            "--key is not the key of the certificate in --cert"
+        } else {
+            return None;
+        };
+        return Some(cause.to_owned());
+    }
+    if let Some((_, words)) = CAUSES.iter().find(|(name, _)| error.contains(name)) {
+        return Some((*words).to_owned());
+    }
+    // rustls has words of its own for names, dates and purposes.
+    let (_, cause) = error.split_once("invalid peer certificate: ")?;
+    let cause = match cause.split_once("OtherError(") {
+        Some((_, name)) => name.trim_end_matches(')'),
+        None => cause,
+    };
+    Some(format!("the server's certificate is refused: {cause}"))
+}

@@ -1,0 +1,84 @@
+//! Fits text to the width of the screen, and marks what it leaves out.
+
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+/// The columns of names, which give way on a narrow screen.
+const NAMES: [&str; 4] = ["KEY", "HOLDERS", "WAITERS", "NODE"];
+
+/// Gives each column what its text needs, and then takes from the widest column of names until the
+/// table fits. The key counts half, since it says the most.
+pub(super) fn column_widths(headings: &[&str], rows: &[Vec<String>], screen: u16) -> Vec<u16> {
+    let screen = usize::from(screen);
+    let mut columns: Vec<(&str, usize)> =
+        headings.iter().map(|&name| (name, name.width())).collect();
+    for row in rows {
+        for ((_, width), text) in columns.iter_mut().zip(row) {
+            *width = text.width().min(screen).max(*width);
+        }
+    }
+    let needed: usize = columns.iter().map(|(_, width)| width + 1).sum();
+    for _ in screen + 1..needed {
+        let widest = columns
+            .iter_mut()
+            .filter(|(name, width)| NAMES.contains(name) && *width > name.width())
+            .max_by_key(|(name, width)| if *name == "KEY" { *width } else { width * 2 });
+        if let Some((_, width)) = widest {
+            *width -= 1;
+        }
+    }
+    let narrow = |(_, width): (&str, usize)| width.try_into().unwrap_or(u16::MAX);
+    columns.into_iter().map(narrow).collect()
+}
+
+/// Leaves out the middle, since names mostly differ at their ends.
+pub(super) fn shorten(text: &str, width: u16) -> String {
+    let width = usize::from(width);
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let start: String = fitting(text.chars(), width / 2).into_iter().collect();
+    let end = fitting(text.chars().rev(), width.saturating_sub(start.width() + 1));
+    format!("{start}…{}", end.into_iter().rev().collect::<String>())
+}
+
+fn fitting(chars: impl Iterator<Item = char>, width: usize) -> Vec<char> {
+    let mut used = 0;
+    let fits = |char: &char| {
+        used += char.width().unwrap_or(0);
+        used <= width
+    };
+    chars.take_while(fits).collect()
+}
+
+/// Breaks between items, which two spaces separate, and between the words of an item that is too long.
+pub(super) fn wrap(text: &str, width: u16) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    let mut add = |gap: &str, part: &str| match lines.last_mut() {
+        Some(line) if line.width() + gap.len() + part.width() <= width.into() => {
+            line.extend([gap, part])
+        }
+        _ => lines.push(shorten(part, width)),
+    };
+    for item in text.split("  ") {
+        if item.width() <= width.into() {
+            add("  ", item);
+        } else {
+            item.split(' ').for_each(|word| add(" ", word));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_left_out_is_marked() {
+        assert_eq!(shorten("order:17", 8), "order:17");
+        assert_eq!(shorten("customer:order:17", 8), "cust…:17");
+        assert_eq!(shorten("订单订单订单", 7), "订…订单");
+        assert_eq!(wrap("a 1  b 2  c 3", 8), ["a 1  b 2", "c 3"]);
+        assert_eq!(wrap("no reply in time", 8), ["no reply", "in time"]);
+    }
+}

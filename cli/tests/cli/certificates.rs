@@ -1,0 +1,61 @@
+//! A certificate that is refused is explained, and the remedy works.
+
+use crate::support::{Expect, redis_lock_at};
+use std::process::Command;
+use tempfile::TempDir;
+use testkit::{Flavour, Server, certify, free_port, on_servers, path};
+
+const NAMES: &str = "-addext subjectAltName=IP:127.0.0.1";
+const REMEDY: &str = "-addext basicConstraints=critical,CA:FALSE";
+
+/// Returns a server with a certificate from `openssl req -x509`, and its TLS port.
+fn self_signed(flavour: Flavour, dir: &TempDir, options: &str) -> (Server, u16) {
+    let request =
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=a";
+    let words = format!("{request} -keyout own.key -out own.crt {options}");
+    let output = Command::new("openssl")
+        .args(words.split(' '))
+        .current_dir(dir)
+        .output();
+    assert!(output.unwrap().status.success());
+    let port = free_port();
+    let server = Server::build(flavour)
+        .config("tls-port", &port.to_string())
+        .config("tls-cert-file", &path(dir, "own.crt"))
+        .config("tls-key-file", &path(dir, "own.key"))
+        .config("tls-auth-clients", "no")
+        .start();
+    (server, port)
+}
+
+on_servers! {
+    [redis_7_0]
+
+    fn a_self_signed_certificate_works_as_advised(flavour) needs(tls, own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let list = |url: &str, options: &str| {
+            let mut command = redis_lock_at(url, &format!("list {options}"));
+            command.current_dir(&dir);
+            command
+        };
+        let at = |port, options: &str| list("", &format!("--tls -h 127.0.0.1 -p {port} {options}"));
+        let (_server, port) = self_signed(flavour, &dir, NAMES);
+        at(port, "--cacert own.crt").fails(69, REMEDY);
+        let (_server, port) = self_signed(flavour, &dir, REMEDY);
+        at(port, "--cacert own.crt").fails(69, "no subjectAltName");
+
+        let (server, port) = self_signed(flavour, &dir, &format!("{NAMES} {REMEDY}"));
+        at(port, "--cacert own.crt").succeeds();
+        list(&format!("rediss://127.0.0.1:{port}?ssl_ca_certs=own.crt"), "").succeeds();
+        list(&format!("rediss://localhost:{port}"), "--cacert own.crt").fails(69, "not valid for name");
+        list(&format!("127.0.0.1:{port}"), "--cacert own.crt").fails(64, "--tls");
+        at(port, "").fails(69, "unknown authority");
+        at(port, "--cacert own.key").fails(64, "no certificate");
+
+        certify(dir.path(), "other");
+        at(port, "--cert other.crt --key own.key").fails(64, "not the key");
+        server.call(("CONFIG", "SET", "tls-ca-cert-file", path(&dir, "own.crt")));
+        server.call("CONFIG SET tls-auth-clients yes");
+        at(port, "--cacert own.crt").fails(69, "--cert and --key");
+    }
+}

@@ -1,0 +1,110 @@
+//! Signals around `redis-lock run`: what reaches the job, and the script that called it.
+
+use crate::support::{Terminal, Wrapper, redis_lock, wait_for_waiters};
+use nix::sys::signal::Signal::{
+    SIGCONT, SIGHUP, SIGINT, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH,
+};
+use nix::sys::signal::killpg;
+use nix::unistd::Pid;
+use testkit::{Server, cli, on_servers};
+
+/// Prints its process id, and then the signals that it gets, until USR2.
+const LISTENER: &str =
+    "for s in TERM INT HUP USR1 WINCH; do trap \"echo $s\" $s; done; trap exit USR2
+    echo $$; while :; do read -r _; done";
+
+/// Runs `step` in a script in a terminal. The shell of the terminal outlives Ctrl-C.
+fn script(server: &Server, shell: &str, step: &str) -> Terminal {
+    let url = format!("REDIS_URL={}", cli::url(server));
+    let lines = format!("{step}; echo went on");
+    Terminal::start(&["env", &url, shell, "-c", &lines])
+}
+
+fn interrupt(terminal: &Terminal) {
+    terminal.press("C-c");
+    terminal.wait_for_line(&["ended with"]);
+    assert!(
+        !terminal.screen().contains("went on"),
+        "{}",
+        terminal.screen()
+    );
+}
+
+on_servers! {
+    [redis_8_8]
+
+    fn ctrl_c_stops_the_calling_script(flavour) {
+        let server = Server::start(flavour);
+        let sleeps = "sh -c 'echo started; exec sleep 90'";
+        let prompts = "sh -c 'read a; echo started; read a'";
+        let cleans_up = "sh -c 'trap \"exit 130\" INT; echo started; while :; do sleep 0.1; done'";
+        for step in [
+            format!("redis-lock run job {sleeps}"),
+            format!("redis-lock run job {prompts}"),
+            format!("redis-lock run job {cleans_up}"),
+            format!("redis-lock run outer redis-lock run job {prompts}"),
+        ] {
+            let terminal = script(&server, "bash", &step);
+            terminal.press("Enter");
+            terminal.wait_for_line(&["started"]);
+            interrupt(&terminal);
+            assert_eq!(server.dbsize(), 0, "{step}");
+        }
+
+        server.call("LOCK.ACQUIRE job other 600000");
+        let terminal = script(&server, "bash", "redis-lock run job true");
+        wait_for_waiters(&server, "job", 1);
+        interrupt(&terminal);
+        wait_for_waiters(&server, "job", 0);
+    }
+
+    fn a_prompt_works_under_nested_locks(flavour) {
+        let server = Server::start(flavour);
+        let inner = "redis-lock run b sh -c \"read a; echo inner \\$a\"";
+        let step = format!("redis-lock run a sh -c '{inner}; read a; echo outer $a'; read a; echo shell $a");
+        let terminal = script(&server, "sh", &step);
+        for (key, line) in [("x", "inner x"), ("y", "outer y"), ("z", "shell z")] {
+            terminal.press(key);
+            terminal.press("Enter");
+            terminal.wait_for_line(&[line]);
+        }
+    }
+
+    fn a_job_gets_each_signal_once(flavour) {
+        let server = Server::start(flavour);
+        for signal in [SIGTERM, SIGINT, SIGHUP, SIGUSR1] {
+            let name = signal.as_str().trim_start_matches("SIG");
+            let mut wrapper = Wrapper::start(&mut redis_lock(&server, "run job --"), LISTENER);
+            let group = Pid::from_raw(wrapper.next_line().parse().unwrap());
+            wrapper.signal(SIGWINCH);
+            wrapper.prints("WINCH");
+            // To all processes, as by systemd. For the wrapper that is one moment, however slow this test is.
+            wrapper.signal(SIGSTOP);
+            wrapper.signal(signal);
+            killpg(group, signal).unwrap();
+            wrapper.prints(name);
+            wrapper.signal(SIGCONT);
+            wrapper.signal(SIGUSR2);
+            wrapper.prints_nothing_more();
+            wrapper.status();
+        }
+
+        let wrapper = Wrapper::start(&mut redis_lock(&server, "run job --"), LISTENER);
+        wrapper.next_line();
+        for _ in 0..2 {
+            wrapper.signal(SIGTERM);
+            wrapper.prints("TERM");
+        }
+    }
+
+    fn a_process_that_outlives_the_command_gets_one_term(flavour) {
+        let server = Server::start(flavour);
+        let script = format!("exec 3<&0; ({LISTENER}) <&3 & wait");
+        let mut wrapper = Wrapper::start(&mut redis_lock(&server, "run --grace 1s job --"), &script);
+        wrapper.next_line();
+        wrapper.signal(SIGTERM);
+        wrapper.prints("TERM");
+        wrapper.prints_nothing_more();
+        assert_eq!(wrapper.status(), Some(143));
+    }
+}
