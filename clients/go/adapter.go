@@ -21,8 +21,8 @@ type adapter interface {
 	mayRedirect() bool
 	// lookUpPrimary starts to refresh the client's view of its servers.
 	lookUpPrimary()
-	// publishers returns the clients to subscribe on.
-	publishers() []redis.UniversalClient
+	// publishers returns a way to subscribe on each server that needs a subscription of its own.
+	publishers() []publisher
 	// hasLeft reports whether commands go to another server than the subscription to a channel.
 	hasLeft(ctx context.Context, channel string) bool
 	// dialError returns why the client has no connection, if it can tell.
@@ -91,15 +91,13 @@ func (a *clientAdapter) mayRedirect() bool {
 // go-redis itself follows Sentinel's announcements, and drops a connection after a timeout or READONLY.
 func (*clientAdapter) lookUpPrimary() {}
 
-func (a *clientAdapter) publishers() []redis.UniversalClient {
-	return []redis.UniversalClient{a.client}
-}
+func (a *clientAdapter) publishers() []publisher { return []publisher{publisherOf(a.client)} }
 
 // When Sentinel announces a new primary, newer versions of go-redis move commands without any error, and leave
 // subscriptions behind.
 func (a *clientAdapter) hasLeft(ctx context.Context, channel string) bool {
 	client, ok := a.client.(singleClient)
-	if !ok || client.Options().Addr != "FailoverClient" {
+	if !ok || !followsSentinel(client.Options()) {
 		return false
 	}
 	subscribers, err := a.client.PubSubNumSub(ctx, channel).Result()
@@ -153,51 +151,6 @@ func (a *clientAdapter) dialError(ctx context.Context) error {
 	}
 	return err
 }
-
-type clusterClient interface {
-	Options() *redis.ClusterOptions
-	MasterForKey(ctx context.Context, key string) (*redis.Client, error)
-	ReloadState(ctx context.Context)
-}
-
-type clusterAdapter struct {
-	*clientAdapter
-	cluster  clusterClient
-	hasSlots atomic.Bool // Until the client has loaded the slots, MasterForKey does I/O.
-}
-
-func (a *clusterAdapter) limits() (connections, batchSize int) {
-	knowsNodes := a.hasSlots.Load()
-	connections, batchSize = a.clientAdapter.limits()
-	if !knowsNodes {
-		batchSize = 1 // They may have hooks.
-	}
-	return connections, batchSize
-}
-
-func (a *clusterAdapter) serverOf(key string) string {
-	if a.hasSlots.Load() {
-		if primary, err := a.cluster.MasterForKey(endedContext, key); err == nil {
-			a.noteHooks(primary)
-			return primary.Options().Addr
-		}
-	}
-	return ""
-}
-
-func (a *clusterAdapter) execute(ctx context.Context, commands []command) []result {
-	if !a.hasSlots.Load() {
-		primary, err := a.cluster.MasterForKey(ctx, commands[0].key())
-		if err != nil {
-			return failures(len(commands), err)
-		}
-		a.noteHooks(primary)
-		a.hasSlots.Store(true)
-	}
-	return a.clientAdapter.execute(ctx, commands)
-}
-
-func (a *clusterAdapter) lookUpPrimary() { a.cluster.ReloadState(context.Background()) }
 
 // endedContext keeps a call of go-redis from doing I/O.
 var endedContext = func() context.Context {

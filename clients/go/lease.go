@@ -31,7 +31,7 @@ type lease struct {
 	turn         semaphore // Taken for each renewal: it replaces the lease, so two must not cross.
 
 	mu         sync.Mutex
-	grant      grant
+	term       term
 	holds      int    // How many Locks have not been released.
 	outcome    error  // Nil while held; then errReleased, ErrLost, or why the release was refused.
 	isRenewing bool   // A goroutine works on the renewal that is due.
@@ -39,14 +39,14 @@ type lease struct {
 	logLoss    func() // Set with ErrLost. Logs once.
 }
 
-func newLease(ctx context.Context, s *session, g grant) *lease {
+func newLease(ctx context.Context, s *session, t term) *lease {
 	l := &lease{
 		session:   s,
 		ctx:       context.WithoutCancel(ctx),
 		ended:     make(chan struct{}),
-		holdUntil: time.Now().Add(g.minHold),
+		holdUntil: time.Now().Add(t.minHold),
 		turn:      make(semaphore, 1),
-		grant:     g,
+		term:      t,
 		holds:     1,
 	}
 	l.work, l.endWork = context.WithCancelCause(ctx)
@@ -69,8 +69,8 @@ func (l *lease) state() error {
 // isHeld reads the clock, and ends a lease that has expired. It needs l.mu.
 func (l *lease) isHeld() bool {
 	switch {
-	case l.outcome != nil, l.grant.isRunning():
-	case l.grant.due.IsZero():
+	case l.outcome != nil, l.term.isRunning():
+	case l.term.due.IsZero():
 		l.lose(errFixedEnd)
 	default:
 		l.lose(fmt.Errorf("the lease expired: %w", cmp.Or(l.cause, errNoReply)))
@@ -107,35 +107,35 @@ func (l *lease) leave() (released <-chan struct{}, err error) {
 		return nil, l.outcome
 	}
 	done := make(chan struct{})
-	go func(g grant) {
+	go func(t term) {
 		defer close(done)
-		l.settle(l.release(g))
-	}(l.grant)
+		l.settle(l.release(t))
+	}(l.term)
 	return done, nil
 }
 
-func (l *lease) release(g grant) (wasHeld bool, err error) {
+func (l *lease) release(t term) (wasHeld bool, err error) {
 	switch rest := l.holdLeft(); {
 	case rest == 0:
 		l.stopRenewals()
 	case l.session.isQuorum(): // Its nodes never shorten a lease.
-		time.AfterFunc(rest, func() { l.sendRelease(g) })
+		time.AfterFunc(rest, func() { l.sendRelease(t) })
 		return true, nil
 	default:
 		l.turn.take(l.ctx)
 		defer l.turn.give()
 	}
-	return l.sendRelease(g)
+	return l.sendRelease(t)
 }
 
 // sendRelease releases the lock, or cuts its lease to the rest of the minimum hold.
-func (l *lease) sendRelease(g grant) (wasHeld bool, err error) {
+func (l *lease) sendRelease(t term) (wasHeld bool, err error) {
 	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
-	last, isRepeat := l.session.retry(l.ctx, releasing, g.ttl, func() command {
+	last, isRepeat := l.session.retry(l.ctx, releasing, t.ttl, func() command {
 		if rest := l.holdLeft(); rest > 0 {
-			return g.renew(&countedToken{value: g.token}, rest)
+			return t.renew(&countedToken{value: t.token}, rest)
 		}
-		return g.release(g.token)
+		return t.release(t.token)
 	})
 	wasHeld, err = decodeHeld(last)
 	// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
@@ -167,32 +167,32 @@ func (l *lease) deny() {
 }
 
 // export ends this process's part in the lease, and leaves it on the server.
-func (l *lease) export(ctx context.Context) (grant, error) {
+func (l *lease) export(ctx context.Context) (term, error) {
 	if err := l.renewFor(ctx, renewal{isClaim: true}); err != nil {
-		return grant{}, err
+		return term{}, err
 	}
 	if !l.turn.take(ctx) {
-		return grant{}, ctx.Err()
+		return term{}, ctx.Err()
 	}
 	defer l.turn.give()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case !l.isKept():
-		return grant{}, ErrLost
+		return term{}, ErrLost
 	case l.holds > 1:
-		return grant{}, errReentered
+		return term{}, errReentered
 	}
 	l.finish(errReleased)
-	g := l.grant
-	g.minHold = min(l.holdLeft(), g.ttl)
-	return g, nil
+	t := l.term
+	t.minHold = min(l.holdLeft(), t.ttl)
+	return t, nil
 }
 
 // lose needs l.mu.
 func (l *lease) lose(cause error) {
 	l.logLoss = sync.OnceFunc(func() {
-		slog.WarnContext(l.ctx, fmt.Sprintf("redislock: lock %q was lost: %v", l.grant.key, cause))
+		slog.WarnContext(l.ctx, fmt.Sprintf("redislock: lock %q was lost: %v", l.term.key, cause))
 	})
 	l.finish(ErrLost)
 	go l.logLoss() // A slow log handler must not delay other leases.

@@ -3,14 +3,11 @@ package redislock
 import (
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
+	"math"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // The constants that all packages share. docs/clients.md explains them.
@@ -32,10 +29,10 @@ const (
 // grantSuffix asks the server to put the grant into the message, and to watch the waiter's connection.
 const grantSuffix = "+grant"
 
+const forever = time.Duration(math.MaxInt64)
+
 // maxTime is over a century, and leaves room for sums.
 const maxTime = forever / 2
-
-var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
 // A command is a name, a key, and further arguments.
 type command []any
@@ -186,75 +183,6 @@ func decodeHeld(r result) (bool, error) {
 		return false, fmt.Errorf("%w: %#v", errUnexpectedReply, r.value)
 	}
 	return number == 1, nil
-}
-
-// isNil recognises a nil reply. Sentinel's nil for an unknown primary, which go-redis wraps, is none.
-func isNil(err error) bool {
-	return errors.Is(err, redis.Nil) && !strings.Contains(err.Error(), "sentinels")
-}
-
-// errorCode returns the first word of an error reply, and "" for any other error.
-func errorCode(err error) string {
-	var reply redis.Error
-	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
-		return ""
-	}
-	code, _, _ := strings.Cut(reply.Error(), " ")
-	return code
-}
-
-// needsLookup reports whether another server may be the primary by now.
-func needsLookup(err error) bool {
-	switch errorCode(err) {
-	case "READONLY", "NOREPLICAS", "MASTERDOWN":
-		return true
-	case "":
-		return err != nil && !isNil(err) && !errors.Is(err, redis.ErrClosed) && !errors.Is(err, errUnexpectedReply)
-	}
-	return false
-}
-
-// isTransient reports whether a retry may succeed.
-func isTransient(err error) bool {
-	switch errorCode(err) {
-	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
-		return true
-	case "NOQUORUM":
-		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
-	}
-	return needsLookup(err)
-}
-
-// explain tells apart what a caller can act on.
-func explain(err error) error {
-	switch code := errorCode(err); {
-	case code == "DEADLOCK":
-		return fmt.Errorf("%w: %w", ErrDeadlock, err)
-	case code == "QUEUEFULL":
-		return fmt.Errorf("%w: %w", ErrQueueFull, err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
-		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown command"):
-		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
-	}
-	return err
-}
-
-// A backoff yields growing pauses. Its zero value starts with the shortest.
-type backoff struct {
-	pause        time.Duration
-	alternatives int // How many more servers are tried before each pause.
-	tried        int
-}
-
-func (b *backoff) next() time.Duration {
-	if b.tried < b.alternatives {
-		b.tried++
-		return 0
-	}
-	b.tried = 0
-	b.pause = min(max(2*b.pause, minBackoff), maxBackoff)
-	return b.pause/2 + mathrand.N(b.pause/2)
 }
 
 // randomID returns 32 random hexadecimal digits.

@@ -4,13 +4,9 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"sync"
 	"time"
 )
-
-var errNoReply = fmt.Errorf("redislock: no reply from the server, or no free connection: %w", os.ErrDeadlineExceeded)
 
 // A priority orders the requests that wait for a connection.
 type priority int
@@ -254,27 +250,4 @@ func (t *transport) observe(s *server, err error) {
 		s.failed = false
 		go t.recovered()
 	}
-}
-
-// A rateLimit allows something once per lookup interval.
-type rateLimit struct{ last time.Time }
-
-func (r *rateLimit) allow() bool {
-	if time.Since(r.last) < lookupInterval {
-		return false
-	}
-	r.last = time.Now()
-	return true
-}
-
-// sleep waits for a time or a wake-up, and reports whether ctx is still alive.
-func sleep(ctx context.Context, duration time.Duration, wakeUp <-chan struct{}) bool {
-	timer := time.NewTimer(duration)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-wakeUp:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

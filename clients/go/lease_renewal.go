@@ -12,16 +12,16 @@ type renewal struct {
 }
 
 // awaitsRenewal needs l.mu.
-func (l *lease) awaitsRenewal() bool { return l.holds > 0 && !l.isRenewing && !l.grant.due.IsZero() }
+func (l *lease) awaitsRenewal() bool { return l.holds > 0 && !l.isRenewing && !l.term.due.IsZero() }
 
 // reschedule sets the next tick to the renewal, or to the end of the lease. It needs l.mu.
 func (l *lease) reschedule() {
 	switch {
 	case l.outcome != nil:
 	case l.awaitsRenewal():
-		l.session.scheduler.schedule(&l.job, l.grant.due, max(time.Until(l.grant.due)/10, 0))
+		l.session.scheduler.schedule(&l.job, l.term.due, max(time.Until(l.term.due)/10, 0))
 	default:
-		l.session.scheduler.schedule(&l.job, l.grant.end, 0)
+		l.session.scheduler.schedule(&l.job, l.term.end, 0)
 	}
 }
 
@@ -72,7 +72,7 @@ func (l *lease) renew(ctx context.Context, r renewal) error {
 		if err != errNoReply {
 			l.cause = err
 		}
-		pause := min(pauses.next(), max(l.grant.ttl/10, minBackoff))
+		pause := min(pauses.next(), max(l.term.ttl/10, minBackoff))
 		l.mu.Unlock()
 		if !sleep(ctx, pause, nil) {
 			return err
@@ -85,12 +85,12 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		return errNoReply
 	}
 	defer l.turn.give()
-	g, length, err := l.prepare(r)
+	t, length, err := l.prepare(r)
 	if length == 0 {
 		return err
 	}
-	token := &countedToken{value: g.token}
-	reply := l.session.attempt(ctx, renewing, g.ttl, g.renew(token, length))
+	token := &countedToken{value: t.token}
+	reply := l.session.attempt(ctx, renewing, t.ttl, t.renew(token, length))
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +98,7 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		return ErrLost
 	}
 	if !l.session.isQuorum() && (reply.isUnanswered() || token.wasResent()) {
-		l.grant.cap = l.grant.capped(length)
+		l.term.cap = l.term.capped(length)
 	}
 	switch validity, err := l.session.decodeRenewal(reply, length); {
 	case err != nil:
@@ -107,9 +107,9 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		l.lose(errNotHeld)
 		return ErrLost
 	case r.extension > 0:
-		l.grant.extend(length, reply.sent, validity)
+		l.term.extend(length, reply.sent, validity)
 	default:
-		l.grant.confirm(reply.sent, validity)
+		l.term.confirm(reply.sent, validity)
 	}
 	l.cause = nil
 	l.reschedule()
@@ -117,23 +117,40 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 }
 
 // prepare returns the lease to ask for, or 0 if there is nothing to send.
-func (l *lease) prepare(r renewal) (g grant, length time.Duration, err error) {
+func (l *lease) prepare(r renewal) (t term, length time.Duration, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	switch {
 	case !l.isKept():
-		return g, 0, ErrLost
+		return t, 0, ErrLost
 	case r.extension > 0:
 		length = max(r.extension, l.holdLeft())
-	case l.grant.due.IsZero(), r.isClaim && !l.grant.isUnclaimed:
-		return g, 0, nil
+	case l.term.due.IsZero(), r.isClaim && !l.term.isUnclaimed:
+		return t, 0, nil
 	default:
-		length = l.grant.renewal(now)
+		length = l.term.renewal(now)
 	}
 	if !l.session.isQuorum() { // Its nodes never shorten a lease.
-		l.grant.shorten(now, length)
+		l.term.shorten(now, length)
 		l.reschedule()
 	}
-	return l.grant, length, nil
+	return l.term, length, nil
+}
+
+// restart starts the lease of a grant anew, before any lock has it. It fails with ErrLost if none is running then.
+func (r route) restart(ctx context.Context, t *term, limit time.Duration) error {
+	token := &countedToken{value: t.token}
+	last, isRepeat := r.retry(ctx, renewing, limit, func() command { return t.renew(token, t.ttl) })
+	validity, err := r.decodeRenewal(last, t.ttl)
+	if err != nil {
+		return err
+	}
+	if !r.isQuorum() && (isRepeat || token.wasResent()) {
+		t.cap = t.capped(t.ttl)
+	}
+	if t.extend(t.ttl, last.sent, validity); !t.isRunning() {
+		return ErrLost
+	}
+	return nil
 }

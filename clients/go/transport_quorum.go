@@ -6,8 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // linksPerPriority bounds the requests in flight. A coordinator works on one request of a connection at a time, so
@@ -16,43 +14,29 @@ const linksPerPriority = 2
 
 var errStateUnknown = errors.New("redislock: NOQUORUM too few nodes answered")
 
-// NewQuorum returns locks over a quorum (Redlock), given the options of each coordinator. Requests go to the first, and
-// move to the next when one fails. It panics if there is none.
-//
-// The locks open their own connections on demand, and ignore the options for pools, timeouts and retries.
-func NewQuorum(coordinators ...*redis.Options) *Locks {
-	if len(coordinators) == 0 {
-		panic("redislock: a quorum needs a coordinator")
-	}
-	q := &quorum{lines: map[string]*line{}}
-	for _, options := range coordinators {
-		q.coordinators = append(q.coordinators, newCoordinator(*options))
-	}
-	for i, c := range q.coordinators {
-		c.next = q.coordinators[(i+1)%len(coordinators)]
-	}
-	q.current.Store(q.coordinators[0])
-	for p := range q.room {
-		q.room[p] = make(semaphore, linksPerPriority)
-	}
-	return &Locks{session: &session{route: route{quorum: q}}, calls: map[*call]struct{}{}}
-}
-
 // A quorum knows which coordinator is in use, and who waits in this process.
 type quorum struct {
 	coordinators []*coordinator
 	current      atomic.Pointer[coordinator]
 	room         [priorities]semaphore
 
-	mu    sync.Mutex
-	lines map[string]*line
+	mu     sync.Mutex
+	queues map[string]*localQueue
 }
 
-// A line has the callers that wait for one key. BLOCK takes a connection, so only the first of them asks.
-type line struct {
-	head        semaphore
-	length      int         // Guarded by the quorum's mutex.
-	isContended atomic.Bool // A coordinator has refused the lock, and none has failed since.
+func newQuorum(dialers []dialer) *quorum {
+	q := &quorum{queues: map[string]*localQueue{}}
+	for _, dial := range dialers {
+		q.coordinators = append(q.coordinators, &coordinator{dial: dial})
+	}
+	for i, c := range q.coordinators {
+		c.next = q.coordinators[(i+1)%len(dialers)]
+	}
+	q.current.Store(q.coordinators[0])
+	for p := range q.room {
+		q.room[p] = make(semaphore, linksPerPriority)
+	}
+	return q
 }
 
 // send waits for room, and makes one attempt on the current coordinator.
@@ -101,23 +85,5 @@ func (q *quorum) observe(ctx context.Context, c *coordinator, r result) {
 	q.current.CompareAndSwap(c, c.next)
 	if r.isUnanswered() {
 		c.closeIdle() // Its other connections are probably dead too.
-	}
-}
-
-func (q *quorum) join(key string) *line {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.lines[key] == nil {
-		q.lines[key] = &line{head: make(semaphore, 1)}
-	}
-	q.lines[key].length++
-	return q.lines[key]
-}
-
-func (q *quorum) leave(key string) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.lines[key].length--; q.lines[key].length == 0 {
-		delete(q.lines, key)
 	}
 }

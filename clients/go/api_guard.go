@@ -54,7 +54,7 @@ func (l *Lock) guardCommand(name string, keys []string, args []any) (command, er
 	if takesPairs && len(keys) != len(args) {
 		return nil, fmt.Errorf("redislock: %s needs one value for each key, not %d for %d", name, len(args), len(keys))
 	}
-	adapter, lockKey := l.lease.session.transport.adapter, l.lease.grant.key
+	adapter, lockKey := l.lease.session.transport.adapter, l.lease.term.key
 	_, isRing := adapter.(*ringAdapter)
 	// A redirection writes the command again too, so only clients that follow none can be held to one write.
 	c := command{"LOCK.GUARD", lockKey, &countedToken{value: l.Token(), onlyOnce: !adapter.mayRedirect()}, name}

@@ -18,8 +18,8 @@ type Lock struct {
 	hasLeft atomic.Bool                                  // This hold has ended, and others went on.
 }
 
-func newLock(ctx context.Context, locks *Locks, g grant) *Lock {
-	return newHold(locks, newLease(ctx, locks.session, g))
+func newLock(ctx context.Context, locks *Locks, t term) *Lock {
+	return newHold(locks, newLease(ctx, locks.session, t))
 }
 
 func newHold(locks *Locks, lease *lease) *Lock {
@@ -34,7 +34,7 @@ func newHold(locks *Locks, lease *lease) *Lock {
 }
 
 // Token returns the fencing token: it is higher than that of every holder before.
-func (l *Lock) Token() int64 { return l.lease.grant.token }
+func (l *Lock) Token() int64 { return l.lease.term.token }
 
 // Held reports whether the lock is neither released nor lost. It reads the clock, and sends nothing.
 func (l *Lock) Held() bool { return !l.hasLeft.Load() && l.lease.state() == nil }
@@ -90,21 +90,13 @@ func (l *Lock) Release(ctx context.Context) error {
 	outcome := l.lease.state()
 	switch outcome {
 	case nil:
-		return withCause(ctx.Err(), l.locks.session.outage(l.lease.grant.key))
+		return withCause(ctx.Err(), l.locks.session.outage(l.lease.term.key))
 	case errReleased:
 		return nil
 	case ErrLost:
 		l.lease.logLoss() // The program may end next.
 	}
 	return outcome
-}
-
-// withCause adds to the error of a context why the server was out of reach.
-func withCause(err, cause error) error {
-	if cause == nil {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
 }
 
 // A workContext reads the clock whenever it is asked. After a pause of the process, the work may run before any timer.

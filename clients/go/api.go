@@ -13,20 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Why a lock was not granted, or is not held any more, for [errors.Is].
-var (
-	// ErrBusy: the time to wait is over.
-	ErrBusy = errors.New("redislock: lock is busy")
-	// ErrLost: the lease ended before the release.
-	ErrLost = errors.New("redislock: lock was lost")
-	// ErrDeadlock: the holder waits for a lock of this owner.
-	ErrDeadlock = errors.New("redislock: deadlock")
-	// ErrQueueFull: the server lets nobody else wait.
-	ErrQueueFull = errors.New("redislock: queue is full")
-	// ErrClosed: [Locks.Close] was called. A closed Redis client gives [redis.ErrClosed].
-	ErrClosed = errors.New("redislock: closed")
-)
-
 // Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {
 	session *session
@@ -48,6 +34,21 @@ func New(client redis.UniversalClient) *Locks {
 	l := &Locks{calls: map[*call]struct{}{}}
 	l.session = sharedSession(client, l)
 	return l
+}
+
+// NewQuorum returns locks over a quorum (Redlock), given the options of each coordinator. Requests go to the first, and
+// move to the next when one fails. It panics if there is none.
+//
+// The locks open their own connections on demand, and ignore the options for pools, timeouts and retries.
+func NewQuorum(coordinators ...*redis.Options) *Locks {
+	if len(coordinators) == 0 {
+		panic("redislock: a quorum needs a coordinator")
+	}
+	var dialers []dialer
+	for _, options := range coordinators {
+		dialers = append(dialers, newDialer(*options))
+	}
+	return &Locks{session: &session{route: route{quorum: newQuorum(dialers)}}, calls: map[*call]struct{}{}}
 }
 
 // Acquire waits for a lock, in order of arrival, and holds it until [Lock.Release].
@@ -72,11 +73,11 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	}
 
 	a := l.session.newAcquirer(settings)
-	g, err := a.run(wanted)
+	t, err := a.run(wanted)
 	isCancelled := wanted.Err() != nil
 	if err == nil && !isCancelled {
 		l.end(c)
-		return newLock(ctx, l, *g), nil
+		return newLock(ctx, l, *t), nil
 	}
 	go func() {
 		defer l.end(c)

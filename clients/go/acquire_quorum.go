@@ -21,12 +21,12 @@ type quorumAcquisition struct {
 	settings
 	route
 	deadline time.Time
-	granted  *grant
+	granted  *term
 	cause    error // The last real error since a coordinator last said that the lock is taken.
 	cleanUps sync.WaitGroup
 }
 
-func (a *quorumAcquisition) run(ctx context.Context) (*grant, error) {
+func (a *quorumAcquisition) run(ctx context.Context) (*term, error) {
 	if slices.Contains(a.mode, "LIMIT") {
 		return nil, fmt.Errorf("redislock: %w: a quorum cannot keep a Limit", errors.ErrUnsupported)
 	}
@@ -45,19 +45,19 @@ func (a *quorumAcquisition) run(ctx context.Context) (*grant, error) {
 			return nil, ErrBusy
 		}
 	}
-	return a.repeat(ctx, &line{})
+	return a.repeat(ctx, &localQueue{})
 }
 
 func (a *quorumAcquisition) rest() time.Duration { return roundUp(time.Until(a.deadline)) }
 
-func (a *quorumAcquisition) repeat(ctx context.Context, l *line) (*grant, error) {
+func (a *quorumAcquisition) repeat(ctx context.Context, l *localQueue) (*term, error) {
 	ctx, cancel := context.WithDeadline(ctx, a.deadline.Add(grace))
 	defer cancel()
 	for pauses := a.backoff(); ctx.Err() == nil; {
-		switch g, err := a.ask(ctx, l.isContended.Load() && a.rest() > 0); {
-		case g != nil:
-			a.granted = g
-			return g, nil
+		switch t, err := a.ask(ctx, l.isContended.Load() && a.rest() > 0); {
+		case t != nil:
+			a.granted = t
+			return t, nil
 		case err == nil && a.rest() == 0:
 			return nil, ErrBusy
 		case err == nil:
@@ -78,7 +78,7 @@ func (a *quorumAcquisition) repeat(ctx context.Context, l *line) (*grant, error)
 
 // ask sends one LOCK.QACQUIRE, and returns two nils if the lock is taken. The request cannot be sent again, but its
 // owner is unique, so whatever it was granted can be released.
-func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*grant, error) {
+func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*term, error) {
 	h := a.holder
 	h.owner += ":" + randomID()
 	c := append(command{"LOCK.ACQUIRE", h.key, h.owner, h.ttl.Milliseconds()}, a.mode...)
@@ -94,28 +94,28 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*grant, error
 	if isNil(r.err) {
 		return nil, nil
 	}
-	g, err := a.accept(ctx, h, r, blocks)
+	t, err := a.accept(ctx, h, r, blocks)
 	if err != nil && (r.err == nil || r.isUnanswered()) {
 		// Otherwise the next attempt might find the lock taken by this one.
 		sleep(ctx, minQuorumTimeout, a.abandon(ctx, h))
 	}
-	return g, err
+	return t, err
 }
 
 // accept counts the validity from the request, since a reply can be late. So a wait uses it up, and a renewal has to
 // start it anew.
-func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasWaited bool) (*grant, error) {
+func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasWaited bool) (*term, error) {
 	token, validity, err := decodeQuorumGrant(r)
 	if err != nil {
 		return nil, err
 	}
-	g := confirmedGrant(h, token, r.sent, min(validity, h.ttl))
-	if time.Since(r.sent) < h.ttl/3 && g.isRunning() && !(h.isFixed && hasWaited) {
-		return g, nil
+	t := confirmedTerm(h, token, r.sent, min(validity, h.ttl))
+	if time.Since(r.sent) < h.ttl/3 && t.isRunning() && !(h.isFixed && hasWaited) {
+		return t, nil
 	}
-	switch err := a.restart(ctx, g, min(h.ttl, callTimeout)); err {
+	switch err := a.restart(ctx, t, min(h.ttl, callTimeout)); err {
 	case nil:
-		return g, nil
+		return t, nil
 	case ErrLost:
 		return nil, errSlowLink
 	default:

@@ -2,20 +2,11 @@ package redislock
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"time"
 )
 
-const forever = time.Duration(math.MaxInt64)
-
 var hostname, _ = os.Hostname()
-
-type settings struct {
-	holder
-	wait, keep time.Duration
-	mode       []any // The arguments that share the lock.
-}
 
 func newSettings(key string, options []Option) (settings, error) {
 	owner := fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID())

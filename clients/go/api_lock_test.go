@@ -24,13 +24,13 @@ func TestEveryCheckReadsTheClock(t *testing.T) {
 		},
 	} {
 		locks := &Locks{session: &session{}}
-		g := *confirmedGrant(holder{key: "k", owner: "alice", ttl: time.Hour}, 1, time.Now(), time.Hour)
+		g := *confirmedTerm(holder{key: "k", owner: "alice", ttl: time.Hour}, 1, time.Now(), time.Hour)
 		outer := newLock(context.Background(), locks, g)
 		inner := newLock(outer.Context(), locks, g)
 		if isLost(outer, inner) {
 			t.Errorf("%s: lost too early", name)
 		}
-		outer.lease.grant.end = time.Now()
+		outer.lease.term.end = time.Now()
 		if !isLost(outer, inner) {
 			t.Errorf("%s: held after the lease", name)
 		}

@@ -46,7 +46,7 @@ func newRingAdapter(base *clientAdapter, ring ringClient) *ringAdapter {
 }
 
 func (a *ringAdapter) limits() (connections, batchSize int) {
-	shards := a.publishers()
+	shards := a.knownShards()
 	for _, shard := range shards {
 		a.noteHooks(shard)
 	}
@@ -74,7 +74,14 @@ func hashTag(key string) string {
 }
 
 // Shards do not pass messages on, so each needs a subscription.
-func (a *ringAdapter) publishers() []redis.UniversalClient {
+func (a *ringAdapter) publishers() (all []publisher) {
+	for _, shard := range a.knownShards() {
+		all = append(all, publisherOf(shard))
+	}
+	return all
+}
+
+func (a *ringAdapter) knownShards() []redis.UniversalClient {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var clients []redis.UniversalClient

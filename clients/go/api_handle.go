@@ -20,11 +20,11 @@ func (l *Lock) Export(ctx context.Context) (string, error) {
 	if !l.Held() {
 		return "", ErrLost
 	}
-	g, err := l.lease.export(ctx)
+	t, err := l.lease.export(ctx)
 	if err != nil {
 		return "", err
 	}
-	return formatHandle(g, l.lease.session.isQuorum()), nil
+	return formatHandle(t, l.lease.session.isQuorum()), nil
 }
 
 // Resume takes over a lock from [Lock.Export], and starts its lease anew. It returns [ErrLost] if the lock has expired
@@ -35,7 +35,7 @@ func (l *Locks) Resume(ctx context.Context, handle string) (*Lock, error) {
 	l.mu.Lock()
 	isClosed := l.isClosed
 	l.mu.Unlock()
-	g, isQuorum, err := parseHandle(handle)
+	t, isQuorum, err := parseHandle(handle)
 	switch {
 	case err != nil:
 		return nil, err
@@ -46,34 +46,34 @@ func (l *Locks) Resume(ctx context.Context, handle string) (*Lock, error) {
 	case isClosed:
 		return nil, ErrClosed
 	}
-	if err := l.session.restart(ctx, &g, callTimeout); err != nil {
+	if err := l.session.restart(ctx, &t, callTimeout); err != nil {
 		return nil, err
 	}
-	return newLock(ctx, l, g), nil
+	return newLock(ctx, l, t), nil
 }
 
-func formatHandle(g grant, isQuorum bool) string {
+func formatHandle(t term, isQuorum bool) string {
 	where, lease := "s", "r"
 	if isQuorum {
 		where = "q"
 	}
-	if g.isFixed {
+	if t.isFixed {
 		lease = "f"
 	}
-	return fmt.Sprintf("lock1.%s.%s.%x.%x.%d.%d.%d.%d", where, lease, g.key, g.owner, g.token,
-		g.ttl.Milliseconds(), g.minHold.Milliseconds(), g.cap.Milliseconds())
+	return fmt.Sprintf("lock1.%s.%s.%x.%x.%d.%d.%d.%d", where, lease, t.key, t.owner, t.token,
+		t.ttl.Milliseconds(), t.minHold.Milliseconds(), t.cap.Milliseconds())
 }
 
-func parseHandle(handle string) (g grant, isQuorum bool, err error) {
+func parseHandle(handle string) (t term, isQuorum bool, err error) {
 	fields := handleFormat.FindStringSubmatch(handle)
 	if fields == nil {
-		return g, false, errMalformedHandle
+		return t, false, errMalformedHandle
 	}
 	key, keyErr := hex.DecodeString(fields[3])
 	owner, ownerErr := hex.DecodeString(fields[4])
 	token, ttl, hold, limit := parseNumber(fields[5]), parseNumber(fields[6]), parseNumber(fields[7]), parseNumber(fields[8])
 	if keyErr != nil || ownerErr != nil || token < 1 || ttl < 1 || hold < 0 || hold > ttl || limit < 0 {
-		return g, false, errMalformedHandle
+		return t, false, errMalformedHandle
 	}
 	h := holder{
 		key:     string(key),
@@ -82,5 +82,5 @@ func parseHandle(handle string) (g grant, isQuorum bool, err error) {
 		isFixed: fields[2] == "f",
 		minHold: milliseconds(hold),
 	}
-	return grant{holder: h, token: token, cap: milliseconds(limit)}, fields[1] == "q", nil
+	return term{holder: h, token: token, cap: milliseconds(limit)}, fields[1] == "q", nil
 }

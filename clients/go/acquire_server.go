@@ -18,11 +18,11 @@ type acquisition struct {
 	listener  *listener
 	pauses    backoff
 
-	joinsQueue bool   // Requests ask for a place.
-	isWaiter   bool   // The subscriber counts this acquisition.
-	isPending  bool   // The server may have a place or a grant for the id.
-	late       *grant // A grant that arrived with its renewal due.
-	cause      error  // The last real error since the server last said that the lock is taken.
+	joinsQueue bool  // Requests ask for a place.
+	isWaiter   bool  // The subscriber counts this acquisition.
+	isPending  bool  // The server may have a place or a grant for the id.
+	late       *term // A grant that arrived with its renewal due.
+	cause      error // The last real error since the server last said that the lock is taken.
 }
 
 func newAcquisition(s *session, settings settings) *acquisition {
@@ -35,7 +35,7 @@ func newAcquisition(s *session, settings settings) *acquisition {
 	}
 }
 
-func (a *acquisition) run(ctx context.Context) (*grant, error) {
+func (a *acquisition) run(ctx context.Context) (*term, error) {
 	defer a.stopListening()
 	deadline := time.Now().Add(a.wait)
 	waiting := ctx
@@ -45,11 +45,11 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 		defer cancel()
 	}
 	for waiting.Err() == nil {
-		if g := a.takeNotice(); g != nil {
-			return g, nil
+		if t := a.takeNotice(); t != nil {
+			return t, nil
 		}
-		if g, err := a.attempt(waiting, false); g != nil || err != nil {
-			return g, err
+		if t, err := a.attempt(waiting, false); t != nil || err != nil {
+			return t, err
 		}
 	}
 
@@ -59,8 +59,8 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 	defer diagnosis.Stop()
 	a.pauses = backoff{}
 	for leaving.Err() == nil {
-		if g, err := a.attempt(leaving, true); g != nil || err != nil {
-			return g, err
+		if t, err := a.attempt(leaving, true); t != nil || err != nil {
+			return t, err
 		}
 	}
 	if a.late != nil && a.late.isRunning() {
@@ -70,17 +70,17 @@ func (a *acquisition) run(ctx context.Context) (*grant, error) {
 }
 
 // takeNotice returns the grant in a message, if that makes another request needless.
-func (a *acquisition) takeNotice() *grant {
+func (a *acquisition) takeNotice() *term {
 	n := a.listener.notice.Swap(nil)
 	// An unclaimed grant may end before the minimum hold.
 	if n == nil || a.minHold > 0 {
 		return nil
 	}
-	return announcedGrant(a.holder, a.firstSent, *n, time.Now())
+	return announcedTerm(a.holder, a.firstSent, *n, time.Now())
 }
 
 // attempt sends one request. Without an outcome, it returns two nils when the next request is due.
-func (a *acquisition) attempt(ctx context.Context, isLast bool) (*grant, error) {
+func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 	result := a.send(ctx, isLast)
 	reply, err := decodeAcquire(result)
 	switch {
@@ -94,7 +94,7 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*grant, error) 
 		return nil, err
 	case reply.kind == granted:
 		a.isPending = true
-		return a.accept(ctx, confirmedGrant(a.holder, reply.token, result.sent, a.ttl), isLast)
+		return a.accept(ctx, confirmedTerm(a.holder, reply.token, result.sent, a.ttl), isLast)
 	case isLast:
 		a.isPending = false
 		if reply.kind == ended && a.cause == errSlowLink {
@@ -155,17 +155,17 @@ func (a *acquisition) pollInterval() time.Duration {
 
 // accept returns a grant if enough of its lease is left. The same request starts a lease anew, but on a slow link
 // every reply is late, so that is tried once.
-func (a *acquisition) accept(ctx context.Context, g *grant, isLast bool) (*grant, error) {
-	if time.Until(g.end) > a.ttl/3*2 || a.late != nil && g.isRunning() {
-		return g, nil
+func (a *acquisition) accept(ctx context.Context, t *term, isLast bool) (*term, error) {
+	if time.Until(t.end) > a.ttl/3*2 || a.late != nil && t.isRunning() {
+		return t, nil
 	}
 	a.cause = errSlowLink
 	switch {
 	case a.late == nil:
-		a.late = g
+		a.late = t
 	case isLast:
 		return nil, errSlowLink
-	case a.giveUp(ctx, g.release(g.token)).err == nil:
+	case a.giveUp(ctx, t.release(t.token)).err == nil:
 		a.startOver(ctx)
 	}
 	return nil, nil

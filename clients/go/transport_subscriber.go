@@ -10,8 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // A listener gets the notifications for one id.
@@ -113,8 +111,8 @@ func (s *subscriber) restart() {
 func (s *subscriber) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	for _, client := range s.adapter.publishers() {
-		go s.run(ctx, client, time.Until(s.refusedUntil))
+	for _, subscribe := range s.adapter.publishers() {
+		go s.run(ctx, subscribe, time.Until(s.refusedUntil))
 	}
 }
 
@@ -127,11 +125,11 @@ func (s *subscriber) stop() {
 }
 
 // run subscribes after a pause, and again after each failure while somebody waits.
-func (s *subscriber) run(ctx context.Context, client redis.UniversalClient, pause time.Duration) {
+func (s *subscriber) run(ctx context.Context, subscribe publisher, pause time.Duration) {
 	var pauses backoff
 	for sleep(ctx, pause, nil) {
 		began := time.Now()
-		wasSubscribed, err := s.receive(ctx, client)
+		wasSubscribed, err := s.receive(ctx, subscribe)
 		if wasSubscribed && time.Since(began) > maxBackoff {
 			pauses = backoff{}
 		}
@@ -139,7 +137,7 @@ func (s *subscriber) run(ctx context.Context, client redis.UniversalClient, paus
 		switch {
 		case ctx.Err() != nil:
 			return
-		case errors.Is(err, redis.ErrClosed):
+		case isClientClosed(err):
 			// The waiters' next request fails, unless only the client of one node or shard was closed.
 			s.wakeAll()
 			if sleep(ctx, maxBackoff, nil) {
@@ -169,30 +167,33 @@ func (s *subscriber) fallBack(err error) time.Duration {
 }
 
 // receive passes notifications on until the connection breaks or ignores a PING.
-func (s *subscriber) receive(ctx context.Context, client redis.UniversalClient) (isSubscribed bool, err error) {
-	subscription := client.Subscribe(ctx, s.channel)
+func (s *subscriber) receive(ctx context.Context, subscribe publisher) (isSubscribed bool, err error) {
+	subscription, err := subscribe(ctx, s.channel)
+	if err != nil {
+		return false, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { subscription.Close() })
+	context.AfterFunc(ctx, subscription.close)
 
 	expectsReply := true
 	for {
-		message, err := subscription.ReceiveTimeout(ctx, attemptTimeout)
+		event, err := subscription.receive(ctx)
 		switch {
 		case err == nil, isSubscribed && errorCode(err) != "": // A refused PING is a sign of life too.
 			expectsReply = false
 		case errors.Is(err, os.ErrDeadlineExceeded) && !expectsReply:
-			if err := subscription.Ping(ctx); err != nil {
+			if err := subscription.ping(ctx); err != nil {
 				return isSubscribed, err
 			}
 			expectsReply = true
 		default:
 			return isSubscribed, err
 		}
-		switch message := message.(type) {
-		case *redis.Message:
-			s.deliver(decodeMessage(message.Payload, time.Now()))
-		case *redis.Subscription:
+		switch {
+		case event.message != "":
+			s.deliver(decodeMessage(event.message, time.Now()))
+		case event.isConfirmation:
 			if !isSubscribed {
 				go s.followPrimary(ctx)
 			}

@@ -64,23 +64,6 @@ func (r route) decodeRenewal(reply result, length time.Duration) (time.Duration,
 	return length, nil
 }
 
-// restart starts the lease of a grant anew, before any lock has it. It fails with ErrLost if none is running then.
-func (r route) restart(ctx context.Context, g *grant, limit time.Duration) error {
-	token := &countedToken{value: g.token}
-	last, isRepeat := r.retry(ctx, renewing, limit, func() command { return g.renew(token, g.ttl) })
-	validity, err := r.decodeRenewal(last, g.ttl)
-	if err != nil {
-		return err
-	}
-	if !r.isQuorum() && (isRepeat || token.wasResent()) {
-		g.cap = g.capped(g.ttl)
-	}
-	if g.extend(g.ttl, last.sent, validity); !g.isRunning() {
-		return ErrLost
-	}
-	return nil
-}
-
 // outage returns why the server of a key is out of reach, if that is known.
 func (r route) outage(key string) error {
 	if r.isQuorum() {

@@ -6,6 +6,17 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// This file has all that the package relies on beyond the public API of go-redis. Tested: 9.0.5, 9.7.3, 9.17.2 and 9.24.1.
+//
+//	name                             if it changes
+//	hooksMixin, its state and slice  the client counts as having hooks, which is slower and safe
+//	the address "FailoverClient"     waiters poll after a failover, until their connection is closed
+//
+// A countedToken also relies on one call of MarshalBinary for each write of a command.
+
+// followsSentinel reports whether a client came from redis.NewFailoverClient.
+func followsSentinel(options *redis.Options) bool { return options.Addr == "FailoverClient" }
+
 // mayHaveHooks reports false only for a client that is known to send commands as they are. go-redis does not export
 // its hooks, so this reads its fields, and a version with other fields counts as having hooks.
 func mayHaveHooks(client redis.UniversalClient) bool {

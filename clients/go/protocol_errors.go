@@ -1,0 +1,90 @@
+package redislock
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Why a lock was not granted, or is not held any more, for [errors.Is].
+var (
+	// ErrBusy: the time to wait is over.
+	ErrBusy = errors.New("redislock: lock is busy")
+	// ErrLost: the lease ended before the release.
+	ErrLost = errors.New("redislock: lock was lost")
+	// ErrDeadlock: the holder waits for a lock of this owner.
+	ErrDeadlock = errors.New("redislock: deadlock")
+	// ErrQueueFull: the server lets nobody else wait.
+	ErrQueueFull = errors.New("redislock: queue is full")
+	// ErrClosed: [Locks.Close] was called. A closed Redis client gives [redis.ErrClosed].
+	ErrClosed = errors.New("redislock: closed")
+)
+
+var errNoReply = fmt.Errorf("redislock: no reply from the server, or no free connection: %w", os.ErrDeadlineExceeded)
+
+var errUnexpectedReply = errors.New("redislock: unexpected reply")
+
+// isNil recognises a nil reply. Sentinel's nil for an unknown primary, which go-redis wraps, is none.
+func isNil(err error) bool {
+	return errors.Is(err, redis.Nil) && !strings.Contains(err.Error(), "sentinels")
+}
+
+func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
+
+// errorCode returns the first word of an error reply, and "" for any other error.
+func errorCode(err error) string {
+	var reply redis.Error
+	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
+		return ""
+	}
+	code, _, _ := strings.Cut(reply.Error(), " ")
+	return code
+}
+
+// needsLookup reports whether another server may be the primary by now.
+func needsLookup(err error) bool {
+	switch errorCode(err) {
+	case "READONLY", "NOREPLICAS", "MASTERDOWN":
+		return true
+	case "":
+		return err != nil && !isNil(err) && !isClientClosed(err) && !errors.Is(err, errUnexpectedReply)
+	}
+	return false
+}
+
+// isTransient reports whether a retry may succeed.
+func isTransient(err error) bool {
+	switch errorCode(err) {
+	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
+		return true
+	case "NOQUORUM":
+		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
+	}
+	return needsLookup(err)
+}
+
+// explain tells apart what a caller can act on.
+func explain(err error) error {
+	switch code := errorCode(err); {
+	case code == "DEADLOCK":
+		return fmt.Errorf("%w: %w", ErrDeadlock, err)
+	case code == "QUEUEFULL":
+		return fmt.Errorf("%w: %w", ErrQueueFull, err)
+	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
+		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
+	case code == "ERR" && strings.Contains(err.Error(), "unknown command"):
+		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
+	}
+	return err
+}
+
+// withCause adds to the error of a context why the server was out of reach.
+func withCause(err, cause error) error {
+	if cause == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}

@@ -1,0 +1,25 @@
+package redislock
+
+// A session has what all locks of one Redis client or quorum share.
+type session struct {
+	route
+	subscriber *subscriber // Nil over a quorum.
+	scheduler  scheduler
+	users      int // Guarded by sessionsMu.
+}
+
+func newSession(adapter adapter) *session {
+	subscriber := newSubscriber(adapter)
+	return &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
+}
+
+// closeIdle closes the package's own connections that nobody needs now.
+func (s *session) closeIdle() {
+	if !s.isQuorum() {
+		s.subscriber.stopIfIdle()
+		return
+	}
+	for _, c := range s.quorum.coordinators {
+		c.closeIdle()
+	}
+}
