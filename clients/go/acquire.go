@@ -8,9 +8,13 @@ import (
 // settings are the options of one lock.
 type settings struct {
 	holder
-	wait, keep time.Duration
-	mode       []any // The arguments that share the lock.
+	wait, keep      time.Duration
+	failoverTimeout time.Duration // Zero if it is not set.
+	mode            []any         // The arguments that share the lock.
 }
+
+// grace returns for how long a failing request is repeated after the wait.
+func (s settings) grace() time.Duration { return max(s.failoverTimeout, grace) }
 
 // An acquirer carries out one call of Acquire.
 type acquirer interface {
@@ -22,8 +26,9 @@ type acquirer interface {
 }
 
 func (s *session) newAcquirer(settings settings) acquirer {
+	settings.ttl = s.ttlLimit.firstTTL(settings.holder)
 	if s.isQuorum() {
-		return &quorumAcquisition{settings: settings, route: s.route}
+		return &quorumAcquisition{settings: settings, session: s}
 	}
 	return newAcquisition(s, settings)
 }

@@ -14,16 +14,19 @@ const (
 	probeInterval = time.Second
 	// After so many probes in a row that find no reason to wait, a blocked connection counts as dead.
 	suspiciousProbes = 3
+	// Older ones are left to their release in the background.
+	rememberedAttempts = 8
 )
 
 // A quorumAcquisition is one call of Acquire over a quorum.
 type quorumAcquisition struct {
 	settings
-	route
-	deadline time.Time
-	granted  *term
-	cause    error // The last real error since a coordinator last said that the lock is taken.
-	cleanUps sync.WaitGroup
+	*session
+	deadline  time.Time
+	granted   *term
+	cause     error    // The last real error since a coordinator last said that the lock is taken.
+	abandoned []holder // The last attempts whose replies were lost.
+	cleanUps  sync.WaitGroup
 }
 
 func (a *quorumAcquisition) run(ctx context.Context) (*term, error) {
@@ -50,25 +53,36 @@ func (a *quorumAcquisition) run(ctx context.Context) (*term, error) {
 
 func (a *quorumAcquisition) rest() time.Duration { return roundUp(time.Until(a.deadline)) }
 
-func (a *quorumAcquisition) repeat(ctx context.Context, l *localQueue) (*term, error) {
-	ctx, cancel := context.WithDeadline(ctx, a.deadline.Add(grace))
+func (a *quorumAcquisition) repeat(ctx context.Context, queue *localQueue) (*term, error) {
+	ctx, cancel := withRunningTimeout(ctx, a.rest(), a.grace())
 	defer cancel()
-	for pauses := a.backoff(); ctx.Err() == nil; {
-		switch t, err := a.ask(ctx, l.isContended.Load() && a.rest() > 0); {
+	for pauses, failures := a.backoff(), 0; ctx.Err() == nil; {
+		began := time.Now()
+		t, err := a.ask(ctx, queue.isContended.Load() && a.rest() > 0, pauses.untried())
+		if t == nil && err == nil && len(a.abandoned) > 0 { // An earlier attempt of this call may be the holder.
+			if err = a.releaseAbandoned(ctx); err == nil {
+				continue
+			}
+		}
+		switch {
 		case t != nil:
 			a.granted = t
 			return t, nil
 		case err == nil && a.rest() == 0:
 			return nil, ErrBusy
 		case err == nil:
-			a.cause = nil
-			l.isContended.Store(true)
+			a.cause, pauses, failures = nil, a.backoff(), 0
+			queue.isContended.Store(true)
+		case a.ttlLimit.follow(err, &a.holder):
 		case !isTransient(err):
 			return nil, err
 		case ctx.Err() == nil:
-			l.isContended.Store(false)
+			queue.isContended.Store(false)
 			if err != errNoReply {
 				a.cause = err
+			}
+			if failures++; failures > len(a.quorum.coordinators) && a.rest() > 0 {
+				a.quorum.outage.report(ctx, began, cmp.Or(a.cause, err))
 			}
 			sleep(ctx, pauses.next(), nil)
 		}
@@ -76,28 +90,47 @@ func (a *quorumAcquisition) repeat(ctx context.Context, l *localQueue) (*term, e
 	return nil, cmp.Or(a.cause, errNoReply)
 }
 
+func (a *quorumAcquisition) releaseAbandoned(ctx context.Context) error {
+	for ; len(a.abandoned) > 0; a.abandoned = a.abandoned[1:] {
+		if _, err := decodeHeld(a.attempt(ctx, releasing, a.ttl, a.abandoned[0].release(0))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// share returns the time for an attempt without BLOCK. A silent coordinator must leave some for the others, and the last
+// one has the rest.
+func (a *quorumAcquisition) share(ctx context.Context, untried int) time.Duration {
+	if untried == 1 {
+		return attemptTimeout
+	}
+	left := time.Until(a.deadline) + a.grace()
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	return left / time.Duration(untried)
+}
+
 // ask sends one LOCK.QACQUIRE, and returns two nils if the lock is taken. The request cannot be sent again, but its
 // owner is unique, so whatever it was granted can be released.
-func (a *quorumAcquisition) ask(ctx context.Context, blocks bool) (*term, error) {
+func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (*term, error) {
 	h := a.holder
 	h.owner += ":" + randomID()
 	c := append(command{"LOCK.ACQUIRE", h.key, h.owner, h.ttl.Milliseconds()}, a.mode...)
 	var r result
-	switch {
-	case blocks:
+	if blocks {
 		r = a.block(ctx, h.owner, c)
-	case len(a.quorum.coordinators) == 1:
-		r = a.quorum.send(ctx, acquiring, attemptTimeout, c)
-	default: // A silent coordinator must leave time for the next.
-		r = a.quorum.send(ctx, acquiring, (time.Until(a.deadline)+grace)/2, c)
+	} else {
+		r = a.quorum.send(ctx, acquiring, a.share(ctx, untried), h.ttl, c)
 	}
 	if isNil(r.err) {
 		return nil, nil
 	}
 	t, err := a.accept(ctx, h, r, blocks)
 	if err != nil && (r.err == nil || r.isUnanswered()) {
-		// Otherwise the next attempt might find the lock taken by this one.
-		sleep(ctx, minQuorumTimeout, a.abandon(ctx, h))
+		a.abandon(ctx, h)
+		a.abandoned = append(a.abandoned[max(len(a.abandoned)-rememberedAttempts+1, 0):], h)
 	}
 	return t, err
 }
@@ -156,20 +189,17 @@ func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner st
 	return errNoReply
 }
 
-// abandon releases in the background what an owner may have been granted. The channel closes when that is done.
-func (a *quorumAcquisition) abandon(ctx context.Context, h holder) <-chan struct{} {
+// abandon releases in the background what an owner may have been granted.
+func (a *quorumAcquisition) abandon(ctx context.Context, h holder) {
 	release := func() {
 		a.retry(context.WithoutCancel(ctx), releasing, h.ttl, func() command { return h.release(0) })
 	}
-	done := make(chan struct{})
 	a.cleanUps.Add(1)
 	go func() {
 		defer a.cleanUps.Done()
-		defer close(done)
 		release()
 		time.AfterFunc(attemptTimeout, release) // The first release may have overtaken the request.
 	}()
-	return done
 }
 
 func (a *quorumAcquisition) withdraw(ctx context.Context) {

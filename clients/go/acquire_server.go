@@ -21,6 +21,7 @@ type acquisition struct {
 	joinsQueue bool  // Requests ask for a place.
 	isWaiter   bool  // The subscriber counts this acquisition.
 	isPending  bool  // The server may have a place or a grant for the id.
+	hasFailed  bool  // The last attempt got an error.
 	late       *term // A grant that arrived with its renewal due.
 	cause      error // The last real error since the server last said that the lock is taken.
 }
@@ -37,11 +38,10 @@ func newAcquisition(s *session, settings settings) *acquisition {
 
 func (a *acquisition) run(ctx context.Context) (*term, error) {
 	defer a.stopListening()
-	deadline := time.Now().Add(a.wait)
 	waiting := ctx
 	if a.wait < forever {
 		var cancel context.CancelFunc
-		waiting, cancel = context.WithDeadline(ctx, deadline)
+		waiting, cancel = context.WithTimeout(ctx, a.wait)
 		defer cancel()
 	}
 	for waiting.Err() == nil {
@@ -53,7 +53,7 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 		}
 	}
 
-	leaving, cancel := context.WithDeadline(ctx, deadline.Add(grace))
+	leaving, cancel := withRunningTimeout(ctx, 0, a.grace())
 	defer cancel()
 	diagnosis := time.AfterFunc(grace/2, func() { a.transport.diagnose(a.key) })
 	defer diagnosis.Stop()
@@ -81,15 +81,22 @@ func (a *acquisition) takeNotice() *term {
 
 // attempt sends one request. Without an outcome, it returns two nils when the next request is due.
 func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
+	began := time.Now()
 	result := a.send(ctx, isLast)
 	reply, err := decodeAcquire(result)
+	failedBefore := a.hasFailed
+	a.hasFailed = err != nil
 	switch {
+	case a.ttlLimit.follow(err, &a.holder):
 	case isTransient(err):
 		a.isPending = a.isPending || !result.sent.IsZero()
 		if err != errNoReply {
 			a.cause = err
 		}
-		sleep(ctx, a.pauses.next(), a.listener.wakeUp)
+		a.transport.diagnose(a.key)
+		if sleep(ctx, a.pauses.next(), a.listener.wakeUp) && !isLast && (failedBefore || err == errNoReply) {
+			a.transport.outageOf(a.key).report(ctx, began, cmp.Or(a.transport.cause(a.key), err)) // One broken connection is no outage.
+		}
 	case err != nil:
 		return nil, err
 	case reply.kind == granted:

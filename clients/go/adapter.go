@@ -97,10 +97,11 @@ func (a *clientAdapter) publishers() []publisher { return []publisher{publisherO
 // subscriptions behind.
 func (a *clientAdapter) hasLeft(ctx context.Context, channel string) bool {
 	client, ok := a.client.(singleClient)
-	if !ok || !followsSentinel(client.Options()) {
-		return false
-	}
-	subscribers, err := a.client.PubSubNumSub(ctx, channel).Result()
+	return ok && followsSentinel(client.Options()) && lacksSubscriber(ctx, a.client, channel)
+}
+
+func lacksSubscriber(ctx context.Context, client redis.UniversalClient, channel string) bool {
+	subscribers, err := client.PubSubNumSub(ctx, channel).Result()
 	return err == nil && subscribers[channel] == 0
 }
 

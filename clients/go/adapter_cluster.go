@@ -51,3 +51,26 @@ func (a *clusterAdapter) execute(ctx context.Context, commands []command) []resu
 }
 
 func (a *clusterAdapter) lookUpPrimary() { a.cluster.ReloadState(context.Background()) }
+
+// A client with ClusterSlots, as go-redis makes under Sentinel to read from replicas, may have no real cluster behind
+// it. Then no replica gets the module's messages, and go-redis would subscribe on one.
+func (a *clusterAdapter) publishers() []publisher {
+	if a.cluster.Options().ClusterSlots == nil {
+		return a.clientAdapter.publishers()
+	}
+	return []publisher{func(ctx context.Context, channel string) (subscription, error) {
+		primary, err := a.cluster.MasterForKey(ctx, channel)
+		if err != nil {
+			return nil, err
+		}
+		return publisherOf(primary)(ctx, channel)
+	}}
+}
+
+func (a *clusterAdapter) hasLeft(ctx context.Context, channel string) bool {
+	if a.cluster.Options().ClusterSlots == nil {
+		return false
+	}
+	primary, err := a.cluster.MasterForKey(ctx, channel)
+	return err == nil && lacksSubscriber(ctx, primary, channel)
+}

@@ -56,7 +56,8 @@ func NewQuorum(coordinators ...*redis.Options) *Locks {
 // The end of ctx cancels the wait and, later, the context of the lock. So limit the time to wait with
 // [Wait] and not with a deadline of ctx, unless that is for the work as well.
 //
-// Whatever the server does, Acquire returns within a second after the wait, and within 250 ms after the end of ctx.
+// Whatever the server does, Acquire returns within the [FailoverTimeout] after the wait, and within 250 ms after the
+// end of ctx.
 func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lock, error) {
 	settings, err := newSettings(key, options)
 	if err != nil {
@@ -77,7 +78,9 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	isCancelled := wanted.Err() != nil
 	if err == nil && !isCancelled {
 		l.end(c)
-		return newLock(ctx, l, *t), nil
+		lock := newLock(ctx, l, *t)
+		lock.failoverTimeout = settings.failoverTimeout
+		return lock, nil
 	}
 	go func() {
 		defer l.end(c)

@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -16,6 +17,8 @@ type Lock struct {
 	endWork context.CancelCauseFunc
 	leave   func() (released <-chan struct{}, err error) // Ends this hold once.
 	hasLeft atomic.Bool                                  // This hold has ended, and others went on.
+
+	failoverTimeout time.Duration // Zero if it is not set.
 }
 
 func newLock(ctx context.Context, locks *Locks, t term) *Lock {
@@ -48,7 +51,9 @@ func (l *Lock) Reenter() (*Lock, error) {
 	if l.hasLeft.Load() || !l.lease.enter() {
 		return nil, ErrLost
 	}
-	return newHold(l.locks, l.lease), nil
+	inner := newHold(l.locks, l.lease)
+	inner.failoverTimeout = l.failoverTimeout
+	return inner, nil
 }
 
 // Extend makes the lease end ttl from now, which may be sooner than before, but not within [HoldAtLeast]. A renewed
@@ -67,7 +72,8 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 // and [ErrLost] if not. A second call counts as the same release.
 //
 // Call it in any case, and with any context: the lock is released even if ctx is done already. If the server
-// cannot be reached, Release tries again until the lease or ctx ends, and in the background after that.
+// cannot be reached, Release tries again until the lease, ctx or a [FailoverTimeout] ends, and in the background
+// after that.
 func (l *Lock) Release(ctx context.Context) error {
 	defer l.endWork(errReleased) // A later loss is of no concern to the work.
 	wasHeld, wasCancelled := l.Held(), ctx.Err() != nil
@@ -79,18 +85,16 @@ func (l *Lock) Release(ctx context.Context) error {
 	case !wasHeld:
 		sleep(context.Background(), cancellationGrace, released)
 	case wasCancelled:
-		sleep(context.Background(), grace, l.lease.ended)
+		sleep(context.Background(), max(l.failoverTimeout, grace), l.lease.ended)
 	default:
-		select {
-		case <-l.lease.ended:
-		case <-ctx.Done():
+		if !sleep(ctx, cmp.Or(l.failoverTimeout, maxTime), l.lease.ended) {
 			sleep(context.Background(), cancellationGrace, l.lease.ended)
 		}
 	}
 	outcome := l.lease.state()
 	switch outcome {
 	case nil:
-		return withCause(ctx.Err(), l.locks.session.outage(l.lease.term.key))
+		return withCause(cmp.Or(ctx.Err(), errNoReply), l.locks.session.outage(l.lease.term.key))
 	case errReleased:
 		return nil
 	case ErrLost:

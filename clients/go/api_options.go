@@ -10,7 +10,8 @@ var hostname, _ = os.Hostname()
 
 func newSettings(key string, options []Option) (settings, error) {
 	owner := fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID())
-	s := settings{holder: holder{key: key, owner: owner, ttl: 30 * time.Second}, wait: forever, keep: 10 * time.Second}
+	s := settings{holder: holder{key: key, owner: owner, ttl: 30 * time.Second, followsLimit: true}}
+	s.wait, s.keep = forever, 10*time.Second
 	for _, option := range options {
 		option(&s)
 	}
@@ -31,15 +32,15 @@ func newSettings(key string, options []Option) (settings, error) {
 // An Option changes how Acquire asks for a lock.
 type Option func(*settings)
 
-// TTL sets the lease, 30 seconds by default. It is renewed until the release, so others wait for this
-// long only after a crash.
+// TTL sets the lease. It is renewed until the release, so others wait for this long only after a crash. The default is
+// 30 seconds or, unless it is [Fixed], the longest lease that the server allows if that is less.
 func TTL(ttl time.Duration) Option {
-	return func(s *settings) { s.ttl = ttl }
+	return func(s *settings) { s.ttl, s.followsLimit = ttl, false }
 }
 
 // Fixed turns renewal off: the lock is lost after its TTL, unless [Lock.Extend] is called.
 func Fixed() Option {
-	return func(s *settings) { s.isFixed = true }
+	return func(s *settings) { s.isFixed, s.followsLimit = true, false }
 }
 
 // HoldAtLeast keeps the lock taken for this long after the grant, even if it is released sooner or the process crashes.
@@ -51,6 +52,13 @@ func HoldAtLeast(hold time.Duration) Option {
 // Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.
 func Wait(wait time.Duration) Option {
 	return func(s *settings) { s.wait = wait }
+}
+
+// FailoverTimeout sets for how long after the wait the last request is repeated while it fails, as during a failover or
+// a stall of the server. The default and minimum is one second. If it is set, [Lock.Release] also waits for that long at
+// most, and then goes on in the background.
+func FailoverTimeout(timeout time.Duration) Option {
+	return func(s *settings) { s.failoverTimeout = min(max(timeout, grace), maxTime/2) }
 }
 
 // Keep sets for how long the server keeps the place in the queue of a process that is silent, 10

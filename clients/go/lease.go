@@ -28,6 +28,7 @@ type lease struct {
 	ended        chan struct{}
 	job          job
 	holdUntil    time.Time // The end of the minimum hold.
+	extending    semaphore // Taken for all attempts of an extension, which replace a renewal that is due.
 	turn         semaphore // Taken for each renewal: it replaces the lease, so two must not cross.
 
 	mu         sync.Mutex
@@ -45,6 +46,7 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 		ctx:       context.WithoutCancel(ctx),
 		ended:     make(chan struct{}),
 		holdUntil: time.Now().Add(t.minHold),
+		extending: make(semaphore, 1),
 		turn:      make(semaphore, 1),
 		term:      t,
 		holds:     1,

@@ -11,6 +11,8 @@ type renewal struct {
 	extension time.Duration
 }
 
+func (r renewal) isDue() bool { return r == renewal{} }
+
 // awaitsRenewal needs l.mu.
 func (l *lease) awaitsRenewal() bool { return l.holds > 0 && !l.isRenewing && !l.term.due.IsZero() }
 
@@ -62,10 +64,22 @@ func (l *lease) renewFor(caller context.Context, r renewal) error {
 // renew retries until there is an outcome or ctx ends. A renewal that is due has nobody to report a refusal to, and
 // retries after that too.
 func (l *lease) renew(ctx context.Context, r renewal) error {
+	if r.extension > 0 {
+		if !l.extending.take(ctx) {
+			return errNoReply
+		}
+		defer l.extending.give()
+	}
 	pauses := l.session.backoff()
 	for {
+		if r.isDue() && l.extending.take(ctx) {
+			l.extending.give()
+		}
 		err := l.attempt(ctx, r)
-		if err == nil || err == ErrLost || !isTransient(err) && r != (renewal{}) {
+		if r.extension == 0 && l.followLimit(err) {
+			continue
+		}
+		if err == nil || err == ErrLost || !isTransient(err) && !r.isDue() {
 			return err
 		}
 		l.mu.Lock()
@@ -78,6 +92,17 @@ func (l *lease) renew(ctx context.Context, r renewal) error {
 			return err
 		}
 	}
+}
+
+// followLimit reports whether the next renewal asks for less, because the server refused this one.
+func (l *lease) followLimit(err error) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.term.holder
+	h.minHold = l.holdLeft()
+	isShorter := l.session.ttlLimit.follow(err, &h)
+	l.term.ttl = h.ttl
+	return isShorter
 }
 
 func (l *lease) attempt(ctx context.Context, r renewal) error {
@@ -107,6 +132,7 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		l.lose(errNotHeld)
 		return ErrLost
 	case r.extension > 0:
+		l.term.followsLimit = false
 		l.term.extend(length, reply.sent, validity)
 	default:
 		l.term.confirm(reply.sent, validity)
@@ -127,6 +153,8 @@ func (l *lease) prepare(r renewal) (t term, length time.Duration, err error) {
 	case r.extension > 0:
 		length = max(r.extension, l.holdLeft())
 	case l.term.due.IsZero(), r.isClaim && !l.term.isUnclaimed:
+		return t, 0, nil
+	case r.isDue() && l.term.due.Sub(now) > l.term.ttl/30: // The request that had the turn has made it needless.
 		return t, 0, nil
 	default:
 		length = l.term.renewal(now)

@@ -19,6 +19,11 @@ const (
 	maxBackoff          = time.Second
 	maxInFlight         = 256
 	maxConnections      = 4
+	quorumConnections   = 64 // To each coordinator, apart from those that wait for a lock.
+	reservedConnections = 16 // So many of them are kept for renewals and releases.
+	connectionIdleTime  = 10 * time.Second
+	ttlLimitMemory      = time.Minute
+	minGuessedTTL       = time.Second
 	lookupInterval      = time.Second
 	subscriberIdleTime  = 10 * time.Second
 	refusedSubscription = 30 * time.Second
@@ -59,6 +64,7 @@ type holder struct {
 	key, owner   string
 	ttl, minHold time.Duration
 	isFixed      bool
+	followsLimit bool // The caller has set no ttl, and the lease is renewed: a shorter one serves as well.
 }
 
 func (h holder) acquire(id string, mode, queue []any) command {

@@ -1,10 +1,13 @@
 package redislock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -61,9 +64,29 @@ func isTransient(err error) bool {
 	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
 		return true
 	case "NOQUORUM":
-		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
+		return !ttlRefusal.MatchString(err.Error())
 	}
 	return needsLookup(err)
+}
+
+// The refusals of lock.max-ttl and lock.quorum-max-ttl have no code of their own.
+var ttlRefusal = regexp.MustCompile(`max-ttl allows(?:: (\d+) ms)?`)
+
+// allowedTTL returns the longest lease to ask for if the server refused the ttl as too long, and otherwise 0. Older
+// modules do not name their limit, so it is approached by halves.
+func allowedTTL(err error, h holder) time.Duration {
+	if code := errorCode(err); code != "ERR" && code != "NOQUORUM" {
+		return 0
+	}
+	var lowest time.Duration
+	for _, refusal := range ttlRefusal.FindAllStringSubmatch(err.Error(), -1) { // A coordinator quotes several nodes.
+		limit := milliseconds(parseNumber(refusal[1]))
+		if limit <= 0 {
+			limit = max((h.ttl / 2).Truncate(time.Millisecond), minGuessedTTL, h.minHold)
+		}
+		lowest = min(limit, cmp.Or(lowest, limit))
+	}
+	return lowest
 }
 
 // explain tells apart what a caller can act on.

@@ -33,9 +33,10 @@ type request struct {
 // A server has the requests for one node, so that a silent node holds back no other.
 type server struct {
 	queues   [priorities]list.List
-	borrowed int   // Connections in use, those whose attempt has timed out included.
-	mixed    int   // Connections that carry more than renewals.
-	failed   bool  // The last attempt did not reach a primary.
+	borrowed int  // Connections in use, those whose attempt has timed out included.
+	mixed    int  // Connections that carry more than renewals.
+	failed   bool // The last attempt did not reach a primary.
+	outage   outage
 	cause    error // The client's last error, if no reply has come since.
 }
 
@@ -95,6 +96,12 @@ func (t *transport) cause(key string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.serverOf(key).cause
+}
+
+func (t *transport) outageOf(key string) *outage {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return &t.serverOf(key).outage
 }
 
 // diagnose looks for a cause in the background. go-redis may redial for longer than a caller waits, and says nothing
@@ -176,6 +183,8 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(batch[0].ctx), attemptTimeout)
 	defer cancel()
+	attempt, stopAttempt := withRunningTimeout(context.Background(), 0, attemptTimeout)
+	defer stopAttempt()
 	sent := time.Now()
 	finish := func(results []result) {
 		for i, r := range batch {
@@ -184,7 +193,7 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 		}
 	}
 	returned := make(chan struct{})
-	stopTimeout := context.AfterFunc(ctx, func() {
+	stopTimeout := context.AfterFunc(attempt, func() {
 		finish(failures(len(batch), errNoReply))
 		t.watchSilent(s, returned)
 	})
@@ -246,6 +255,9 @@ func (t *transport) observe(s *server, err error) {
 		return
 	}
 	s.cause = nil
+	if !isTransient(err) {
+		s.outage.end()
+	}
 	if s.failed && t.recoveries.allow() {
 		s.failed = false
 		go t.recovered()

@@ -3,14 +3,16 @@ package redislock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// linksPerPriority bounds the requests in flight. A coordinator works on one request of a connection at a time, so
-// pipelines would gain little.
-const linksPerPriority = 2
+// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys would use up the
+// connections.
+const probesAtOnce = 2
 
 var errStateUnknown = errors.New("redislock: NOQUORUM too few nodes answered")
 
@@ -18,47 +20,77 @@ var errStateUnknown = errors.New("redislock: NOQUORUM too few nodes answered")
 type quorum struct {
 	coordinators []*coordinator
 	current      atomic.Pointer[coordinator]
-	room         [priorities]semaphore
+	outage       outage
 
-	mu     sync.Mutex
-	queues map[string]*localQueue
+	mu          sync.Mutex
+	queues      map[string]*localQueue
+	behindUntil time.Time // A ttl after the last late renewal. Until then, another one is no news.
 }
 
 func newQuorum(dialers []dialer) *quorum {
 	q := &quorum{queues: map[string]*localQueue{}}
 	for _, dial := range dialers {
-		q.coordinators = append(q.coordinators, &coordinator{dial: dial})
+		q.coordinators = append(q.coordinators, &coordinator{dial: dial, probes: make(semaphore, probesAtOnce)})
 	}
 	for i, c := range q.coordinators {
 		c.next = q.coordinators[(i+1)%len(dialers)]
 	}
 	q.current.Store(q.coordinators[0])
-	for p := range q.room {
-		q.room[p] = make(semaphore, linksPerPriority)
-	}
 	return q
 }
 
-// send waits for room, and makes one attempt on the current coordinator.
-func (q *quorum) send(ctx context.Context, p priority, limit time.Duration, c command) result {
-	if !q.room[p].take(ctx) {
-		return result{err: errNoReply}
+// send waits for room, and makes one attempt on the current coordinator. For a renewal, ttl is that of its lock.
+func (q *quorum) send(ctx context.Context, p priority, limit, ttl time.Duration, c command) result {
+	limit = min(max(limit, minQuorumTimeout), attemptTimeout)
+	for began := time.Now(); ; {
+		to := q.current.Load()
+		leave := to.enter(ctx, p, limit)
+		if leave == nil {
+			q.observe(ctx, to, result{err: errNoReply})
+			return result{err: errNoReply}
+		}
+		if q.current.Load() != to {
+			leave()
+			continue
+		}
+		defer leave()
+		if p == renewing {
+			q.noteRenewal(time.Since(began), ttl)
+		}
+		return q.sendTo(ctx, to, limit, c)
 	}
-	defer q.room[p].give()
-	return q.sendTo(ctx, q.current.Load(), limit, c)
+}
+
+// noteRenewal warns when a renewal has waited for a connection for half of the time between two.
+func (q *quorum) noteRenewal(waited, ttl time.Duration) {
+	if waited <= ttl/6 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if time.Now().After(q.behindUntil) {
+		go slog.Warn(fmt.Sprintf("redislock: renewals are falling behind, locks may be lost: one waited %v for a "+
+			"connection to the coordinator. Hold fewer locks, or raise their TTL", waited.Round(time.Millisecond)))
+	}
+	q.behindUntil = time.Now().Add(ttl)
 }
 
 // probe inspects a lock through one coordinator. A failure also fails the probes that wait behind it, which would
 // otherwise time out one after the other.
 func (q *quorum) probe(ctx context.Context, to *coordinator, key string) (Info, error) {
 	failures := to.failedProbes.Load()
-	if !q.room[inspecting].take(ctx) {
+	if !to.probes.take(ctx) {
 		return Info{}, errNoReply
 	}
-	defer q.room[inspecting].give()
+	defer to.probes.give()
 	if to.failedProbes.Load() != failures {
 		return Info{}, errNoReply
 	}
+	leave := to.enter(ctx, inspecting, attemptTimeout)
+	if leave == nil {
+		return Info{}, errNoReply
+	}
+	defer leave()
 	r := q.sendTo(ctx, to, attemptTimeout, command{"LOCK.INFO", key})
 	if isTransient(r.err) && ctx.Err() == nil {
 		to.failedProbes.Add(1)
@@ -67,7 +99,7 @@ func (q *quorum) probe(ctx context.Context, to *coordinator, key string) (Info, 
 }
 
 func (q *quorum) sendTo(ctx context.Context, to *coordinator, limit time.Duration, c command) result {
-	attempt, cancel := context.WithTimeout(ctx, min(max(limit, minQuorumTimeout), attemptTimeout))
+	attempt, cancel := withRunningTimeout(ctx, 0, limit)
 	defer cancel()
 	r := to.call(attempt, c)
 	if c[0] == "LOCK.INFO" && decodeFields(r.value)["state"] == "unknown" {
@@ -79,6 +111,9 @@ func (q *quorum) sendTo(ctx context.Context, to *coordinator, limit time.Duratio
 
 // observe moves on from a coordinator that has failed, unless another request has done so or the caller has left.
 func (q *quorum) observe(ctx context.Context, c *coordinator, r result) {
+	if r.err == nil || isNil(r.err) {
+		q.outage.end()
+	}
 	if ctx.Err() != nil || !isTransient(r.err) {
 		return
 	}

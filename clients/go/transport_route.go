@@ -27,7 +27,7 @@ func (r route) backoff() backoff {
 // attempt sends a command once. A coordinator gets a part of the available time, to leave some for the next one.
 func (r route) attempt(ctx context.Context, p priority, available time.Duration, c command) result {
 	if r.isQuorum() {
-		return r.quorum.send(ctx, p, available/4, c)
+		return r.quorum.send(ctx, p, available/4, available, c)
 	}
 	return r.transport.send(ctx, p, c)
 }
@@ -35,7 +35,7 @@ func (r route) attempt(ctx context.Context, p priority, available time.Duration,
 // retry repeats a request after transient errors, until ctx or the limit ends. It also reports whether an earlier
 // attempt may have taken effect, or still may.
 func (r route) retry(ctx context.Context, p priority, limit time.Duration, build func() command) (last result, isRepeat bool) {
-	limited, cancel := context.WithTimeout(ctx, limit)
+	limited, cancel := withRunningTimeout(ctx, 0, limit)
 	defer cancel()
 	var cause error
 	for pauses := r.backoff(); limited.Err() == nil; sleep(limited, pauses.next(), nil) {

@@ -5,6 +5,7 @@ type session struct {
 	route
 	subscriber *subscriber // Nil over a quorum.
 	scheduler  scheduler
+	ttlLimit   ttlLimit
 	users      int // Guarded by sessionsMu.
 }
 

@@ -13,6 +13,9 @@ type backoff struct {
 	tried        int
 }
 
+// untried returns how many servers are left before the next pause.
+func (b *backoff) untried() int { return b.alternatives - b.tried + 1 }
+
 func (b *backoff) next() time.Duration {
 	if b.tried < b.alternatives {
 		b.tried++
@@ -44,4 +47,32 @@ func sleep(ctx context.Context, duration time.Duration, wakeUp <-chan struct{}) 
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
+}
+
+// withRunningTimeout ends a context after delay and then limit. Time in which the process was stopped or throttled
+// counts towards limit only up to a slice, so that a reply that has arrived meanwhile is still read.
+func withRunningTimeout(ctx context.Context, delay, limit time.Duration) (context.Context, context.CancelFunc) {
+	const slice, timerLag = 100 * time.Millisecond, 25 * time.Millisecond
+	ctx, cancel := context.WithCancel(ctx)
+	step := min(limit, slice)
+	due := time.Now().Add(delay + step)
+	timer := time.AfterFunc(delay+step, func() {
+		for {
+			if lag := time.Since(due); lag > timerLag { // A late last slice is repeated, each time shorter.
+				limit -= max(min(step, limit/2), timerLag)
+			} else {
+				limit -= step + lag
+			}
+			step = min(limit, slice)
+			due = time.Now().Add(step)
+			if limit <= 0 || !sleep(ctx, step, nil) {
+				cancel()
+				return
+			}
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
 }

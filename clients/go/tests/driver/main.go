@@ -24,9 +24,10 @@ type request struct {
 	ID int
 	Op string
 
-	Kind, Host, Password string
-	Port                 int
-	TLSCA                string `json:"tls_ca"`
+	Client, Kind, Host, Password string
+	ReplicaReads                 bool `json:"replica_reads"`
+	Port                         int
+	TLSCA                        string `json:"tls_ca"`
 
 	Key     string
 	TTL     int
@@ -44,6 +45,7 @@ type request struct {
 	Try, Fail       bool
 	Renew           *bool
 	HoldAtLeast     int `json:"hold_at_least"`
+	FailoverTimeout int `json:"failover_timeout"`
 	Handle          any // A flag of acquire, and the string of resume.
 	Command         string
 	Args            []any
@@ -109,7 +111,7 @@ func (r request) perform(ctx context.Context) answer {
 	case "release":
 		err := r.lock().Release(ctx)
 		if err != nil && !errors.Is(err, redislock.ErrLost) {
-			log.Print(err)
+			return outcome(err)
 		}
 		return answer{"held": err == nil}
 	case "lost":
@@ -196,6 +198,9 @@ func (r request) options() (options []redislock.Option) {
 	if r.HoldAtLeast != 0 {
 		options = append(options, redislock.HoldAtLeast(milliseconds(r.HoldAtLeast)))
 	}
+	if r.FailoverTimeout != 0 {
+		options = append(options, redislock.FailoverTimeout(milliseconds(r.FailoverTimeout)))
+	}
 	if r.Shared {
 		options = append(options, redislock.Shared())
 	}
@@ -226,8 +231,12 @@ func (r request) keep(lock *redislock.Lock, err error) answer {
 
 func (r request) run(ctx context.Context) answer {
 	result := answer{}
-	return result.unless(locks.Run(ctx, r.Key, func(context.Context, *redislock.Lock) error {
-		time.Sleep(milliseconds(r.Work))
+	return result.unless(locks.Run(ctx, r.Key, func(ctx context.Context, _ *redislock.Lock) error {
+		select {
+		case <-time.After(milliseconds(r.Work)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		if r.Fail {
 			return errors.New("work failed")
 		}
@@ -330,10 +339,10 @@ func outcome(err error) answer {
 		return answer{"ok": true}
 	case errors.Is(err, redislock.ErrClosed), errors.Is(err, redis.ErrClosed):
 		return answer{"error": "closed"}
-	case errors.Is(err, context.Canceled):
-		return answer{"error": "cancelled"}
 	case errors.Is(err, redislock.ErrLost):
 		return answer{"error": "lost"}
+	case errors.Is(err, context.Canceled):
+		return answer{"error": "cancelled"}
 	case errors.Is(err, redislock.ErrBusy):
 		return answer{"error": "busy"}
 	case errors.Is(err, redislock.ErrDeadlock):
@@ -361,14 +370,34 @@ func (r request) connect() {
 	default:
 		client = redis.NewUniversalClient(r.clientOptions(r.Port))
 	}
+	if r.Client == "traced" {
+		client.AddHook(tracer{})
+	}
 	locks = redislock.New(client)
+}
+
+// A tracer passes every command on unchanged, as the hooks of OpenTelemetry and others do.
+type tracer struct{}
+
+func (tracer) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (tracer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		_ = cmd.String() // For the span.
+		return next(ctx, cmd)
+	}
+}
+
+func (tracer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
 }
 
 func (r request) clientOptions(port int) *redis.UniversalOptions {
 	options := &redis.UniversalOptions{
-		Addrs:    []string{fmt.Sprintf("%s:%d", r.Host, port)},
-		Password: r.Password,
-		PoolSize: r.Pool,
+		Addrs:         []string{fmt.Sprintf("%s:%d", r.Host, port)},
+		Password:      r.Password,
+		PoolSize:      r.Pool,
+		RouteRandomly: r.ReplicaReads,
 	}
 	if r.Kind == "sentinel" {
 		options.MasterName = "main"

@@ -1,0 +1,177 @@
+//go:build go1.25
+
+package redislock
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A scriptedServer takes the place of the adapter: it records requests, and answers as it is told.
+type scriptedServer struct {
+	refusesSubscriptions bool
+	stopped              chan struct{} // Closed at the end of the case, which fails all requests.
+
+	mu       sync.Mutex
+	rules    []step
+	requests []*scriptedRequest // Those that no rule has taken.
+	ids      []string
+	events   chan event // Of the subscription.
+}
+
+type scriptedRequest struct {
+	text  string
+	sent  time.Time
+	reply chan result
+}
+
+type errorReply string
+
+func (e errorReply) Error() string { return string(e) }
+func (errorReply) RedisError()     {}
+
+func (r *scriptedRequest) matches(s step) bool {
+	return regexp.MustCompile("^(?:" + s.Request + ")$").MatchString(r.text)
+}
+
+// answer gives the answer of a step or rule, if it has one.
+func (r *scriptedRequest) answer(s step) {
+	var number int64
+	var pair [2]int64
+	switch {
+	case s.Broken:
+		r.reply <- result{err: net.ErrClosed}
+	case s.Error != "":
+		r.reply <- result{err: errorReply(s.Error)}
+	case s.Reply == nil:
+	case string(s.Reply) == "null":
+		r.reply <- result{err: redis.Nil}
+	case json.Unmarshal(s.Reply, &number) == nil:
+		r.reply <- result{value: number}
+	case json.Unmarshal(s.Reply, &pair) == nil:
+		r.reply <- result{value: []any{pair[0], pair[1]}}
+	default:
+		r.reply <- result{value: strings.Trim(string(s.Reply), `"`)}
+	}
+}
+
+var randomDigits = regexp.MustCompile("(redis-lock:)?[0-9a-f]{32}")
+
+func (s *scriptedServer) record(c command) *scriptedRequest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	text := randomDigits.ReplaceAllStringFunc(strings.TrimSpace(fmt.Sprintln(c...)), func(id string) string {
+		if len(id) > 32 {
+			return "channel"
+		}
+		if !slices.Contains(s.ids, id) {
+			s.ids = append(s.ids, id)
+		}
+		return fmt.Sprint("id", slices.Index(s.ids, id)+1)
+	})
+	r := &scriptedRequest{text, time.Now(), make(chan result, 1)}
+	if i := slices.IndexFunc(s.rules, r.matches); i >= 0 {
+		r.answer(s.rules[i])
+	} else {
+		s.requests = append(s.requests, r)
+	}
+	return r
+}
+
+// next returns the oldest request that no step or rule has taken, or nil.
+func (s *scriptedServer) next() (r *scriptedRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.requests) > 0 {
+		r, s.requests = s.requests[0], s.requests[1:]
+	}
+	return r
+}
+
+// control takes the steps that change the server.
+func (s *scriptedServer) control(st step) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch st.Do {
+	case "rules":
+		s.rules = st.Rules
+	case "unsubscribe":
+		close(s.events)
+	case "message":
+		for i, id := range s.ids {
+			st.Text = strings.ReplaceAll(st.Text, fmt.Sprint("id", i+1), id)
+		}
+		s.events <- event{message: st.Text}
+	}
+}
+
+func (s *scriptedServer) await(giveUp <-chan struct{}, c command) result {
+	select {
+	case r := <-s.record(c).reply:
+		return r
+	case <-giveUp:
+		return result{err: errNoReply}
+	case <-s.stopped:
+		return result{err: redis.ErrClosed}
+	}
+}
+
+// execute ignores its context, as go-redis does while it reads.
+func (s *scriptedServer) execute(_ context.Context, commands []command) []result {
+	return []result{s.await(nil, commands[0])}
+}
+
+func (*scriptedServer) limits() (connections, batchSize int) { return maxInFlight, 1 }
+func (*scriptedServer) serverOf(string) string               { return "" }
+func (*scriptedServer) mayRedirect() bool                    { return false }
+func (*scriptedServer) lookUpPrimary()                       {}
+func (*scriptedServer) hasLeft(context.Context, string) bool { return false }
+func (*scriptedServer) dialError(context.Context) error      { return nil }
+
+func (s *scriptedServer) publishers() []publisher {
+	return []publisher{func(context.Context, string) (subscription, error) {
+		if s.refusesSubscriptions {
+			return nil, errorReply("NOPERM no permissions to access a channel")
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.events = make(chan event, 1)
+		s.events <- event{isConfirmation: true}
+		return scriptedSubscription(s.events), nil
+	}}
+}
+
+type scriptedSubscription chan event
+
+// receive never times out, as if every PING got its reply.
+func (s scriptedSubscription) receive(ctx context.Context) (event, error) {
+	select {
+	case e, isOpen := <-s:
+		if isOpen {
+			return e, nil
+		}
+	case <-ctx.Done():
+	}
+	return event{}, net.ErrClosed
+}
+
+func (scriptedSubscription) ping(context.Context) error { return nil }
+func (scriptedSubscription) close()                     {}
+
+type scriptedConnection struct{ *scriptedServer }
+
+func (s *scriptedServer) dial(context.Context) (connection, error) { return scriptedConnection{s}, nil }
+
+func (s scriptedConnection) execute(ctx context.Context, c command) result {
+	return s.await(ctx.Done(), c)
+}
+func (scriptedConnection) close() {}

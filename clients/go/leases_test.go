@@ -1,0 +1,252 @@
+//go:build go1.25
+
+// testing/synctest needs the timers of Go 1.23, which this module's go line turns off.
+//go:debug asynctimerchan=0
+
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// The format is in clients/conformance/README.md.
+type leaseTable struct {
+	Settings map[string]any
+	Openings map[string][]step
+	Cases    []leaseCase
+}
+
+type leaseCase struct {
+	Name, Opening, Subscription string
+	Quorum                      bool
+	Settings                    map[string]any
+	Steps                       []step
+}
+
+type step struct {
+	Do, Name, From, To, Call, Request, Error, Text, Result string
+	Ms, Min, Max, Ends                                     *time.Duration // In milliseconds.
+	Reply                                                  json.RawMessage
+	Broken, Held                                           bool
+	Told                                                   *bool
+	Rules                                                  []step
+}
+
+func TestLeaseTable(t *testing.T) {
+	var table leaseTable
+	text, err := os.ReadFile("../conformance/leases.json")
+	if err = cmp.Or(err, json.Unmarshal(text, &table)); err != nil || len(table.Cases) == 0 {
+		t.Fatal("no cases: ", err)
+	}
+	for _, c := range table.Cases {
+		t.Run(c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c) }) })
+	}
+}
+
+func runCase(t *testing.T, table leaseTable, c leaseCase) {
+	server := &scriptedServer{refusesSubscriptions: c.Subscription == "refused", stopped: make(chan struct{})}
+	s := newSession(server)
+	if c.Quorum {
+		s = &session{route: route{quorum: newQuorum([]dialer{server.dial})}}
+	}
+	r := &runner{
+		T: t, server: server, locks: &Locks{session: s, calls: map[*call]struct{}{}}, options: []Option{Owner("o")},
+		times: map[string]time.Time{"start": time.Now()}, taken: map[string]*scriptedRequest{},
+	}
+	for name, value := range table.Settings {
+		if _, ok := c.Settings[name]; !ok {
+			r.set(name, value)
+		}
+	}
+	for name, value := range c.Settings {
+		r.set(name, value)
+	}
+	defer func() { // No goroutine may outlive the fake clock.
+		server.control(step{Do: "rules"})
+		close(server.stopped)
+		r.locks.Close()
+		r.passUntil(time.Now().Add(time.Hour))
+	}()
+	for _, s := range slices.Concat(table.Openings[c.Opening], c.Steps) {
+		r.take(s)
+		synctest.Wait()
+	}
+	if left := server.next(); left != nil {
+		t.Errorf("left over: %s", left.text)
+	}
+}
+
+type runner struct {
+	*testing.T
+	server  *scriptedServer
+	locks   *Locks
+	options []Option
+	times   map[string]time.Time
+	taken   map[string]*scriptedRequest // The last one also under "".
+	cancel  context.CancelFunc
+	lock    atomic.Pointer[Lock]
+	isTold  atomic.Bool
+	results sync.Map // By call.
+	jumped  bool     // The timer of the leases is stopped.
+}
+
+func (r *runner) set(name string, value any) {
+	number, _ := value.(float64)
+	timed := map[string]func(time.Duration) Option{
+		"ttl": TTL, "wait": Wait, "keep": Keep, "hold_at_least": HoldAtLeast, "failover_timeout": FailoverTimeout,
+	}
+	switch {
+	case value == nil, name == "renew" && value == true, name == "shared" && value == false:
+	case name == "renew":
+		r.options = append(r.options, Fixed())
+	case name == "shared":
+		r.options = append(r.options, Shared())
+	case name == "limit":
+		r.options = append(r.options, Limit(int(number)))
+	default:
+		r.options = append(r.options, timed[name](milliseconds(int64(number))))
+	}
+}
+
+func (r *runner) take(s step) {
+	from := time.Now()
+	if s.From != "" {
+		from = r.times[s.From]
+	}
+	at := func(ms *time.Duration, otherwise time.Duration) time.Time {
+		return from.Add(*cmp.Or(ms, &otherwise) * time.Millisecond)
+	}
+	r.times[s.Name] = time.Now()
+	switch s.Do {
+	case "call":
+		r.call(s.Call, at(s.Ms, 0).Sub(from))
+	case "request":
+		var request *scriptedRequest
+		r.await(s, at(s.Max, 10), func() bool { request = r.server.next(); return request != nil })
+		// Without a name to count from, a request may be as old as the step before.
+		isEarly := request.sent.Before(at(s.Min, 0)) && (s.From != "" || at(s.Min, 0).After(from))
+		if !request.matches(s) || isEarly || request.sent.After(at(s.Max, 10)) {
+			r.Fatalf("want %s, got %s after %v", s.Request, request.text, request.sent.Sub(from))
+		}
+		if s.Ends != nil {
+			end := request.sent.Add(milliseconds(parseNumber(strings.Fields(request.text)[3])))
+			if excess := end.Sub(at(s.Ends, 0)); excess < 0 || excess > 2*time.Millisecond {
+				r.Fatalf("%s ends %v late", request.text, excess)
+			}
+		}
+		r.times[s.Name], r.taken[s.Name], r.taken[""] = request.sent, request, request
+	case "answer":
+		r.taken[s.To].answer(s)
+	case "rules", "message", "unsubscribe":
+		r.server.control(s)
+	case "pass":
+		r.passUntil(at(s.Ms, 0))
+	case "jump":
+		r.jumped = r.locks.session.scheduler.timer.Stop()
+		time.Sleep(time.Until(at(s.Ms, 0)))
+	case "returned":
+		r.await(s, at(s.Max, 10), func() bool { _, ok := r.results.Load(s.Call); return ok })
+		if result, _ := r.results.Load(s.Call); result != s.Result {
+			r.Fatalf("%s: want %s, got %s", s.Call, s.Result, result)
+		}
+	case "pending":
+		if result, ok := r.results.Load(s.Call); ok {
+			r.Fatalf("%s has returned %s", s.Call, result)
+		}
+	case "held":
+		r.check(s.Held, s.Told)
+	case "lost":
+		no, yes := false, true
+		if s.Ms != nil {
+			r.passUntil(at(s.Ms, 0).Add(-3 * time.Millisecond))
+			r.check(true, &no)
+		}
+		r.passUntil(at(s.Ms, 0).Add(2 * time.Millisecond))
+		r.check(false, &yes)
+	default:
+		r.Fatalf("unknown step %s", s.Do)
+	}
+}
+
+func (r *runner) passUntil(end time.Time) {
+	if r.jumped {
+		r.jumped = false
+		r.locks.session.scheduler.runDue()
+	}
+	time.Sleep(time.Until(end))
+	synctest.Wait()
+}
+
+func (r *runner) await(s step, end time.Time, isSo func() bool) {
+	for !isSo() {
+		if !time.Now().Before(end) {
+			r.Fatalf("it did not happen: %s %s%s", s.Do, s.Call, s.Request)
+		}
+		r.passUntil(earlier(time.Now().Add(time.Millisecond), end))
+	}
+}
+
+func (r *runner) check(wantHeld bool, wantTold *bool) {
+	isTold := r.isTold.Load() // First, because asking may be what tells.
+	if isHeld := r.lock.Load().Held(); isHeld != wantHeld || wantTold != nil && isTold != *wantTold {
+		r.Fatalf("after %v: held %v, told %v", time.Since(r.times["start"]), isHeld, isTold)
+	}
+}
+
+func (r *runner) call(name string, ttl time.Duration) {
+	r.results.Delete(name)
+	switch ctx := context.Background(); name {
+	case "acquire":
+		ctx, r.cancel = context.WithCancel(ctx)
+		go r.acquire(ctx)
+	case "cancel":
+		r.cancel()
+	case "extend":
+		go func() { r.record(name, "ok", r.lock.Load().Extend(ctx, ttl)) }()
+	case "release":
+		go func() { r.record(name, "held", r.lock.Load().Release(ctx)) }()
+	default:
+		r.Fatalf("unknown call %s", name)
+	}
+}
+
+func (r *runner) acquire(ctx context.Context) {
+	lock, err := r.locks.Acquire(ctx, "k", r.options...)
+	if err != nil {
+		r.record("acquire", "", err)
+		return
+	}
+	r.lock.Store(lock)
+	r.record("acquire", fmt.Sprint(lock.Token()), nil)
+	select {
+	case <-lock.Context().Done():
+		r.isTold.Store(context.Cause(lock.Context()) == ErrLost)
+	case <-r.server.stopped:
+	}
+}
+
+func (r *runner) record(call, result string, err error) {
+	if err != nil {
+		result = "error"
+	}
+	for name, kind := range map[string]error{
+		"busy": ErrBusy, "lost": ErrLost, "deadlock": ErrDeadlock, "queue-full": ErrQueueFull, "cancelled": context.Canceled,
+	} {
+		if errors.Is(err, kind) {
+			result = name
+		}
+	}
+	r.results.Store(call, result)
+}
