@@ -32,6 +32,8 @@ jobs:
           persist-credentials: false
       - if: runner.os == 'macOS'
         run: brew install redis
+      # It brings rpmbuild, too.
+      - run: scripts/install-deps --test-package
       - run: make package TARGETS="$TARGETS"
         env:
           TARGETS: ${{ matrix.targets }}
