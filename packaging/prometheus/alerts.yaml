@@ -2,15 +2,22 @@
 groups:
   - name: redis-lock
     rules:
+      # The first two concern servers that had one of the modules within a week, and so no cache.
       - alert: LockModuleMissing
-        expr: redis_up == 1 unless on (instance) redis_script_values{key="lock_grants"}
+        expr: |
+          redis_up == 1 and on (instance) (
+            last_over_time(redis_script_values{key=~"lock_grants|quorum_unavailable"}[7d])
+              unless on (instance, key) redis_script_values{key=~"lock_grants|quorum_unavailable"}
+          )
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} runs without the module, or the exporter without its script"
 
       - alert: LockServerDown
-        expr: redis_up == 0
+        expr: |
+          redis_up == 0 and on (instance)
+            last_over_time(redis_script_values{key=~"lock_grants|quorum_unavailable"}[7d])
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -28,11 +28,23 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1h, exp_samples: []}
 
+  - name: Caches that never had a module, and a server that is only a coordinator
+    interval: 1m
+    input_series:
+      - {series: 'redis_up{instance="up"}', values: "1x60"}
+      - {series: 'redis_errors_total{instance="up", err="OOM"}', values: "0+9x60"}
+      - {series: 'redis_up{instance="down"}', values: "1x5 0x55"}
+      - {series: 'redis_up{instance="coordinator"}', values: "1x60"}
+      - {series: 'redis_script_values{instance="coordinator", key="quorum_unavailable"}', values: "0x60"}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 1h, exp_samples: []}
+
   - name: One where everything goes wrong
     interval: 1m
     input_series:
       - {series: 'redis_up{instance="a"}', values: "1x60"}
       - {series: 'redis_up{instance="b"}', values: "1x60"}
+      - {series: 'redis_script_values{instance="b", key="lock_grants"}', values: "1x5 stale"}
       - {series: 'redis_script_values{instance="a", key="lock_grants"}', values: "0+600x60"}
       - {series: 'redis_script_values{instance="a", key="lock_releases"}', values: "0+600x60"}
       - {series: 'redis_script_values{instance="a", key="lock_stale_releases"}', values: "0+7x60"}
@@ -52,6 +64,7 @@ tests:
       - {series: 'redis_commands_rejected_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0+1x60"}
       - {series: 'redis_commands_failed_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0x60"}
       - {series: 'redis_up{instance="d"}', values: "0x60"}
+      - {series: 'redis_script_values{instance="d", key="quorum_unavailable"}', values: "0 stale"}
     promql_expr_test:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 1h
