@@ -1,4 +1,4 @@
-import type { Command } from "../protocol.js";
+import type { Command } from "../protocol/protocol.js";
 
 /** Names the server of a client that is no cluster. The nodes of a cluster are `host:port`. */
 export const PRIMARY = "";
@@ -24,6 +24,8 @@ export interface Adapter {
   readonly keyPrefix: string;
   /** When requests go over a connection of the package's own. */
   readonly bypass: "never" | "after-failure" | "always";
+  /** Throws if the library lacks a private name on which the key or the primary depends. */
+  checkInternals(): void;
   isClosed(): boolean;
   /** Why the client has no connection, if it is known to have none. */
   outage(): unknown;

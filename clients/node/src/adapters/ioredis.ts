@@ -1,17 +1,11 @@
-import type { Socket } from "node:net";
-import type { IoRedis } from "../clients.js";
-import { ATTEMPT_TIMEOUT, type Command, codeOf } from "../protocol.js";
+import { ATTEMPT_TIMEOUT, type Command, codeOf } from "../protocol/protocol.js";
 import { type Adapter, type ClientEvents, type Connection, PRIMARY } from "./adapter.js";
+import type { IoRedis } from "./clients.js";
 import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
+import { checkIoRedis, type IoRedisCommandInternals, type IoRedisInternals } from "./internals.js";
 
-/** What the real clients have beyond the public interface. */
-interface Internals extends IoRedis {
+interface Internals extends IoRedis, IoRedisInternals {
   readonly options: IoRedis["options"] & Partial<Address> & { readonly natMap?: AddressMap };
-  readonly stream?: Socket;
-  readonly manuallyClosing?: boolean;
-  readonly condition?: { readonly select: number };
-  readonly prevCondition?: { readonly select: number };
-  readonly slots?: string[][];
   call(command: string, ...args: (string | Buffer)[]): Promise<unknown>;
   nodes?(): Internals[];
 }
@@ -56,6 +50,10 @@ export class IoRedisAdapter implements Adapter {
     return this.#client.options.keyPrefix ?? "";
   }
 
+  checkInternals(): void {
+    checkIoRedis(this.#client);
+  }
+
   isClosed(): boolean {
     const { status, manuallyClosing = false } = this.#client;
     // ioredis 5 never reaches "end" if it is closed between two attempts to connect.
@@ -81,10 +79,10 @@ export class IoRedisAdapter implements Adapter {
     if (!client.isCluster) return client.call(...command);
     // ioredis finds the keys of a command in a table, which has no commands of modules. So this
     // stands in for the client while `call` makes the command, and says which key it has.
+    const keys: IoRedisCommandInternals = { getKeys: () => [command[1]] };
     const maker = {
       options: {},
-      sendCommand: (made: object) =>
-        client.sendCommand(Object.assign(made, { getKeys: () => [command[1]] })),
+      sendCommand: (made: object) => client.sendCommand(Object.assign(made, keys)),
     };
     return client.call.call(maker, ...command);
   }
@@ -93,6 +91,7 @@ export class IoRedisAdapter implements Adapter {
     const client = this.#client;
     const nodes = client.nodes?.();
     if (!nodes) {
+      this.checkInternals();
       // The application may have called select() since it set the options.
       const db = (client.prevCondition ?? client.condition)?.select;
       return duplicate(client, db === undefined ? {} : { db });

@@ -1,13 +1,19 @@
 import { errorMonitor } from "node:events";
 import { setImmediate } from "node:timers/promises";
-import type { NodeRedis } from "../clients.js";
-import { type Command, codeOf, GUARD } from "../protocol.js";
+import { type Command, codeOf, GUARD } from "../protocol/protocol.js";
 import { type Adapter, type ClientEvents, type Connection, PRIMARY } from "./adapter.js";
-import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
+import type { NodeRedis } from "./clients.js";
+import { type Address, addressOf, slotOf } from "./cluster.js";
+import {
+  checkNodeRedis,
+  isCluster,
+  type NodeRedisInternals,
+  type NodeRedisSentinelInternals,
+} from "./internals.js";
 
-// What the real clients have beyond the public interface.
+// What the real clients have beyond the types that the package accepts.
 
-interface Single extends NodeRedis {
+interface Single extends NodeRedis, NodeRedisInternals {
   readonly isReady?: boolean;
   readonly options?: { readonly socket?: object };
   duplicate(options?: object): Single;
@@ -20,9 +26,7 @@ interface Pool extends Single {
   execute<T>(task: (client: Single) => T): Promise<T>;
 }
 
-interface Sentinel extends Single {
-  _execute<T>(isReadonly: boolean, task: (client: Single) => Promise<T>): Promise<T>;
-}
+interface Sentinel extends Single, NodeRedisSentinelInternals<Single> {}
 
 interface ClusterNode {
   readonly address: string;
@@ -32,11 +36,10 @@ interface ClusterNode {
 interface Cluster extends Single {
   readonly slots: { readonly master: ClusterNode }[];
   readonly masters: ClusterNode[];
-  readonly _options?: { readonly nodeAddressMap?: AddressMap };
 }
 
 export function nodeRedisAdapter(client: object, events: ClientEvents): Adapter {
-  if ("slots" in client) return new ClusterAdapter(client as Cluster, events);
+  if (isCluster(client)) return new ClusterAdapter(client as Cluster, events);
   if ("getSentinelNode" in client) return new SentinelAdapter(client as object as Sentinel, events);
   if ("execute" in client) return new PoolAdapter(client as Pool, events);
   return new SingleAdapter(client as Single, events);
@@ -60,6 +63,10 @@ class SingleAdapter<C extends Single> implements Adapter {
 
   get keyPrefix(): string {
     return `${this.client._keyPrefix ?? ""}`;
+  }
+
+  checkInternals(): void {
+    checkNodeRedis(this.client);
   }
 
   isClosed(): boolean {

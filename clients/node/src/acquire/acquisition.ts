@@ -1,0 +1,176 @@
+import { Lease } from "../lease/lease.js";
+import { Term } from "../lease/term.js";
+import { LockError, TimeoutError } from "../protocol/errors.js";
+import {
+  CANCELLATION_GRACE,
+  GRACE,
+  type Holder,
+  isTransient,
+  type Reply,
+} from "../protocol/protocol.js";
+import type { Clock } from "../transport/clock.js";
+import { Request } from "../transport/request.js";
+import { clientClosedError, type Session } from "../transport/session.js";
+import type { Settings } from "./settings.js";
+
+export const TOO_SLOW = "the lease expired before the reply arrived; raise ttl";
+
+/** One failure may be no more than a connection that was closed while idle. */
+const FAILURES_OF_AN_OUTAGE = 2;
+
+/** One call's wait for a lock. It yields a lease, or leaves nothing behind on the server. */
+export abstract class Acquisition<S extends Session> {
+  protected readonly wasClientOpen: boolean;
+  protected readonly clock: Clock;
+  /** When the wait is over. */
+  protected readonly deadline: number;
+  /** When the grace after the wait is over too. */
+  protected end: number;
+  protected ttl: number;
+  protected wake: ((message?: string) => void) | undefined;
+  protected cause: unknown;
+  protected wasSent = false;
+  protected isOver = false;
+  /** The token that the caller got. */
+  protected token: number | undefined;
+  #request: Request | undefined;
+  #cancellation: { readonly reason: unknown } | undefined;
+
+  constructor(
+    protected readonly session: S,
+    protected readonly settings: Settings,
+  ) {
+    const { wait, ttl, followsLimit, holdAtLeast, failoverTimeout = GRACE } = settings;
+    this.clock = session.clock;
+    this.deadline = this.clock.now() + wait;
+    this.end = this.deadline + failoverTimeout;
+    const { ttlLimit } = session;
+    this.ttl = followsLimit && ttlLimit >= holdAtLeast ? Math.min(ttl, ttlLimit) : ttl;
+    this.wasClientOpen = !session.isClientClosed();
+  }
+
+  async run(): Promise<Lease> {
+    this.session.addWaiter(this);
+    try {
+      const lease = await this.obtain();
+      this.throwIfCancelled();
+      this.token = lease.token;
+      return lease;
+    } catch (error) {
+      // The program may end at once, and the background with it.
+      const until = Math.min(this.clock.now() + CANCELLATION_GRACE, this.end);
+      await this.clock.before(until, this.cancel(error));
+      throw error;
+    } finally {
+      this.isOver = true;
+      this.session.removeWaiter(this);
+    }
+  }
+
+  /** Ends the wait. Resolves when the place or the grant is given up. */
+  async cancel(reason: unknown): Promise<void> {
+    if (this.isOver) return;
+    this.#cancellation ??= { reason };
+    this.#endRequest();
+    this.wake?.();
+    await this.giveUp();
+  }
+
+  protected abstract obtain(): Promise<Lease>;
+
+  /** Undoes what was sent. May be called several times. */
+  protected abstract giveUp(): Promise<void>;
+
+  protected nextWake(): Promise<string | undefined> {
+    return new Promise((resolve) => {
+      this.wake = resolve;
+    });
+  }
+
+  protected newTerm(now: number): Term {
+    const { renew, holdAtLeast, followsLimit } = this.settings;
+    return new Term(this.ttl, !renew, now + holdAtLeast, followsLimit);
+  }
+
+  /** Takes the server's limit if the error refuses a default ttl. Returns whether to ask again. */
+  protected lowerTtl(error: unknown): boolean {
+    const { followsLimit, holdAtLeast } = this.settings;
+    const ttl = error && followsLimit && this.session.lowerTtl(error, this.ttl, holdAtLeast);
+    if (typeof ttl !== "number") return false;
+    this.ttl = ttl;
+    return true;
+  }
+
+  /** A caller whose wait is over gets the cause as its error instead. */
+  protected noteFailure(error: unknown, failures: number): void {
+    if (failures < FAILURES_OF_AN_OUTAGE || this.isOver || this.clock.now() >= this.deadline)
+      return;
+    this.session.noteOutage(this.session.outage() ?? error);
+  }
+
+  /** The lease of a grant, started anew if the reply was late. Undefined if it has ended. */
+  protected async runningLease(
+    holder: Holder,
+    token: number,
+    sent: number,
+    granted: number,
+    restarts = false,
+  ): Promise<Lease | undefined> {
+    const { ttl } = this;
+    const now = this.clock.now();
+    const term = this.newTerm(now);
+    term.start(sent, granted);
+    if (restarts || now > sent + ttl / 3) {
+      const until = Math.min(this.end, now + ttl);
+      const renewal = new Request(holder.renew(token, ttl), "renewal", until);
+      renewal.lease = ttl;
+      const reply = await this.send(renewal);
+      if (this.lowerTtl(reply?.error)) return this.runningLease(holder, token, sent, granted, true);
+      if (reply?.error) throw reply.error;
+      if ((!reply || renewal.attempts > 1) && !holder.isQuorum) term.noteUnanswered(ttl);
+      if (reply) term.start(reply.sent, holder.renewedFor(reply, ttl));
+    }
+    return this.clock.now() < term.end ? new Lease(this.session, holder, token, term) : undefined;
+  }
+
+  /** Resolves to the reply, or to undefined when the request has expired. */
+  protected async send(request: Request): Promise<Reply | undefined> {
+    this.throwIfCancelled();
+    this.#request = request;
+    // Not at every failure: in a cluster, the replies of other nodes end the outage meanwhile.
+    request.onRetry = (error) => {
+      if (request.attempts === FAILURES_OF_AN_OUTAGE) this.noteFailure(error, request.attempts);
+    };
+    const reply = await this.clock.before(request.expires, this.session.send(request));
+    this.#endRequest();
+    this.throwIfCancelled();
+    // Only a closed client makes a transient error final.
+    if (reply?.error && isTransient(reply.error) && this.wasClientOpen) {
+      throw clientClosedError(this.session.outage() ?? reply.error);
+    }
+    if (reply) this.session.noteReply();
+    this.cause = reply ? undefined : (request.cause ?? this.cause);
+    return reply;
+  }
+
+  protected throwIfCancelled(): void {
+    if (this.#cancellation) throw this.#cancellation.reason;
+  }
+
+  protected busy(): LockError {
+    const { key, wait } = this.settings;
+    const message = `the lock ${JSON.stringify(key)} was not free within ${wait} ms`;
+    return new LockError("busy", message);
+  }
+
+  protected failure(reason: string): unknown {
+    const message = `timeout acquiring ${JSON.stringify(this.settings.key)}: ${reason}`;
+    return this.cause ?? this.session.outage() ?? new TimeoutError(message);
+  }
+
+  #endRequest(): void {
+    if (this.#request?.attempts) this.wasSent = true;
+    this.#request?.cancel();
+    this.#request = undefined;
+  }
+}

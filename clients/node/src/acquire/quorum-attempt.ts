@@ -1,0 +1,126 @@
+import { TimeoutError } from "../protocol/errors.js";
+import { decodeInfo } from "../protocol/info.js";
+import {
+  ATTEMPT_TIMEOUT,
+  codeOf,
+  type Holder,
+  isTransient,
+  type Reply,
+} from "../protocol/protocol.js";
+import type { Coordinator } from "../transport/coordinator.js";
+import type { LocalQueue } from "../transport/local-queue.js";
+import type { QuorumSession } from "../transport/quorum-session.js";
+import { Request } from "../transport/request.js";
+
+const PROBE_INTERVAL = 1000;
+/** After so many probes in a row that find nothing to wait for, the blocked connection is dead. */
+const IDLE_PROBES = 3;
+
+/** One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by. */
+export class Attempt {
+  readonly #request: Request;
+  /** The queue whose connection this attempt blocks. */
+  #blocked: LocalQueue | undefined;
+  #isRefused = false;
+  #isProbing = false;
+  #idleProbes = 0;
+  #undone: Promise<unknown> | undefined;
+
+  constructor(
+    private readonly session: QuorumSession,
+    readonly holder: Holder,
+    options: readonly string[],
+    until: number,
+  ) {
+    const command = [
+      "LOCK.QACQUIRE",
+      holder.key,
+      holder.owner,
+      `${holder.ttl}`,
+      ...options,
+    ] as const;
+    this.#request = new Request(command, "acquire", until, "single");
+    this.#request.onStrayReply = ({ value }) => {
+      if (value) void this.#release();
+    };
+  }
+
+  /** Whether the nodes may have a grant for this attempt. */
+  get mayHold(): boolean {
+    return this.#request.attempts > 0 && !this.#isRefused;
+  }
+
+  async ask(timeout: number): Promise<Reply> {
+    this.#request.timeout = timeout;
+    void this.session.send(this.#request);
+    const reply = await this.#reply();
+    this.#isRefused = isRefusal(reply);
+    return reply;
+  }
+
+  async block(queue: LocalQueue): Promise<Reply> {
+    const { session } = this;
+    const coordinator = session.current;
+    this.#blocked = queue;
+    this.#request.attempts++;
+    void queue.block(coordinator, this.#request.command).then((reply) => {
+      if (!reply.error) this.#blocked = undefined;
+      this.#isRefused = isRefusal(reply);
+      this.#request.finish(reply);
+    });
+    const probes = session.clock.every(PROBE_INTERVAL, () => this.#probe(coordinator));
+    const reply = await this.#reply();
+    probes.cancel();
+    // An attempt that its caller has abandoned says nothing about the coordinator.
+    if (reply.error && isTransient(reply.error) && !this.#undone) session.moveOn(coordinator);
+    return reply;
+  }
+
+  /** Releases whatever the request has been or will be granted. */
+  abandon(): Promise<unknown> {
+    this.#undone ??= this.#undo();
+    return this.#undone;
+  }
+
+  async #undo(): Promise<void> {
+    this.#request.cancel();
+    this.#blocked?.disconnect();
+    if (!this.mayHold) return;
+    // The first release may overtake the request.
+    this.session.clock.after(ATTEMPT_TIMEOUT, () => this.#release());
+    await this.#release();
+  }
+
+  async #reply(): Promise<Reply> {
+    const reply = await this.session.clock.before(this.#request.expires, this.#request.reply);
+    return reply ?? { sent: 0, error: new TimeoutError("timeout waiting for a reply") };
+  }
+
+  #release(): Promise<unknown> {
+    const { holder, session } = this;
+    return session.send(
+      new Request(holder.release(null), "withdrawal", session.clock.now() + holder.ttl),
+    );
+  }
+
+  /** Tests the coordinator, since a blocked connection is silent whether it lives or not. */
+  async #probe(coordinator: Coordinator): Promise<void> {
+    if (this.#isProbing) return;
+    const { holder } = this;
+    this.#isProbing = true;
+    const reply = await coordinator.probe(holder.info());
+    this.#isProbing = false;
+    if (reply?.error && isTransient(reply.error)) this.#request.finish(reply);
+    if (!reply?.value) return;
+    const { locked, grants } = decodeInfo(holder.name, reply.value);
+    const isIdle = !locked || grants.some(({ owner }) => owner === holder.owner);
+    this.#idleProbes = isIdle ? this.#idleProbes + 1 : 0;
+    if (this.#idleProbes < IDLE_PROBES) return;
+    const error = new TimeoutError("timeout waiting for a lock that nobody else holds");
+    this.#request.finish({ sent: reply.sent, error });
+  }
+}
+
+function isRefusal({ value, error }: Reply): boolean {
+  return error ? codeOf(error) !== undefined : value === null;
+}

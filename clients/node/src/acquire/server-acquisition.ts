@@ -1,0 +1,164 @@
+import { Lease } from "../lease/lease.js";
+import {
+  CANCELLATION_GRACE,
+  type Command,
+  decodeAcquire,
+  decodeNotification,
+  type Holder,
+  MIN_BACKOFF,
+  type Reply,
+  randomId,
+  WITHDRAW,
+} from "../protocol/protocol.js";
+import { type Priority, Request } from "../transport/request.js";
+import type { ServerSession } from "../transport/server-session.js";
+import { Acquisition, TOO_SLOW } from "./acquisition.js";
+
+/** A timeout that fires later than this shows that the event loop was blocked. */
+const STALL = 20;
+
+/** One call's wait for a lock in a server's queue. */
+export class ServerAcquisition extends Acquisition<ServerSession> {
+  #id = randomId();
+  #withdrawal: Promise<void> | undefined;
+
+  get #holder(): Holder {
+    return this.session.holder(this.settings.key, this.settings.owner, this.ttl);
+  }
+
+  protected async obtain(): Promise<Lease> {
+    for (;;) {
+      try {
+        const lease = await this.#waitForGrant();
+        if (lease) return lease;
+        this.throwIfCancelled();
+      } finally {
+        this.session.subscriber.remove(this.#id);
+      }
+      this.#id = randomId();
+    }
+  }
+
+  protected async giveUp(): Promise<void> {
+    if (this.wasSent && this.wasClientOpen) this.#withdrawal ??= this.#withdraw(this.#id);
+    await this.#withdrawal;
+  }
+
+  /** Resolves to undefined if the id is used up, by a grant that ended before it could be used. */
+  async #waitForGrant(): Promise<Lease | undefined> {
+    const { subscriber } = this.session;
+    const { keep } = this.settings;
+    let joinsQueue = subscriber.isRunning;
+    const firstSent = this.clock.now();
+    while (this.clock.now() < this.deadline) {
+      this.throwIfCancelled();
+      // Set up first: a notification can overtake the reply.
+      const notified = this.nextWake();
+      if (joinsQueue) subscriber.add(this.#id, (message) => this.wake?.(message));
+      const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
+      const reply = await this.#send(this.#command(this.#id, options), "acquire", this.deadline);
+      if (!reply || this.lowerTtl(reply.error)) continue;
+      const result = decodeAcquire(reply);
+      if (result.kind === "failed") throw result.error;
+      if (result.kind === "granted") return this.#accept(result.token, reply.sent);
+      if (result.kind === "ended") return undefined;
+      if (joinsQueue) {
+        const until = Math.min(reply.sent + this.#pollInterval(), this.deadline);
+        const message = await this.clock.before(until, notified);
+        const lease = message && this.#announcedLease(message, firstSent);
+        if (lease) return lease;
+      }
+      joinsQueue = true;
+    }
+    return this.#lastRequest();
+  }
+
+  #pollInterval(): number {
+    const { keep } = this.settings;
+    if (!this.session.subscriber.isRefused) return keep / 3;
+    return Math.max(Math.min(keep, this.ttl) / 3, MIN_BACKOFF);
+  }
+
+  /** The grant in a notification, unless a third of its lease may have passed. */
+  #announcedLease(message: string, firstSent: number): Lease | undefined {
+    const { ttl } = this;
+    const grant = decodeNotification(message, firstSent);
+    // An unclaimed grant can be shorter than the minimum hold.
+    if (!grant || this.settings.holdAtLeast > 0) return undefined;
+    const now = this.clock.now();
+    const left = Math.min(grant.keptUntil - now, ttl);
+    if (left < (ttl * 2) / 3) return undefined;
+    const term = this.newTerm(now);
+    term.startUnclaimed(now, left);
+    return new Lease(this.session, this.#holder, grant.token, term);
+  }
+
+  async #lastRequest(): Promise<Lease> {
+    const priority = this.wasSent ? "release" : "acquire";
+    const command = this.#command(this.#id, WITHDRAW);
+    let reply = await this.#send(command, priority, this.end);
+    if (!reply && this.clock.now() > this.end + STALL) {
+      // The event loop was blocked, so the server may have had no chance to reply.
+      this.end = this.clock.now() + CANCELLATION_GRACE;
+      reply = await this.#send(command, priority, this.end);
+    }
+    if (!reply) throw this.failure("no reply from the server");
+    if (this.lowerTtl(reply.error)) return this.#lastRequest();
+    const result = decodeAcquire(reply);
+    if (result.kind === "failed") throw result.error;
+    if (result.kind !== "granted") {
+      this.wasSent = false;
+      throw this.busy();
+    }
+    const lease = await this.#accept(result.token, reply.sent);
+    if (!lease) throw this.failure(TOO_SLOW);
+    return lease;
+  }
+
+  /** Turns a grant into a lease that is still running, or releases it. */
+  async #accept(token: number, sent: number): Promise<Lease | undefined> {
+    const holder = this.#holder;
+    const lease = await this.runningLease(holder, token, sent, holder.ttl);
+    if (lease) return lease;
+    if (!(await this.#send(holder.release(token), "release", this.end)))
+      throw this.failure(TOO_SLOW);
+    return undefined;
+  }
+
+  #command(id: string, options: readonly string[]): Command {
+    return this.#holder.acquire(id, [...this.settings.mode, ...options]);
+  }
+
+  #send(command: Command, priority: Priority, until: number): Promise<Reply | undefined> {
+    return this.send(this.#newRequest(this.#id, command, priority, until));
+  }
+
+  #newRequest(id: string, command: Command, priority: Priority, until: number): Request {
+    const request = new Request(command, priority, until);
+    if (command[0] === "LOCK.ACQUIRE") request.onStrayReply = (reply) => this.#undo(id, reply);
+    return request;
+  }
+
+  async #withdraw(id: string): Promise<void> {
+    const until = this.clock.now() + this.settings.keep + this.ttl;
+    const request = this.#newRequest(id, this.#command(id, WITHDRAW), "withdrawal", until);
+    const reply = await this.session.send(request);
+    if (this.lowerTtl(reply?.error)) return this.#withdraw(id);
+    const result = reply && decodeAcquire(reply);
+    if (result?.kind === "granted") await this.#releaseUnwanted(result.token);
+  }
+
+  async #releaseUnwanted(token: number): Promise<void> {
+    if (token === this.token) return;
+    const until = this.clock.now() + this.ttl;
+    await this.session.send(new Request(this.#holder.release(token), "withdrawal", until));
+  }
+
+  /** A client's offline queue can deliver a request after the server forgot its withdrawal. */
+  #undo(id: string, reply: Reply): void {
+    if (!this.isOver && id === this.#id) return;
+    const result = decodeAcquire(reply);
+    if (result.kind === "granted") void this.#releaseUnwanted(result.token);
+    if (result.kind === "queued") void this.#withdraw(id);
+  }
+}

@@ -1,0 +1,123 @@
+import { types } from "node:util";
+import { QuorumAcquisition } from "../acquire/quorum-acquisition.js";
+import { ServerAcquisition } from "../acquire/server-acquisition.js";
+import type { Settings } from "../acquire/settings.js";
+import type { Client } from "../adapters/clients.js";
+import { resumeLease } from "../lease/handle.js";
+import { LockError } from "../protocol/errors.js";
+import type { QuorumSession } from "../transport/quorum-session.js";
+import type { ServerSession } from "../transport/server-session.js";
+import { HeldLock } from "./held-lock.js";
+import type { Lock } from "./lock.js";
+import { type AcquireOptions, settingsOf } from "./options.js";
+import type { Quorum } from "./quorum.js";
+import { sessionOf } from "./sessions.js";
+import { isAbortBy, onAbort } from "./signals.js";
+
+/**
+ * Waits for a lock, in order of arrival, and holds it until `release()`.
+ *
+ *     await using lock = await acquire(redis, "order:17", { wait: 5000 });
+ *     await ship(order, { fence: lock.token, signal: lock.signal });
+ *
+ * Rejects with a `LockError` when the lock is not to be had, and with the reason of `signal`.
+ */
+export function acquire(
+  client: Client | Quorum,
+  key: string,
+  options: AcquireOptions = {},
+): Promise<Lock> {
+  return acquireWith(client, key, options, Infinity);
+}
+
+/** Like `acquire`, but resolves to null if the lock is busy. Asks once, unless it gets a `wait`. */
+export async function tryAcquire(
+  client: Client | Quorum,
+  key: string,
+  options: AcquireOptions = {},
+): Promise<Lock | null> {
+  try {
+    return await acquireWith(client, key, options, 0);
+  } catch (error) {
+    if (error instanceof LockError && error.code === "busy") return null;
+    throw error;
+  }
+}
+
+/**
+ * Runs `work` under a lock, and releases it however the work ends. Settles as the work does, but
+ * rejects with the code `lost` if the lock was not held to the end, and the work succeeded or was
+ * aborted by `lock.signal`.
+ */
+export async function withLock<T>(
+  client: Client | Quorum,
+  key: string,
+  work: (lock: Lock) => T | PromiseLike<T>,
+  options: AcquireOptions = {},
+): Promise<T> {
+  if (typeof work !== "function")
+    throw new TypeError("work must be a function, before the options");
+  const lock = await acquire(client, key, options);
+  let result: T;
+  try {
+    result = await work(lock);
+    if (types.isGeneratorObject(result)) {
+      throw new TypeError(
+        "work must not be a generator, which runs after the release: lock inside it",
+      );
+    }
+  } catch (error) {
+    const failure = isAbortBy(lock.signal, error) ? lock.signal.reason : error;
+    // The error of the work says more than one of the release.
+    await lock.release().catch(() => {});
+    throw failure;
+  }
+  await lock[Symbol.asyncDispose]();
+  return result;
+}
+
+/** Takes over an exported lock, or rejects with the code `lost`. Resume a handle only once. */
+export async function resume(client: Client | Quorum, handle: string): Promise<Lock> {
+  const lease = await resumeLease(sessionOf(client), handle);
+  lease.schedule();
+  return new HeldLock(lease);
+}
+
+async function acquireWith(
+  client: Client | Quorum,
+  key: string,
+  options: AcquireOptions,
+  defaultWait: number,
+): Promise<Lock> {
+  const settings = settingsOf(key, options, defaultWait);
+  const { signal } = options;
+  signal?.throwIfAborted();
+  return acquireIn(sessionOf(client), settings, signal);
+}
+
+export async function acquireIn(
+  session: ServerSession | QuorumSession,
+  settings: Settings,
+  signal: AbortSignal | undefined,
+): Promise<Lock> {
+  const acquisition =
+    "coordinators" in session
+      ? new QuorumAcquisition(session, settings)
+      : new ServerAcquisition(session, settings);
+  const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
+  try {
+    const lease = await acquisition.run();
+    lease.schedule();
+    return new HeldLock(lease, settings.failoverTimeout);
+  } finally {
+    if (stopListening) stopListening();
+  }
+}
+
+/**
+ * Fails the present and future waiters of a client with the code `closed`, and gives up their
+ * places. Locks that are held stay held until their release, and the client itself stays open.
+ */
+export async function close(client: Client | Quorum): Promise<void> {
+  await sessionOf(client).close();
+}

@@ -1,0 +1,32 @@
+const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/**
+ * Listens to a signal until the returned function is called. All waiters share one listener,
+ * because Node.js scans the list for each new one, and warns of more than ten.
+ */
+export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  const listeners = abortListeners.get(signal) ?? new Set();
+  abortListeners.set(signal, listeners);
+  if (listeners.size === 0) signal.addEventListener("abort", dispatchAbort);
+  listeners.add(listener);
+  return () => {
+    listeners.delete(listener);
+    if (listeners.size === 0) signal.removeEventListener("abort", dispatchAbort);
+  };
+}
+
+function dispatchAbort(this: AbortSignal): void {
+  for (const listener of abortListeners.get(this) ?? []) listener();
+}
+
+/** Whether an error is what a library makes of this signal's abort. Many do not pass its reason on. */
+export function isAbortBy(signal: AbortSignal, error: unknown): boolean {
+  if (!signal.aborted) return false;
+  const errors = new Set([error]);
+  for (const each of errors) {
+    const { name, constructor: type, cause, errors: parts } = Object(each);
+    if (each === signal.reason || /Abort|Cancel/.test(`${name} ${type?.name}`)) return true;
+    for (const inner of Array.isArray(parts) ? [cause, ...parts] : [cause]) errors.add(inner);
+  }
+  return false;
+}

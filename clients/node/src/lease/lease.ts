@@ -1,0 +1,222 @@
+import { LockError, messageOf, TimeoutError, warn } from "../protocol/errors.js";
+import { codeOf, type Holder, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "../protocol/protocol.js";
+import { Request } from "../transport/request.js";
+import type { Session } from "../transport/session.js";
+import { GONE, release } from "./release.js";
+import type { Term } from "./term.js";
+
+/** A granted lock: held, then released, exported or lost. */
+export class Lease {
+  /** Never called once the last release has begun. */
+  listeners: Set<() => void> | undefined;
+  /** Why the lock was lost, also if only the release found out. */
+  loss: LockError | undefined;
+  #state: "held" | "lost" | "released" | "exported" = "held";
+  /** One, and one more for each re-entry. */
+  #holds = 1;
+  #due = 0;
+  /** The one attempt in flight: a renewal replaces the lease, so their order matters. */
+  #renewal: Request | undefined;
+  /** How many callers renew by themselves, in place of the scheduler. */
+  #renewingCallers = 0;
+  #extensions = 0;
+  #failures = 0;
+  #cause: unknown;
+
+  constructor(
+    readonly session: Session,
+    readonly holder: Holder,
+    readonly token: number,
+    readonly term: Term,
+  ) {}
+
+  get isLost(): boolean {
+    return this.#state === "lost";
+  }
+
+  /** Whether the lock is held. Reports the loss if the clock says that the lease is over. */
+  check(): boolean {
+    if (this.#state === "held" && this.session.clock.now() >= this.term.end) this.#expire();
+    return this.#state === "held";
+  }
+
+  throwIfNotHeld(): void {
+    if (!this.check()) throw this.notHeldError();
+  }
+
+  notHeldError(): LockError {
+    return this.loss ?? new LockError("lost", `${this.#name} is no longer held`);
+  }
+
+  /** Plans the next renewal, or the notice of the lease's end. */
+  schedule(): void {
+    if (this.#state !== "held") return;
+    const { term, session } = this;
+    session.scheduler.remove(this, this.#due);
+    this.#due = Math.min(this.#wantsRenewal ? term.renewAt : Infinity, Math.floor(term.end));
+    session.scheduler.add(this, this.#due);
+  }
+
+  onDue(): void {
+    if (!this.check()) return;
+    // Timers count whole milliseconds, and the notice should not come late.
+    if (this.session.clock.now() >= this.term.end - 1) this.#expire();
+    else if (this.#wantsRenewal) void this.#renew(undefined);
+    else this.schedule();
+  }
+
+  reenter(): void {
+    this.throwIfNotHeld();
+    this.#holds++;
+  }
+
+  extend(ttl: number): Promise<void> {
+    return this.#inTurn(() => this.#renewAsCaller(ttl));
+  }
+
+  /** Ends the lease in this process, and leaves it whole on the server for another one. */
+  async detach(): Promise<void> {
+    await this.#inTurn(async () => {
+      if (this.#holds > 1)
+        throw new Error(`${this.#name} cannot be exported while it is re-entered`);
+      if (this.term.isClaimed) this.#stop("exported");
+      else await this.#renewAsCaller(undefined);
+      return this.#state === "exported";
+    });
+  }
+
+  /** Ends one hold. Resolves to whether the lock was held to the end, or rejects after `timeout`. */
+  async release(timeout = Infinity): Promise<boolean> {
+    if (this.#state === "exported") return true;
+    const { session, holder, token, term } = this;
+    const wasHeld = this.check();
+    if (--this.#holds > 0) return wasHeld;
+    if (!wasHeld) {
+      // The server may still have a lease that is over here, but nobody waits for that reply.
+      release(session, holder, token, term, 0).catch(() => {});
+      return false;
+    }
+    this.#stop("released");
+    const until = Math.min(term.end, session.clock.now() + timeout);
+    if (this.#renewal && !holder.isQuorum && term.holdLeft(this.session.clock.now()) > 0) {
+      await this.session.clock.before(until, this.#renewal.reply);
+    }
+    const loss = await release(session, holder, token, term, until);
+    if (loss && loss.reason !== GONE && until < term.end) {
+      throw loss.cause ?? new TimeoutError(`timeout releasing ${this.#name}`);
+    }
+    if (loss) this.#noteLoss(loss.reason, loss.cause);
+    return !loss;
+  }
+
+  lose(reason = GONE, cause?: unknown): void {
+    if (this.#state !== "held") return;
+    this.#stop("lost");
+    this.#noteLoss(reason, cause);
+    for (const listener of this.listeners ?? []) listener();
+  }
+
+  get #name(): string {
+    return `lock ${JSON.stringify(this.holder.key)}`;
+  }
+
+  get #wantsRenewal(): boolean {
+    return this.term.needsRenewal && !this.#renewal && this.#renewingCallers === 0;
+  }
+
+  /** Repeats a step until it says that it is done. Each time, no renewal is in flight. */
+  async #inTurn(step: () => Promise<boolean>): Promise<void> {
+    this.#renewingCallers++;
+    try {
+      for (;;) {
+        this.throwIfNotHeld();
+        if (this.#renewal) await this.session.clock.before(this.term.end, this.#renewal.reply);
+        else if (await step()) return;
+      }
+    } finally {
+      this.#renewingCallers--;
+      this.schedule();
+    }
+  }
+
+  /** Resolves to whether the attempt succeeded, or after the pause before the next one. */
+  async #renewAsCaller(newTtl: number | undefined): Promise<boolean> {
+    const pending = this.#renew(newTtl);
+    const reply = await this.session.clock.before(this.term.end, pending);
+    this.throwIfNotHeld();
+    if (!reply?.error) return reply !== undefined;
+    if (!this.session.mayRetry(reply.error)) throw reply.error;
+    await this.session.clock.sleepUntil(Math.min(this.term.renewAt, this.term.end));
+    return false;
+  }
+
+  async #renew(newTtl: number | undefined): Promise<Reply | undefined> {
+    const { holder, term } = this;
+    const now = this.session.clock.now();
+    const asked = newTtl ? Math.max(newTtl, term.holdLeft(now)) : term.renewalLength(now);
+    term.shorten(now, asked);
+    const renewal = new Request(holder.renew(this.token, asked), "renewal", term.end, "single");
+    renewal.lease = Math.min(asked, term.ttl);
+    if (newTtl) this.#extensions++;
+    else renewal.onStrayReply = this.#onLateRenewal.bind(this, asked, this.#extensions);
+    this.#renewal = renewal;
+    this.schedule();
+    const reply = await this.session.send(renewal);
+    this.#renewal = undefined;
+    if (this.check() && reply) this.#onRenewal(reply, asked, newTtl !== undefined);
+    this.schedule();
+    return reply;
+  }
+
+  #onRenewal(reply: Reply, asked: number, isExtension: boolean): void {
+    const { session, holder, term } = this;
+    const granted = holder.renewedFor(reply, asked);
+    if (reply.error) {
+      if (!(reply.error instanceof TimeoutError)) this.#cause = reply.error;
+      if (!codeOf(reply.error) && !holder.isQuorum) term.noteUnanswered(asked);
+      const now = session.clock.now();
+      const mayLower = term.followsLimit && !isExtension;
+      const lowerTtl = mayLower && session.lowerTtl(reply.error, asked, term.holdLeft(now));
+      if (lowerTtl) term.ttl = lowerTtl;
+      const longest = Math.min(Math.max(term.ttl / 10, MIN_BACKOFF), MAX_BACKOFF);
+      term.retryAt(lowerTtl ? now : now + session.retryPause(++this.#failures, longest));
+      return;
+    }
+    this.#failures = 0;
+    this.#cause = undefined;
+    if (granted === 0) {
+      this.lose();
+    } else if (isExtension) {
+      term.ttl = asked;
+      term.followsLimit = false;
+      term.start(reply.sent, granted);
+    } else {
+      term.confirm(reply.sent, granted);
+    }
+  }
+
+  /** On a link that is slower than the attempt timeout, these are the only replies. */
+  #onLateRenewal(asked: number, extensions: number, reply: Reply): void {
+    const granted = Math.min(this.holder.renewedFor(reply, asked), this.term.cap);
+    if (extensions !== this.#extensions || reply.sent + granted <= this.term.end) return;
+    if (this.check()) this.term.confirm(reply.sent, granted);
+    this.schedule();
+  }
+
+  #stop(state: "lost" | "released" | "exported"): void {
+    this.#state = state;
+    this.session.scheduler.remove(this, this.#due);
+    if (this.#renewal?.attempts === 0) this.#renewal.cancel();
+  }
+
+  #expire(): void {
+    if (this.term.needsRenewal) this.lose("no renewal succeeded in time", this.#cause);
+    else this.lose("its fixed lease ended");
+  }
+
+  #noteLoss(reason: string, cause?: unknown): void {
+    const message = `${this.#name} was lost: ${cause ? `${reason}: ${messageOf(cause)}` : reason}`;
+    this.loss = new LockError("lost", message, { cause });
+    warn(message);
+  }
+}

@@ -1,0 +1,55 @@
+import { confirms, type Holder, type Reply } from "../protocol/protocol.js";
+import { type Priority, Request } from "../transport/request.js";
+import type { Session } from "../transport/session.js";
+import type { Term } from "./term.js";
+
+export const GONE = "the server no longer has it";
+
+interface Loss {
+  readonly reason: string;
+  readonly cause?: unknown;
+}
+
+/**
+ * Gives a lock back: at once, or at the end of its minimum hold. Resolves to why the lock counts as
+ * lost, if it does, and no later than `until`.
+ */
+export async function release(
+  session: Session,
+  holder: Holder,
+  token: number,
+  term: Term,
+  until: number,
+): Promise<Loss | undefined> {
+  const { clock } = session;
+  const newRelease = (priority: Priority) =>
+    new Request(holder.release(token), priority, clock.now() + term.ttl);
+  let failures = 0;
+  for (;;) {
+    const now = clock.now();
+    const hold = term.holdLeft(now);
+    if (hold === 0) break;
+    if (holder.isQuorum) {
+      // Its nodes never shorten a lease. A timer can be a millisecond early.
+      clock.after(hold + 1, () => session.send(newRelease("withdrawal")));
+      return undefined;
+    }
+    const request = new Request(holder.renew(token, hold), "release", until, "single");
+    const reply = await clock.before(until, session.send(request));
+    if (!reply?.error || !session.mayRetry(reply.error)) return lossOf(holder, request, reply);
+    failures++;
+    await clock.sleepUntil(Math.min(clock.now() + session.retryPause(failures), until));
+  }
+  const request = newRelease("release");
+  const reply = await clock.before(until, session.send(request));
+  // An attempt without a reply may have cut the lease to the hold, which has ended since.
+  return failures > 0 && reply ? undefined : lossOf(holder, request, reply);
+}
+
+function lossOf(holder: Holder, request: Request, reply: Reply | undefined): Loss | undefined {
+  if (!reply) return { reason: "the lease expired during the release", cause: request.cause };
+  if (reply.error) throw reply.error;
+  // The nodes of a quorum do not remember that an earlier attempt has released the lock.
+  if (confirms(reply) || (holder.isQuorum && request.attempts > 1)) return undefined;
+  return { reason: GONE };
+}

@@ -1,0 +1,195 @@
+// Constants, commands and replies, as docs/clients.md specifies them. Times are in milliseconds.
+
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { inspect } from "node:util";
+import { LockError, messageOf } from "./errors.js";
+
+export const ATTEMPT_TIMEOUT = 2000;
+export const GRACE = 1000;
+export const CANCELLATION_GRACE = 250;
+export const MIN_BACKOFF = 50;
+export const MAX_BACKOFF = 1000;
+export const IN_FLIGHT = 256;
+export const LOOKUP_INTERVAL = 1000;
+export const SUBSCRIBER_IDLE = 10_000;
+export const REFUSED_SUBSCRIPTION = 30_000;
+export const CLAIM_DELAY = 100;
+export const DEFAULT_TTL = 30_000;
+export const TTL_LIMIT_MEMORY = 60_000;
+const MIN_HALVED_TTL = 1000;
+/** Ends the name of a channel whose notifications may carry the grant. */
+export const GRANT_SUFFIX = "+grant";
+/** The longest delay of a timer in Node.js. */
+export const MAX_TIMER = 2 ** 31 - 1;
+
+const DEMOTIONS = new Set(["CLUSTERDOWN", "MASTERDOWN", "NOREPLICAS", "READONLY"]);
+const TRANSIENT = new Set([...DEMOTIONS, "BUSY", "LOADING", "TRYAGAIN", "UNBLOCKED"]);
+
+export type Command = readonly [name: string, key: string, ...args: (string | Buffer)[]];
+
+export const GUARD = "LOCK.GUARD";
+export const WITHDRAW = ["QUEUE", "0"];
+
+/** A key, its owner and the ttl, and the commands about them. */
+export class Holder {
+  readonly isQuorum: boolean = false;
+  /** With the client's prefix. */
+  readonly key: string;
+
+  constructor(
+    readonly prefix: string,
+    readonly name: string,
+    readonly owner: string,
+    readonly ttl: number,
+  ) {
+    this.key = prefix + name;
+  }
+
+  acquire(id: string, options: readonly string[]): Command {
+    return ["LOCK.ACQUIRE", this.key, this.owner, `${this.ttl}`, "REQID", id, ...options];
+  }
+
+  renew(token: number, ttl: number): Command {
+    const name = this.isQuorum ? "LOCK.QRENEW" : "LOCK.RENEW";
+    return [name, this.key, this.owner, `${ttl}`, "TOKEN", `${token}`];
+  }
+
+  release(token: number | null): Command {
+    const name = this.isQuorum ? "LOCK.QRELEASE" : "LOCK.RELEASE";
+    if (token === null) return [name, this.key, this.owner];
+    return [name, this.key, this.owner, "TOKEN", `${token}`];
+  }
+
+  /** A release that the server tells from the holder's own, and from all but its retries. */
+  forceRelease(token: number | null): Command {
+    return this.isQuorum ? this.release(token) : [...this.release(token), "REQID", randomId()];
+  }
+
+  info(): Command {
+    return [this.isQuorum ? "LOCK.QINFO" : "LOCK.INFO", this.key];
+  }
+
+  /** For how long the reply to a renewal confirms the lease: 0 if it does not. */
+  renewedFor(reply: Reply, asked: number): number {
+    return confirms(reply) ? asked : 0;
+  }
+}
+
+export class QuorumHolder extends Holder {
+  override readonly isQuorum = true;
+
+  override renewedFor({ value }: Reply, asked: number): number {
+    return Math.min(Math.max(integerOf(value) ?? 0, 0), asked);
+  }
+}
+
+/** The value or the final error of a request, and when that attempt was sent. */
+export interface Reply {
+  readonly sent: number;
+  readonly value?: unknown;
+  readonly error?: unknown;
+}
+
+export type AcquireReply =
+  | { readonly kind: "granted"; readonly token: number }
+  | { readonly kind: "queued" | "busy" | "ended" }
+  | { readonly kind: "failed"; readonly error: unknown };
+
+export function decodeAcquire({ value, error }: Reply): AcquireReply {
+  if (error) {
+    if (codeOf(error) === "QUIET") return { kind: "busy" };
+    if (codeOf(error) === "ENDED") return { kind: "ended" };
+    return { kind: "failed", error: explain(error) };
+  }
+  if (value === null) return { kind: "busy" };
+  const token = integerOf(value);
+  if (token === 0) return { kind: "queued" };
+  if (token !== undefined && token > 0) return { kind: "granted", token };
+  return {
+    kind: "failed",
+    error: new Error(`unexpected reply to LOCK.ACQUIRE: ${inspect(value)}`),
+  };
+}
+
+export function decodeQuorumGrant(value: unknown): { token: number; validity: number } {
+  const [token = 0, validity] = Array.isArray(value) ? value.map(integerOf) : [];
+  if (token > 0 && validity !== undefined) return { token, validity };
+  throw new Error(`unexpected reply to LOCK.QACQUIRE: ${inspect(value)}`);
+}
+
+/**
+ * The token of an announced grant, and until when the server certainly keeps it.
+ * The span counts from the start of the place, which is no older than the id's first request.
+ */
+export function decodeNotification(
+  message: string,
+  firstSent: number,
+): { token: number; keptUntil: number } | undefined {
+  const match = /^[^ ]+ (\d+) (\d+)(?: |$)/.exec(message);
+  const token = Number(match?.[1]);
+  const span = Number(match?.[2]);
+  if (!Number.isSafeInteger(token) || !Number.isSafeInteger(span) || token === 0) return undefined;
+  return { token, keptUntil: firstSent + 0.99 * span - 3 };
+}
+
+/** Whether the reply to a renewal or a release says that the lock was held. */
+export function confirms({ value }: Reply): boolean {
+  return integerOf(value) === 1;
+}
+
+/** Both libraries can be set to return integers as strings. */
+function integerOf(value: unknown): number | undefined {
+  const isInteger = typeof value !== "object" && /^-?\d+$/.test(String(value));
+  return isInteger ? Number(value) : undefined;
+}
+
+export function explain(cause: unknown): unknown {
+  const message = messageOf(cause);
+  if (codeOf(cause) === "DEADLOCK") return new LockError("deadlock", message, { cause });
+  if (codeOf(cause) === "QUEUEFULL") return new LockError("queue-full", message, { cause });
+  // The unknown command can also be one that LOCK.GUARD was to run.
+  if (!/^ERR unknown command.*LOCK\./i.test(message)) return cause;
+  const isQuorum = /unknown command .LOCK\.Q/i.test(message);
+  const hint = isQuorum ? "a coordinator needs libredis_quorum.so: " : "";
+  return new Error(`the redis-lock module is not loaded: ${hint}${message}`, { cause });
+}
+
+/** The code of an error reply; undefined for an error of the client or the network. */
+export function codeOf(error: unknown): string | undefined {
+  return /^[A-Z]{2,}(?= )/.exec(messageOf(error))?.[0];
+}
+
+export function isTransient(error: unknown): boolean {
+  const code = codeOf(error);
+  if (code === "NOQUORUM") return !messageOf(error).includes("lock.quorum-max-ttl allows");
+  return code === undefined || TRANSIENT.has(code);
+}
+
+/** A shorter ttl to try, if the error refuses `asked` as too long. */
+export function allowedTtl(error: unknown, asked: number): number | undefined {
+  const refusals = [...messageOf(error).matchAll(/max-ttl allows(?:: (\d+) ms)?/g)];
+  // Older modules do not name their limit.
+  const half = Math.max(Math.floor(asked / 2), MIN_HALVED_TTL);
+  const ttl = Math.min(...refusals.map(([, limit]) => (limit ? Number(limit) : half)));
+  return ttl > 0 && ttl < asked ? ttl : undefined;
+}
+
+/** Whether an error reply suggests that another server is the primary now. */
+export function isDemotion(error: unknown): boolean {
+  return DEMOTIONS.has(codeOf(error) ?? "");
+}
+
+/** The pause before a retry, after one or more failures in a row. */
+export function backoff(failures: number, longest = MAX_BACKOFF): number {
+  return Math.min(MIN_BACKOFF * 2 ** (failures - 1), longest) * (0.5 + Math.random() / 2);
+}
+
+export function randomId(): string {
+  return randomUUID().replaceAll("-", "");
+}
+
+/** Tells operators which process holds a lock. */
+export function defaultOwner(): string {
+  return `${hostname()}:${process.pid}:${randomId()}`;
+}

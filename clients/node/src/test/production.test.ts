@@ -1,0 +1,104 @@
+// Busy event loops, losses that abort the work, and libraries that have changed.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Cluster, Redis } from "ioredis";
+import { createClient, createClientPool, createCluster, createSentinel } from "redis";
+import { acquire, type Client, type Lock, withLock } from "../index.js";
+import { Clock } from "../transport/clock.js";
+import { FakeClock, settle } from "./leases/fakes.js";
+import { Server } from "./server.js";
+
+let server: Server;
+let redis: Redis;
+
+before(async () => {
+  server = await Server.start();
+  redis = new Redis(server.port);
+});
+
+after(async () => {
+  redis.disconnect();
+  await server.stop();
+});
+
+function afterLoss(key: string, fail: (lock: Lock) => unknown): Promise<unknown> {
+  return withLock(redis, key, async (lock) => {
+    await redis.del(key);
+    await lock.extend(5000).catch(() => {});
+    return fail(lock);
+  });
+}
+
+test("work that the lock's signal aborts fails with lost, however its library says so", async (t) => {
+  class CanceledError extends Error {}
+  const ways: ((lock: Lock) => unknown)[] = [
+    ({ signal }) => sleep(60_000, null, { signal }),
+    ({ signal }) => once(redis, "never", { signal }),
+    ({ signal }) => Promise.any([sleep(60_000, null, { signal })]),
+    ({ signal }) => Promise.reject(new Error("query failed", { cause: signal.reason })),
+    () => Promise.reject(new CanceledError()),
+  ];
+  for (const way of ways) await assert.rejects(afterLoss(t.name, way), { code: "lost" });
+});
+
+test("other errors of the work stay its own", async (t) => {
+  const own = new RangeError("out of stock");
+  await assert.rejects(
+    afterLoss(t.name, () => Promise.reject(own)),
+    own,
+  );
+  const aborted = () => sleep(60_000, null, { signal: AbortSignal.abort() });
+  await assert.rejects(withLock(redis, t.name, aborted), { name: "AbortError" });
+});
+
+test("an attempt's time limit does not count a blocked event loop", async () => {
+  const clock = new FakeClock();
+  let isOver = false;
+  clock.attempt(new Promise(() => {}), 2000).catch(() => {
+    isOver = true;
+  });
+  clock.time += 60_000;
+  await clock.pass(clock.time + 1700);
+  assert(!isOver);
+  await clock.pass(clock.time + 100);
+  await settle();
+  assert(isOver);
+});
+
+test("a reply that came during a blocked event loop goes before the deadline", async () => {
+  const clock = new Clock();
+  await redis.ping();
+  const reply = clock.before(clock.now() + 1, redis.ping());
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+  assert.equal(await reply, "PONG");
+});
+
+/** The client as a version of its library would be that no longer has the name. */
+function without(client: object, name: string): Client {
+  return new Proxy(client, {
+    has: (target, key) => key !== name && key in target,
+    get: (target, key) => (key === name ? undefined : Reflect.get(target, key)),
+  }) as Client;
+}
+
+test("a library that lacks a name on which the key or the primary depends is refused", async () => {
+  await redis.ping();
+  const cluster = () => createCluster({ rootNodes: [] });
+  const sentinel = () => createSentinel({ name: "main", sentinelRootNodes: [] });
+  for (const [client, name] of [
+    [redis, "condition"],
+    [new Cluster([{ port: server.port }], { lazyConnect: true }), "slots"],
+    [createClient(), "_keyPrefix"],
+    [createClientPool(), "_keyPrefix"],
+    [cluster(), "_keyPrefix"],
+    [cluster(), "_options"],
+    [sentinel(), "_keyPrefix"],
+    [sentinel(), "_execute"],
+  ] as const) {
+    const error = new RegExp(`not supported: without its ${name}`);
+    await assert.rejects(acquire(without(client, name), "k", { wait: 0 }), error);
+  }
+});

@@ -1,0 +1,62 @@
+import { TimeoutError } from "../protocol/errors.js";
+import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
+
+/** An attempt's time limit runs in so many steps, and a blocked event loop uses up only one. */
+const STEPS = 8;
+
+export interface Timer {
+  cancel(): void;
+}
+
+/** Monotonic time in milliseconds, and waiting with time limits. Tests bring their own time. */
+export class Clock {
+  now(): number {
+    return performance.now();
+  }
+
+  /** Runs an action after a delay. Only a timer that a caller waits for keeps the process alive. */
+  after(delay: number, action: () => void, isAwaited = false): Timer {
+    const timer = setTimeout(action, Math.min(Math.max(Math.ceil(delay), 1), MAX_TIMER));
+    if (!isAwaited) timer.unref();
+    return { cancel: () => clearTimeout(timer) };
+  }
+
+  every(interval: number, action: () => void): Timer {
+    const tick = () => {
+      timer = this.after(interval, tick);
+      action();
+    };
+    let timer = this.after(interval, tick);
+    return { cancel: () => timer.cancel() };
+  }
+
+  sleepUntil(deadline: number): Promise<void> {
+    return new Promise((resolve) => this.after(deadline - this.now(), resolve, true));
+  }
+
+  /** A promise's value, or undefined at the deadline. Keeps the process alive until then. */
+  before<T>(deadline: number, promise: Promise<T>): Promise<T | undefined> {
+    return new Promise((resolve, reject) => {
+      const timer = this.after(deadline - this.now(), () => afterReading(resolve), true);
+      promise.finally(timer.cancel).then(resolve, reject);
+    });
+  }
+
+  /** Rejects when the process could have read a reply for the length of the limit. */
+  attempt<T>(promise: Promise<T>, limit = ATTEMPT_TIMEOUT): Promise<T> {
+    return new Promise((resolve, reject) => {
+      let stepsLeft = STEPS;
+      const timer = this.every(limit / STEPS, () => {
+        if (--stepsLeft > 0) return;
+        timer.cancel();
+        afterReading(() => reject(new TimeoutError("timeout waiting for a reply")));
+      });
+      promise.finally(timer.cancel).then(resolve, reject);
+    });
+  }
+}
+
+/** After a blocked event loop timers run before I/O, so a timeout first lets the replies be read. */
+function afterReading(action: (nothing: undefined) => void): void {
+  setImmediate(action, undefined);
+}

@@ -1,0 +1,143 @@
+import type { Adapter } from "../adapters/adapter.js";
+import { warn } from "../protocol/errors.js";
+import {
+  ATTEMPT_TIMEOUT,
+  backoff,
+  type Holder,
+  isTransient,
+  QuorumHolder,
+  type Reply,
+} from "../protocol/protocol.js";
+import type { Clock } from "./clock.js";
+import { Coordinator } from "./coordinator.js";
+import type { LocalQueue } from "./local-queue.js";
+import { Queue, type Request } from "./request.js";
+import { Session } from "./session.js";
+
+/** Per coordinator, for the requests that do not wait for a lock. */
+const CONNECTIONS = 64;
+/** Acquisitions leave these to the locks that are held. */
+const RESERVED = 16;
+const MIN_TIMEOUT = 100;
+
+interface Queued {
+  readonly request: Request;
+  readonly since: number;
+}
+
+/** Gets each request to a coordinator, and moves to the next when one fails. */
+export class QuorumSession extends Session {
+  readonly coordinators: readonly Coordinator[];
+  readonly queues = new Map<string, LocalQueue>();
+  protected readonly pools: readonly Coordinator[];
+  readonly #renewals = new Queue<Queued>();
+  readonly #releases = new Queue<Queued>();
+  readonly #acquisitions = new Queue<Queued>();
+  #current = 0;
+  #isBehind = false;
+
+  constructor(adapters: readonly Adapter[], clock: Clock) {
+    super(clock);
+    if (new Set(adapters.map((adapter) => adapter.keyPrefix)).size > 1) {
+      throw new TypeError("the clients of a quorum must have the same key prefix");
+    }
+    this.coordinators = adapters.map(
+      (adapter) => new Coordinator(adapter, clock, () => this.startSweeping()),
+    );
+    this.pools = this.coordinators;
+  }
+
+  get current(): Coordinator {
+    return this.coordinators[this.#current] as Coordinator;
+  }
+
+  holder(key: string, owner: string, ttl: number): Holder {
+    return new QuorumHolder(this.current.adapter.keyPrefix, key, owner, ttl);
+  }
+
+  isClientClosed(): boolean {
+    return this.coordinators.every(({ adapter }) => adapter.isClosed());
+  }
+
+  outage(): unknown {
+    return this.current.adapter.outage();
+  }
+
+  send(request: Request): Promise<Reply | undefined> {
+    const queued = { request, since: this.clock.now() };
+    if (request.priority === "renewal") this.#renewals.push(queued);
+    else if (request.priority === "acquire") this.#acquisitions.push(queued);
+    else this.#releases.push(queued);
+    this.#drain();
+    return request.reply;
+  }
+
+  retryPause(failures: number, longest?: number): number {
+    const rounds = failures / this.coordinators.length;
+    return Number.isInteger(rounds) ? backoff(rounds, longest) : 0;
+  }
+
+  moveOn(failed: Coordinator): void {
+    if (this.current !== failed) return;
+    this.#current = (this.#current + 1) % this.coordinators.length;
+    this.#drain();
+  }
+
+  /** Requests get their coordinator only now, so that none waits for one that has failed. */
+  #drain(): void {
+    while (this.current.inFlight < CONNECTIONS) {
+      const mayAcquire = this.current.inFlight < CONNECTIONS - RESERVED;
+      const next =
+        this.#renewals.shift() ??
+        this.#releases.shift() ??
+        (mayAcquire ? this.#acquisitions.shift() : undefined);
+      if (!next) return;
+      const now = this.clock.now();
+      if (next.request.lease) this.#noteWait(now - next.since, next.request.lease);
+      if (next.request.isWanted(now)) void this.#attempt(next.request, this.current);
+    }
+  }
+
+  #noteWait(waited: number, ttl: number): void {
+    if (waited < 1) this.#isBehind = false;
+    if (waited <= ttl / 6 || this.#isBehind) return;
+    this.#isBehind = true;
+    warn(
+      `renewals are falling behind, locks may be lost: one waited ${Math.round(waited)} ms for one ` +
+        `of ${CONNECTIONS} connections to the coordinator. Hold fewer locks, or raise their ttl`,
+    );
+  }
+
+  async #attempt(request: Request, coordinator: Coordinator): Promise<void> {
+    request.attempts++;
+    const reply = await this.#send(request, coordinator);
+    const { error } = reply;
+    if (error && isTransient(error)) this.moveOn(coordinator);
+    if (!error || request.retries === "single" || !this.mayRetry(error)) {
+      return request.finish(reply);
+    }
+    request.noteRetry(error);
+    this.clock.after(this.retryPause(request.attempts), () => this.send(request));
+  }
+
+  /** The connection stays taken after a short timeout, since its reply may still be of use. */
+  async #send(request: Request, coordinator: Coordinator): Promise<Reply> {
+    const sent = this.clock.now();
+    coordinator.inFlight++;
+    const reply = coordinator.send(request.command, request.priority === "withdrawal");
+    const free = () => {
+      coordinator.inFlight--;
+      this.#drain();
+    };
+    const timeout = request.lease ? request.lease / 4 : (request.timeout ?? Infinity);
+    try {
+      if (timeout >= ATTEMPT_TIMEOUT) return await reply;
+      return await this.clock.attempt(reply, Math.max(timeout, MIN_TIMEOUT));
+    } catch (error) {
+      void reply.then((late) => late.error || request.onStrayReply?.(late));
+      return { sent, error };
+    } finally {
+      void reply.then(free);
+    }
+  }
+}

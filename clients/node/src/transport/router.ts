@@ -1,0 +1,183 @@
+import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
+import { addressOf, pickRandom } from "../adapters/cluster.js";
+import { messageOf } from "../protocol/errors.js";
+import { type Command, codeOf, GUARD, isDemotion, LOOKUP_INTERVAL } from "../protocol/protocol.js";
+import type { Clock } from "./clock.js";
+
+/** Longer than the renewal interval of the default lease. */
+const CONNECTION_IDLE = 12_000;
+/** Nodes that disagree about a slot would pass a request back and forth. */
+const MAX_REDIRECTIONS = 5;
+
+interface OwnConnection {
+  readonly connection: Connection;
+  /** Even a suspect connection is kept until then, to avoid a storm of connections. */
+  keptUntil: number;
+  lastUsed: number;
+  inFlight: number;
+  isSuspect: boolean;
+  hasReplied: boolean;
+}
+
+type Listener = (value: unknown) => void;
+
+export interface RouterEvents {
+  onOpen(): void;
+  onDemotion(): void;
+}
+
+/**
+ * Sends one attempt, within the attempt timeout, and follows the primary.
+ *
+ * The Redis clients stay with a silent or demoted server, and cutting their connection would fail or
+ * repeat the application's commands. So after a failure, requests bypass that connection.
+ */
+export class Router {
+  /** For each server that is bypassed, the one to ask instead. */
+  readonly #bypasses = new Map<string, string>();
+  readonly #connections = new Map<string, OwnConnection>();
+
+  constructor(
+    private readonly adapter: Adapter,
+    private readonly clock: Clock,
+    private readonly events: RouterEvents,
+  ) {}
+
+  get hasConnections(): boolean {
+    return this.#connections.size > 0;
+  }
+
+  /** `onLateReply` gets the reply to an attempt that has timed out. */
+  async send(command: Command, onLateReply: Listener): Promise<unknown> {
+    const { adapter } = this;
+    const server = adapter.serverOf(command[1]);
+    if (!adapter.isClosed()) {
+      // A client may send a command again after a broken connection, and a write would run twice.
+      const isOwn = command[0] === GUARD ? adapter.bypass !== "never" : adapter.bypass === "always";
+      if (isOwn || this.#bypasses.has(server)) return this.bypass(command, onLateReply);
+      // Retries would pile up in the client's offline queue.
+      const outage = adapter.outage();
+      if (outage) throw this.#suspect(server, server, outage);
+    }
+    const reply = adapter.send(command);
+    try {
+      return await this.clock.attempt(reply);
+    } catch (error) {
+      const onRecovery = (value: unknown) => {
+        this.#bypasses.delete(server);
+        onLateReply(value);
+      };
+      reply.then(onRecovery, () => {});
+      throw this.#suspect(server, server, error);
+    }
+  }
+
+  /** Sends over a connection of the package's own. */
+  async bypass(command: Command, onLateReply?: Listener): Promise<unknown> {
+    const server = this.adapter.serverOf(command[1]);
+    let target = this.#bypasses.get(server) ?? server;
+    let isAsking = false;
+    for (let hop = 0; hop <= MAX_REDIRECTIONS; hop++) {
+      try {
+        return await this.#sendOwn(target, command, isAsking, onLateReply);
+      } catch (error) {
+        const [code, , address] = messageOf(error).split(" ");
+        if (target === PRIMARY || !address || (code !== "MOVED" && code !== "ASK")) {
+          throw this.#explainRefusal(server, error) ?? this.#suspect(server, target, error);
+        }
+        target = address.startsWith(":") ? addressOf(target).host + address : address;
+        isAsking = code === "ASK";
+        if (!isAsking) this.#bypasses.set(server, target);
+      }
+    }
+    throw new Error(`too many redirections, the last one to ${target}`);
+  }
+
+  /** Returns to the application's connection. */
+  reset(): void {
+    this.#bypasses.clear();
+    for (const own of this.#connections.values()) own.connection.close();
+    this.#connections.clear();
+  }
+
+  closeIdle(unusedFor = CONNECTION_IDLE): void {
+    for (const [server, own] of this.#connections) {
+      if (own.inFlight > 0 || this.clock.now() < own.lastUsed + unusedFor) continue;
+      own.connection.close();
+      this.#connections.delete(server);
+    }
+  }
+
+  async #sendOwn(
+    server: string,
+    command: Command,
+    isAsking: boolean,
+    onLateReply?: Listener,
+  ): Promise<unknown> {
+    const own = this.#connectionTo(server);
+    if (isAsking) own.connection.send(["ASKING"]).catch(() => {});
+    const reply = own.connection.send(command);
+    own.inFlight++;
+    try {
+      const value = await this.clock.attempt(reply);
+      own.hasReplied = true;
+      return value;
+    } catch (error) {
+      reply.then(onLateReply, () => {});
+      own.isSuspect ||= suggestsFailover(error);
+      throw error;
+    } finally {
+      own.inFlight--;
+      own.lastUsed = this.clock.now();
+    }
+  }
+
+  #connectionTo(server: string): OwnConnection {
+    const now = this.clock.now();
+    const old = this.#connections.get(server);
+    if (old && !(old.isSuspect && now >= old.keptUntil)) return old;
+    old?.connection.close();
+    const connection = this.adapter.open(server);
+    const own = {
+      connection,
+      keptUntil: now + LOOKUP_INTERVAL,
+      lastUsed: now,
+      inFlight: 0,
+      isSuspect: false,
+      hasReplied: false,
+    };
+    void connection.broken.then(() => {
+      own.isSuspect = true;
+      // Its waiters have only a second to ask again.
+      if (own.hasReplied) own.keptUntil = 0;
+    });
+    this.#connections.set(server, own);
+    this.events.onOpen();
+    return own;
+  }
+
+  /** A server may refuse a new connection while the application's still works: retry on that. */
+  #explainRefusal(server: string, cause: unknown): Error | undefined {
+    const message = messageOf(cause);
+    if (this.adapter.bypass === "always") return undefined;
+    if (!/^(NOAUTH|WRONGPASS|ERR max number of clients)/.test(message)) return undefined;
+    this.#bypasses.delete(server);
+    return new Error(`cannot open another connection: ${message}`, { cause });
+  }
+
+  /** Chooses where to send next after `target` has failed for a key of `server`. */
+  #suspect(server: string, target: string, error: unknown): unknown {
+    if (isDemotion(error)) this.events.onDemotion();
+    const isCurrent = (this.#bypasses.get(server) ?? server) === target;
+    if (isCurrent && suggestsFailover(error) && this.adapter.bypass === "after-failure") {
+      // Any other node of a cluster redirects to the present primary.
+      const others = this.adapter.servers().filter((other) => other !== target);
+      this.#bypasses.set(server, pickRandom(others) ?? target);
+    }
+    return error;
+  }
+}
+
+function suggestsFailover(error: unknown): boolean {
+  return codeOf(error) === undefined || isDemotion(error);
+}

@@ -1,0 +1,35 @@
+import type { Clock, Timer } from "./clock.js";
+
+interface Scheduled {
+  onDue(): void;
+}
+
+/** Wakes leases for their next renewal or their end. Leases that are due together share a timer. */
+export class Scheduler {
+  readonly #groups = new Map<number, { leases: Set<Scheduled>; timer: Timer }>();
+
+  constructor(private readonly clock: Clock) {}
+
+  add(lease: Scheduled, due: number): void {
+    let group = this.#groups.get(due);
+    if (!group) {
+      const timer = this.clock.after(due - this.clock.now(), () => this.#wake(due));
+      group = { leases: new Set(), timer };
+      this.#groups.set(due, group);
+    }
+    group.leases.add(lease);
+  }
+
+  remove(lease: Scheduled, due: number): void {
+    const group = this.#groups.get(due);
+    if (!group?.leases.delete(lease) || group.leases.size > 0) return;
+    group.timer.cancel();
+    this.#groups.delete(due);
+  }
+
+  #wake(due: number): void {
+    const leases = this.#groups.get(due)?.leases ?? [];
+    this.#groups.delete(due);
+    for (const lease of leases) lease.onDue();
+  }
+}

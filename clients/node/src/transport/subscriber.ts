@@ -1,0 +1,130 @@
+import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
+import { pickRandom } from "../adapters/cluster.js";
+import { messageOf, warn } from "../protocol/errors.js";
+import {
+  backoff,
+  codeOf,
+  GRANT_SUFFIX,
+  isTransient,
+  MAX_BACKOFF,
+  REFUSED_SUBSCRIPTION,
+  randomId,
+  SUBSCRIBER_IDLE,
+} from "../protocol/protocol.js";
+import type { Clock, Timer } from "./clock.js";
+
+/** How often a PING tests the subscription while somebody waits. */
+const PING_INTERVAL = 3000;
+
+/** Gets a notification, or nothing if notifications may have been lost or the channel has changed. */
+type Listener = (message?: string) => void;
+
+/** One subscription, which hands each notification to the waiter that it names. */
+export class Subscriber {
+  /** Whether the last attempt to subscribe failed, so that waiters have to poll. */
+  isRefused = false;
+  readonly #name = `redis-lock:${randomId()}`;
+  readonly #listeners = new Map<string, Listener>();
+  #connection: Connection | undefined;
+  /** For the next attempt or, while there is a connection, for its pings. */
+  #timer: Timer | undefined;
+  #subscribedAt: number | undefined;
+  #lastUsed = 0;
+  #retryAt = 0;
+  #failures = 0;
+
+  constructor(
+    private readonly adapter: Adapter,
+    private readonly clock: Clock,
+  ) {}
+
+  /** For NOTIFY. With the suffix, the server takes a waiter that does not react for dead. */
+  get channel(): string {
+    return this.isRefused ? this.#name : this.#name + GRANT_SUFFIX;
+  }
+
+  get isRunning(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  add(id: string, listener: Listener): void {
+    this.#listeners.set(id, listener);
+    if (!this.isRunning) this.#start();
+  }
+
+  remove(id: string): void {
+    if (this.#listeners.delete(id)) this.#lastUsed = this.clock.now();
+  }
+
+  /** Subscribes again, because the primary may have changed. */
+  move(): void {
+    if (this.#subscribedAt !== undefined) this.#fail(this.#connection, undefined);
+  }
+
+  stopIfIdle(): void {
+    const isIdle = this.clock.now() > this.#lastUsed + SUBSCRIBER_IDLE;
+    if (this.#listeners.size === 0 && isIdle) this.stop();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#connection?.close();
+    this.#connection = undefined;
+    this.#timer = undefined;
+    this.#subscribedAt = undefined;
+  }
+
+  #start(): void {
+    this.#timer = this.clock.after(this.#retryAt - this.clock.now(), () => this.#subscribe());
+  }
+
+  async #subscribe(): Promise<void> {
+    if (this.#listeners.size === 0 || this.adapter.isClosed()) return this.stop();
+    let connection: Connection | undefined;
+    try {
+      // Notifications reach every node of a cluster.
+      connection = this.adapter.open(pickRandom(this.adapter.servers()) ?? PRIMARY);
+      this.#connection = connection;
+      const channel = this.#name + GRANT_SUFFIX;
+      await this.clock.attempt(connection.subscribe(channel, (message) => this.#deliver(message)));
+      if (connection !== this.#connection) return;
+      this.#subscribedAt = this.clock.now();
+      this.isRefused = false;
+      this.#timer = this.clock.every(PING_INTERVAL, () => this.#ping());
+      for (const listener of this.#listeners.values()) listener();
+      this.#fail(connection, await connection.broken);
+    } catch (error) {
+      this.#fail(connection, error);
+    }
+  }
+
+  #deliver(message: string): void {
+    const [id = ""] = message.split(" ", 1);
+    this.#listeners.get(id)?.(message);
+  }
+
+  #ping(): void {
+    const connection = this.#connection;
+    if (!connection || this.#listeners.size === 0) return;
+    this.clock.attempt(connection.send(["PING"])).catch((error) => {
+      // An error reply is a sign of life too.
+      if (codeOf(error) === undefined) this.#fail(connection, error);
+    });
+  }
+
+  #fail(connection: Connection | undefined, error: unknown): void {
+    if (connection !== this.#connection) return;
+    const now = this.clock.now();
+    if (this.#subscribedAt !== undefined) {
+      if (now > this.#subscribedAt + MAX_BACKOFF) this.#failures = 0;
+    } else if (!this.isRefused) {
+      this.isRefused = true;
+      for (const listener of this.#listeners.values()) listener();
+      warn(`cannot subscribe, falling back to polling: ${messageOf(error)}`);
+    }
+    this.#failures++;
+    this.#retryAt = now + (isTransient(error) ? backoff(this.#failures) : REFUSED_SUBSCRIPTION);
+    this.stop();
+    this.#start();
+  }
+}
