@@ -6,6 +6,7 @@ import shutil
 import sys
 import time
 import traceback
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,7 +14,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 from installs import install, ways_to_install
 from scenarios import SCENARIOS, Load, Reach
 from trial import Trial
-from versions import NEWEST, all_targets
+from versions import NEWEST, Target, all_targets
 
 STEPS = ("build", "scenarios", "tests", "installs")
 # Compilers and the packages' own tests keep a core busy.
@@ -92,12 +93,29 @@ def is_selected(scenario, target, options):
     is_newest = target.version.name == NEWEST
     if options.long:
         return is_newest or scenario.load is not Load.FULL
-    if "variant" in target.traits:
-        return scenario.reach >= Reach.VARIANTS
+    if scenario.load is Load.FULL or scenario.reach is Reach.NONE:
+        return False
+    if scenario.reach is Reach.VARIANTS:
+        return True
     if not is_newest:
-        return scenario.reach >= Reach.VERSIONS
-    is_first = target.client == next(iter(target.version.clients))
-    return scenario.reach >= (Reach.PACKAGES if is_first else Reach.CLIENTS)
+        return scenario.reach is Reach.VERSIONS and "variant" not in target.traits
+    return target in newest_targets_in_ci(scenario, target.version)
+
+
+def newest_targets_in_ci(scenario, version):
+    """At least one client of the package, if the scenario applies to any."""
+    targets = [Target(version, client) for client in version.clients]
+    targets = [target for target in targets if scenario.applies_to(target)]
+    distinct = [target for target in targets if "variant" not in target.traits]
+    if not distinct or scenario.reach is Reach.PACKAGES:
+        return one_of(distinct or targets, scenario)
+    wrapped = [target for target in distinct if "wrapped" in target.traits]
+    return [target for target in distinct if target not in wrapped] + one_of(wrapped, scenario)
+
+
+def one_of(targets, scenario):
+    """Spreads the scenarios over the clients, in the same way for each run."""
+    return [targets[zlib.crc32(scenario.name.encode()) % len(targets)]] if targets else []
 
 
 def select_runs(targets, options):

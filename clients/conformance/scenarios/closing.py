@@ -55,7 +55,7 @@ def close_on_a_silent_server(trial):
     assert {within(0, request).error() for request in requests} == {"closed"}
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def process_exits_and_leaves_no_place(trial):
     server, driver, _ = waiting_driver(trial)
     driver.send("exit")
@@ -100,7 +100,7 @@ def nothing_is_left_per_client_object(trial):
     wait_until("no thread per client is left", lambda: driver.threads() < threads + clients)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def idle_subscriber_ends_and_comes_back(trial):
     server, driver, requests = waiting_driver(trial)
     vacate(server, "k")

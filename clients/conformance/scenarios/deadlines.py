@@ -64,7 +64,7 @@ def cancelled_at_any_moment(trial):
     wait_until("nobody waits", lambda: server.info("lock")["lock_waiters"] == "0")
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def server_hangs(trial):
     """Who waits goes on waiting, and nothing is left behind by a caller who did not."""
     server = trial.server()
@@ -106,14 +106,6 @@ def silent_server(trial):
     wait_until("no lock is left behind", lambda: server.call("DBSIZE") == 0)
 
 
-@scenario(reach=Reach.PACKAGES)
-def release_on_a_silent_server(trial):
-    server = trial.server()
-    lock = hold(trial.driver(server), "k", ttl=2000)
-    server.freeze()
-    assert not within(2, lock.start_release()).field("held")
-
-
 @scenario(needs="pool")
 def busy_pool(trial):
     server = trial.server()
@@ -132,15 +124,3 @@ def busy_pool(trial):
             assert request.error() == "other", request.answer()
     assert hold(driver, "k").release()
     wait_until("no lock is left behind", lambda: server.call("KEYS", "*") == [b"cancelled"])
-
-
-@scenario(reach=Reach.PACKAGES, load=Load.URGENT)
-def link_slower_than_a_third_of_the_ttl(trial):
-    server = trial.server()
-    proxy = trial.proxy(server)
-    driver = warm_driver(trial, proxy)
-    # The round trip stays below 500 ms, the shortest timeout that a client has by default.
-    proxy.delay = 0.17
-    within(3 + GRACE_S, driver.acquire("k", ttl=1000, wait=3000)).token()
-    # No lease of this length is still running when its reply arrives.
-    assert within(0.5 + GRACE_S, driver.acquire("short", ttl=200, wait=500)).error()

@@ -32,7 +32,7 @@ def crossed_locks(trial):
     assert server.call("DBSIZE") == 0
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def same_order_is_no_deadlock(trial):
     driver = trial.driver(trial.server())
     for request in [driver.send("nest", keys=["a", "b", "c"], wait=None) for _ in range(20)]:

@@ -79,7 +79,7 @@ def try_passes_a_silent_coordinator(trial):
         assert within(GRACE_S, driver.try_acquire(key)).token()
 
 
-@scenario(load=Load.FULL, reach=Reach.NONE)
+@scenario(load=Load.FULL)
 def thousand_locks_with_nodes_20_ms_away(trial):
     _, driver, set_distance = distant_quorum(trial, nodes=3)
     set_distance(0.02)
@@ -90,7 +90,7 @@ def thousand_locks_with_nodes_20_ms_away(trial):
     assert not lost, f"{lost} locks were lost"
 
 
-@scenario(load=Load.FULL, reach=Reach.NONE)
+@scenario(load=Load.FULL)
 def many_callers_with_nodes_20_ms_away(trial):
     _, driver, set_distance = distant_quorum(trial, nodes=3)
     set_distance(0.02)
@@ -107,5 +107,5 @@ def many_callers_with_nodes_20_ms_away(trial):
         return callers * rounds / (time.monotonic() - started)
 
     one, many = rate(1), rate(CALLERS)
-    print(f"       {trial.target}: {one:.1f} locks a second for one caller, {many:.0f} for {CALLERS}")
+    print(f"       {trial.target}: {one:.1f} locks a second, and {many:.0f} by {CALLERS} callers")
     assert many >= 25 * one

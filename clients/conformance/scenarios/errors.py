@@ -22,7 +22,7 @@ def connection_refused(trial):
     assert within(GRACE_S, driver.acquire("k", wait=0)).error() == "other"
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def unknown_certificate(trial):
     server, stranger = trial.start(TlsServer), trial.start(TlsServer)
     assert_cause(first_failure(trial, server, 3000, tls_ca=stranger.tls_ca), "certifica|PKIX")

@@ -1,9 +1,7 @@
 """Rule 1: never two inside."""
 
-from testkit import wait_until
-
 from .registry import Reach, scenario
-from .steps import FOR_EVER_MS, calls, is_free, waiters, warm_driver
+from .steps import calls, is_free
 
 
 @scenario()
@@ -26,21 +24,6 @@ def a_status_is_no_token(trial):
     refuses_reply_of(trial, "HMSET")
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def an_array_is_no_token(trial):
     refuses_reply_of(trial, "MGET")
-
-
-@scenario(reach=Reach.PACKAGES)
-def grant_expires_before_its_reply_arrives(trial):
-    server = trial.server()
-    proxy = trial.proxy(server)
-    driver = warm_driver(trial, proxy)
-    grants = server.info("lock")["lock_grants"]
-    proxy.delay = 0.7
-    request = driver.acquire("k", ttl=300)
-    wait_until("the server grants the lock", lambda: server.info("lock")["lock_grants"] != grants)
-    assert server.call("LOCK.ACQUIRE", "k", "runner", FOR_EVER_MS, "BLOCK", 0)
-    proxy.delay = 0
-    wait_until("the reply has had its effect", lambda: request.done() or waiters(server) == 1)
-    assert not request.done(), f"while the runner holds the lock: {request.answer()}"

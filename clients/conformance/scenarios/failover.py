@@ -73,7 +73,7 @@ def old_primary_answers_noreplicas(trial):
     old_primary_refuses(trial, lambda old, _: old.call("CONFIG", "SET", "min-replicas-to-write", 1))
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def old_primary_answers_readonly(trial):
     old_primary_refuses(trial, lambda old, new: old.call("REPLICAOF", "127.0.0.1", new.port))
 
@@ -90,7 +90,7 @@ def dead_primary_in_a_cluster(trial):
     cluster_primary_fails(trial, lambda primary: primary.crash())
 
 
-@scenario(needs="cluster", reach=Reach.NONE)
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def silent_primary_in_a_cluster(trial):
     cluster_primary_fails(trial, lambda primary: primary.freeze())
 
@@ -131,7 +131,7 @@ def server_restarts(trial):
     pass_on(requests)
 
 
-@scenario(needs="cluster", reach=Reach.NONE)
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def slot_moves_in_a_cluster(trial):
     cluster = trial.start(Cluster)
     driver = trial.driver(cluster)
@@ -142,7 +142,7 @@ def slot_moves_in_a_cluster(trial):
     pass_on(requests)
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def failover_under_sentinel(trial):
     sentinel = trial.start(Sentinel)
     driver = trial.driver(sentinel)
@@ -173,7 +173,7 @@ def work_through(trial, server, fault):
     assert all(request.token() > token for request, token in zip(waiting, tokens, strict=True))
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def long_jobs_and_a_planned_restart(trial):
     server = trial.server()
 
@@ -184,7 +184,7 @@ def long_jobs_and_a_planned_restart(trial):
     work_through(trial, server, restart)
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def long_jobs_and_a_failover(trial):
     sentinel = trial.start(Sentinel)
     work_through(trial, sentinel, lambda _keys: sentinel.primary.crash())

@@ -73,7 +73,7 @@ def renewals_are_pipelined_and_bounded(trial):
     assert renewals <= attempts * IN_FLIGHT, f"{renewals} renewals were sent without a reply"
 
 
-@scenario(unless="threads", load=Load.HEAVY, reach=Reach.NONE)
+@scenario(unless="threads", load=Load.HEAVY, reach=Reach.PACKAGES)
 def renewals_go_first(trial):
     """The acquires take longer to get through the link than the lease lasts."""
     server = trial.server()
@@ -102,7 +102,7 @@ def hears_only_its_own(trial, server, node):
     assert heard.field("message") == "hello"
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def no_messages_in_the_handlers(trial):
     server = trial.server(*ANY_KEEP)
     hears_only_its_own(trial, server, server)
@@ -130,7 +130,7 @@ def polls_quietly(trial, acl_rule):
     assert trial.log().count("falling back to polling") == 1
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def subscribe_is_refused(trial):
     polls_quietly(trial, "-subscribe")
 

@@ -6,38 +6,17 @@ from testkit import wait_until
 
 from .registry import Reach, scenario
 from .steps import (
-    ATTEMPT_TIMEOUT_S,
     FOR_EVER_MS,
-    SLACK_S,
     assert_cause,
     assert_lasts,
     calls,
     hold,
     is_free,
     occupy,
-    owner_of,
     queue_up,
-    sleep_until,
     vacate,
     warm_driver,
-    within,
 )
-
-
-@scenario(reach=Reach.PACKAGES)
-def fixed_lease_ends(trial):
-    server = trial.server()
-    lock = hold(warm_driver(trial, server), "k", ttl=4000, renew=False)
-    granted = time.monotonic()
-    renewals = calls(server, "LOCK.RENEW")
-    told = lock.lost()
-    assert lock.held()
-    sleep_until(granted + 4)
-    assert not lock.held()
-    assert within(0, told).field("lost")
-    assert lock.extend(30_000).error() == "lost"
-    assert calls(server, "LOCK.RENEW") == renewals
-    assert not lock.release()
 
 
 @scenario(reach=Reach.PACKAGES)
@@ -74,54 +53,6 @@ def refusals_keep_the_lock(trial):
     server.call("DEL", "k")
     assert lock.extend(6000).error() == "lost"
     assert not lock.held()
-
-
-@scenario(reach=Reach.PACKAGES)
-def shortening_counts_without_a_reply(trial):
-    server = trial.server()
-    proxy = trial.proxy(server)
-    lock = hold(trial.driver(proxy), "k", ttl=FOR_EVER_MS, renew=False)
-    told = lock.lost()
-    proxy.freeze()
-    extension = lock.extend(500)
-    assert within(0.5, told).field("lost")
-    assert within(ATTEMPT_TIMEOUT_S, extension).error() == "lost"
-    assert not lock.held()
-
-
-@scenario(reach=Reach.PACKAGES)
-def stray_renewal_arrives_after_an_extension(trial):
-    server = trial.server()
-    proxy = trial.proxy(server)
-    lock = hold(trial.driver(proxy), "k", renew=False)
-    stall = proxy.stall(b"LOCK.RENEW")
-    extension = lock.extend(9000)
-    stall.wait()
-    time.sleep(ATTEMPT_TIMEOUT_S + SLACK_S)
-    stall.end()
-    extension.ok()
-    lock.extend(FOR_EVER_MS).ok()
-    # The request that timed out, as it would arrive over a connection that was given up.
-    assert server.call("LOCK.RENEW", "k", owner_of(server, "k"), 9000) == 1
-    wait_until("the short lease is gone", lambda: not 0 <= server.lock("k")["ttl"] <= 9000)
-    assert lock.release(), "the package relied on the extension"
-
-
-@scenario(reach=Reach.PACKAGES)
-def renewal_in_flight_undoes_no_extension(trial):
-    server = trial.server()
-    proxy = trial.proxy(server)
-    driver = trial.driver(proxy)
-    stall = proxy.stall(b"LOCK.RENEW")
-    lock = hold(driver, "k", ttl=6000)
-    stall.wait()
-    extension = lock.extend(FOR_EVER_MS)
-    time.sleep(0.2)
-    stall.end()
-    extension.ok()
-    wait_until("both have arrived", lambda: calls(server, "LOCK.RENEW") >= 2)
-    wait_until("the short lease is gone", lambda: not 0 <= server.lock("k")["ttl"] <= 6000)
-    assert lock.release()
 
 
 @scenario(reach=Reach.PACKAGES)

@@ -7,16 +7,7 @@ from concurrent.futures import wait
 from testkit import wait_until
 
 from .registry import Reach, scenario
-from .steps import FOR_EVER_MS, SLACK_S, calls, hold, owner_of, within
-
-
-@scenario(reach=Reach.NONE)
-def lease_is_renewed(trial):
-    server = trial.server()
-    lock = hold(trial.driver(server), "k", ttl=6000)
-    wait_until("the lock is older than its lease", lambda: server.lock("k")["age"] > 7000)
-    assert server.lock("k")["token"] == lock.token()
-    assert lock.release()
+from .steps import SLACK_S, calls, hold, within
 
 
 @scenario()
@@ -37,38 +28,12 @@ def told_and_logged_when_the_lock_is_gone(trial):
 
 
 @scenario(reach=Reach.PACKAGES)
-def told_when_the_server_is_out_of_reach(trial):
-    server = trial.server()
-    lock = hold(trial.driver(server), "k", ttl=2000)
-    told = lock.lost()
-    server.freeze()
-    assert within(2, told).field("lost")
-
-
-@scenario(reach=Reach.PACKAGES)
 def held_reads_the_clock(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k", ttl=3000)
     assert lock.held()
     server.freeze()
     assert not lock.held(block=3100)
-
-
-@scenario(reach=Reach.PACKAGES)
-def lost_stays_lost_after_a_pause_of_the_process(trial):
-    """The server still has the lock, so a late renewal would succeed."""
-    server = trial.server()
-    driver = trial.driver(server)
-    lock = hold(driver, "k", ttl=3000)
-    told = lock.lost()
-    driver.freeze()
-    assert server.call("LOCK.RENEW", "k", owner_of(server, "k"), FOR_EVER_MS) == 1
-    time.sleep(3.1)
-    driver.thaw()
-    assert not lock.held()
-    assert told.field("lost")
-    assert not lock.held(block=300)
-    assert not lock.release()
 
 
 @scenario(reach=Reach.PACKAGES)

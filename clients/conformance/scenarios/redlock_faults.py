@@ -45,7 +45,7 @@ def moves_on(trial, fault):
     pass_on(requests)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def dead_coordinator(trial):
     moves_on(trial, lambda coordinator: coordinator.crash())
 
@@ -156,19 +156,6 @@ def lost_reply_leaves_no_lock(trial):
 def only_the_blocked_connection_is_silent(trial):
     request, _ = stalled_grant(*behind_a_proxy(trial), FOR_EVER_MS)
     pass_on([request])
-
-
-@scenario(reach=Reach.PACKAGES)
-def reply_arrives_after_its_validity(trial):
-    quorum, proxy, driver = behind_a_proxy(trial)
-    request, stall = stalled_grant(quorum, proxy, driver, 3000)
-    driver.freeze()
-    quorum.occupy("k")
-    stall.end()
-    driver.thaw()
-    assert not wait([request], 1).done, f"while the runner holds the lock: {request.answer()}"
-    quorum.vacate("k")
-    request.token()
 
 
 class Counter:

@@ -9,16 +9,16 @@ class Load(enum.Enum):
     LIGHT = "mostly waits"
     HEAVY = "keeps a core busy for seconds, so few run at once"
     URGENT = "needs the driver to react within a second, so it runs after the crowd"
-    FULL = "runs alone, and only on the newest versions"
+    FULL = "runs alone, only in the long run, and only on the newest versions"
 
 
 class Reach(enum.IntEnum):
     """The targets on which CI runs a scenario. The long run takes all."""
 
     NONE = 0
-    # The first client of each package, for logic that its clients share.
+    # One client of each package, for logic that its clients share. They take turns.
     PACKAGES = 1
-    # Each client in its newest version.
+    # Each client in its newest version, and one of the wrapped ones.
     CLIENTS = 2
     # The oldest versions too, for code that depends on the version.
     VERSIONS = 3

@@ -55,6 +55,6 @@ def one_thousand(trial):
     pause_and_cut(trial, 1000)
 
 
-@scenario(load=Load.FULL, reach=Reach.NONE)
+@scenario(load=Load.FULL)
 def ten_thousand(trial):
     pause_and_cut(trial, 10_000)

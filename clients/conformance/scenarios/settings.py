@@ -8,7 +8,7 @@ from .registry import Reach, scenario
 from .steps import calls, hold, pass_on_in_order, queue_up
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def tls_and_password(trial):
     server = trial.start(TlsServer)
     driver = trial.driver(server)
@@ -18,7 +18,7 @@ def tls_and_password(trial):
     pass_on_in_order(requests)
 
 
-@scenario(needs="prefix", reach=Reach.NONE)
+@scenario(needs="prefix", reach=Reach.PACKAGES)
 def key_prefix(trial):
     """Only for clients that have one."""
     server = trial.server()

@@ -38,7 +38,7 @@ def two_at_once_until_all_had_their_turn(trial):
     assert is_free(server, "k")
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def shared_lock_is_renewed_until_its_process_is_killed(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)

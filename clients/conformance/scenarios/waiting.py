@@ -38,7 +38,7 @@ def two_commands_when_nobody_waits(trial):
     assert connections_opened(server) == 0
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def operators_see_which_process_has_a_lock(trial):
     server = trial.server()
     lock = hold(trial.driver(server), "k")
@@ -66,7 +66,7 @@ def order_of_arrival(trial):
     assert is_free(server, "k")
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def more_waiters_than_connections(trial):
     """Waiting takes no connection from those who work, the holder among them."""
     server = trial.server()
@@ -77,7 +77,7 @@ def more_waiters_than_connections(trial):
     pass_on_in_order(requests)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def wait_longer_than_time_outs(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -99,7 +99,7 @@ def queue_is_full(trial):
     assert driver.acquire("k").error() == "queue-full"
 
 
-@scenario(load=Load.FULL, reach=Reach.NONE)
+@scenario(load=Load.FULL)
 def all_connections_killed(trial):
     """The whole crowd has one second to ask again, for which it needs the machine."""
     server = trial.server()
@@ -128,7 +128,7 @@ def message_lost(trial):
     pass_on(requests)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def process_killed_while_it_holds(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)
@@ -138,7 +138,7 @@ def process_killed_while_it_holds(trial):
     pass_on_in_order(requests)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def process_killed_while_it_waits(trial):
     server = trial.server()
     victim, driver = trial.driver(server), trial.driver(server)
