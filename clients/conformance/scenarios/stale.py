@@ -34,11 +34,11 @@ def slot_stays_half_moved(trial):
     driver = trial.driver(cluster)
     lock = hold(driver, "k", ttl=6000)
     source = cluster.owner_of("k")
+    source.call("SET", "{k}n", 1)
     target = next(node for node in cluster.nodes if node is not source)
     slot = source.call("CLUSTER", "KEYSLOT", "k")
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", node_id(source))
     source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", node_id(target))
-    source.call("SET", "{k}n", 1)
     source.call("MIGRATE", "127.0.0.1", target.port, "", 0, 60_000, "KEYS", "k", "{k}n")
 
     def end_of_lease():
