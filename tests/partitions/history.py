@@ -41,7 +41,7 @@ def strike(stage):
 
 def with_failover(kind, home, seed, is_short):
     """Yields the stage, and then plays on it."""
-    chance = random.Random(seed)
+    chance = random.Random(f"{kind.__name__} {seed}")
     opening, ttl_ms = OPENINGS[seed % len(OPENINGS)]
     is_durable = opening is returns.original_command_lines or chance.random() < 0.5
     stage = Stage(kind(home, ttl_ms, is_durable), chance)
@@ -63,7 +63,7 @@ def with_failover(kind, home, seed, is_short):
 
 def with_quorum(size, home, seed, is_short):
     """Yields the stage, and then plays on it."""
-    chance = random.Random(seed)
+    chance = random.Random(f"{size} {seed}")
     delay, is_durable = (0.02, 0.005, 0)[seed % 3], chance.random() < 0.5
     # The delay proxy is late on a busy machine.
     quorum = Quorum(home, QUORUM_TTL_MS, is_durable, size, delay, node_timeout_ms=300)

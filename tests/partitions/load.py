@@ -50,8 +50,8 @@ class Load:
 
     def _check_applications(self):
         for host, application in self.applications.items():
-            if application.poll() is not None:
-                raise RuntimeError(f"the application on {host} failed:\n{application.log()}")
+            if (status := application.poll()) is not None:
+                raise RuntimeError(f"the application on {host} exited with status {status}")
 
     def wait_for(self, what, wanted, timeout=120):
         """Waits until a grant from now on matches each of `wanted`, a list of fields of a hold."""
