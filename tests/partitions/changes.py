@@ -48,6 +48,17 @@ def move_name(stage):
     stage.layout.wait_until_reached()
 
 
+def replace_behind_name(stage):
+    """The list stays as it is, so only a look-up leads the coordinators to the new node."""
+    quorum = stage.layout
+    name = stage.random.choice(list(quorum.nodes))
+    quorum.nodes[name].stop()
+    quorum.nodes[name] = new = quorum.start_node()
+    stage.network.point(name, new.host)
+    stage.tell(f"stopped {name}, and moved the name to {new}")
+    quorum.wait_until_reached()
+
+
 def rotate_password(stage):
     quorum = stage.layout
     old, quorum.password = quorum.password, f"after-{quorum.password}"
@@ -74,4 +85,4 @@ def rotate_certificates(stage):
     reconnect(stage)
 
 
-ALL = [replace_node, move_name, rotate_password, rotate_certificates]
+ALL = [replace_node, move_name, replace_behind_name, rotate_password, rotate_certificates]

@@ -22,7 +22,7 @@ class Quorum:
         self.ttl_ms = ttl_ms
         self.longest_fault_s = ttl_ms / 1000 + 3
         self.clients = [f"client{site}" for site in range(3)]
-        self._spare_hosts = [f"node{number}" for number in range(size + 2)]
+        self._spare_hosts = [f"node{number}" for number in range(size + 3)]
         self.network = Network(
             [*self._spare_hosts, *self.clients], dict.fromkeys(self._spare_hosts, delay)
         )
