@@ -16,30 +16,20 @@
 //! # }
 //! ```
 
-mod acquisition;
-#[cfg(feature = "cluster")]
-mod cluster;
-mod connection;
-mod error;
-mod guard;
-mod handle;
-mod info;
+// Each layer uses only those that follow it in this list, which `tests/layers.rs` checks:
+// api, acquire, lease, transport, adapter, runtime, protocol.
+mod acquire;
+mod adapter;
+mod api;
 mod lease;
-mod lock;
-mod locks;
 mod protocol;
-mod quorum;
-mod route;
-mod scheduler;
-mod session;
-mod subscriber;
-mod sync;
-mod term;
+mod runtime;
 mod transport;
 
-pub use connection::Source;
-pub use error::Error;
-pub use guard::LockGuard;
-pub use info::{HolderInfo, LockInfo};
-pub use lock::Lock;
-pub use locks::Locks;
+pub use adapter::Source;
+pub use api::{Lock, LockGuard, Locks};
+pub use protocol::{Error, HolderInfo, LockInfo};
+
+#[cfg(test)]
+#[path = "../tests/leases/mod.rs"]
+mod leases;

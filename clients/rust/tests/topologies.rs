@@ -29,7 +29,8 @@ async fn sentinel() -> Outcome {
     })
     .await;
 
-    let mut client = SentinelClient::build(sentinels, "main", None, SentinelServerType::Master)?;
+    let name = String::from("main");
+    let mut client = SentinelClient::build(sentinels, name, None, SentinelServerType::Master)?;
     let connection = client.get_async_connection().await?;
     let locks = Locks::new(tokio::sync::Mutex::new(client), connection);
 

@@ -1,0 +1,345 @@
+//! One call of `acquire` over a quorum.
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use redis::{RedisError, RedisResult, Value};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::lease::{Lease, Term};
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, Error, Holder, LockInfo, MAX_TIME, MIN_QUORUM_TIMEOUT, Mode,
+    decode_quorum_grant, is_transient, no_reply, random_id, round_up, slow_link,
+};
+use crate::runtime::timeout_while_running;
+use crate::transport::{CALL_TIMEOUT, Coordinators, Idle, Lane, LocalQueue, Session};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// After so many probes in a row that find no reason to wait, a blocked connection counts as dead.
+const SUSPICIOUS_PROBES: usize = 3;
+
+/// Older ones are left to their release in the background.
+const REMEMBERED_ATTEMPTS: usize = 8;
+
+enum Outcome {
+    Granted(Box<Lease>),
+    Taken,
+    /// The lock was taken, but perhaps by an earlier attempt of this call.
+    Unclear,
+}
+
+pub(crate) struct QuorumAcquisition<'a> {
+    session: &'a Session,
+    coordinators: &'a Coordinators,
+    holder: Holder,
+    mode: Mode,
+    deadline: Instant,
+    grace: Duration,
+    is_endless: bool,
+    /// The owners of the last attempts whose replies were lost.
+    abandoned: VecDeque<String>,
+}
+
+impl<'a> QuorumAcquisition<'a> {
+    pub(crate) fn new(
+        session: &'a Session,
+        coordinators: &'a Coordinators,
+        holder: Holder,
+        mode: Mode,
+        wait: Duration,
+        grace: Duration,
+    ) -> Self {
+        Self {
+            session,
+            coordinators,
+            holder,
+            mode,
+            deadline: Instant::now() + wait.min(MAX_TIME),
+            grace: grace.min(MAX_TIME),
+            is_endless: wait >= MAX_TIME,
+            abandoned: VecDeque::new(),
+        }
+    }
+
+    /// Returns within the wait and the grace.
+    pub(crate) async fn run(mut self) -> Result<Lease, Error> {
+        if matches!(self.mode, Mode::Limit(_)) {
+            return Err(Error::Unsupported(
+                "a quorum cannot keep a limit: two majorities can each see room",
+            ));
+        }
+        if !self.rest().is_zero() {
+            let key = self.holder.key.clone();
+            let place = self.coordinators.queues.join(&key);
+            match timeout_at(self.deadline, place.queue.head.lock()).await {
+                Ok(mut idle) => return self.repeat(&place.queue, &mut idle).await,
+                Err(_) if place.queue.is_contended.load(Ordering::Relaxed) => {
+                    return Err(Error::Busy);
+                }
+                // Only a coordinator can say that the lock is busy.
+                Err(_) => {}
+            }
+        }
+        self.repeat(&LocalQueue::default(), &mut None).await
+    }
+
+    fn rest(&self) -> Duration {
+        round_up(self.deadline.saturating_duration_since(Instant::now()))
+    }
+
+    async fn repeat(&mut self, queue: &LocalQueue, idle: &mut Idle) -> Result<Lease, Error> {
+        let (route, deadline, grace) = (&self.session.route, self.deadline, self.grace);
+        let mut cause = None;
+        let outcome = {
+            let mut attempts = pin!(async {
+                let mut backoff = route.backoff();
+                let mut failures = 0;
+                loop {
+                    let began = Instant::now();
+                    let blocks =
+                        queue.is_contended.load(Ordering::Relaxed) && !self.rest().is_zero();
+                    match self
+                        .attempt(blocks.then_some(idle), backoff.untried())
+                        .await
+                    {
+                        Ok(Outcome::Granted(lease)) => return Ok(*lease),
+                        Ok(Outcome::Unclear) => {}
+                        Ok(Outcome::Taken) if self.rest().is_zero() => return Err(Error::Busy),
+                        Ok(Outcome::Taken) => {
+                            (cause, failures, backoff) = (None, 0, route.backoff());
+                            queue.is_contended.store(true, Ordering::Relaxed);
+                        }
+                        Err(error)
+                            if route.ttl_limit().follow(&error, &mut self.holder.settings) => {}
+                        Err(error) if is_transient(&error) => {
+                            queue.is_contended.store(false, Ordering::Relaxed);
+                            let error = match cause.take() {
+                                Some(earlier) if error.is_timeout() => earlier,
+                                _ => error,
+                            };
+                            failures += 1;
+                            if failures > self.coordinators.count() && !self.rest().is_zero() {
+                                self.coordinators.outage.report(began, &error);
+                            }
+                            cause = Some(error);
+                            sleep(backoff.next()).await;
+                        }
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+            });
+            match timeout_at(deadline, &mut attempts).await {
+                Ok(outcome) => Some(outcome),
+                Err(_) => timeout_while_running(grace, attempts).await,
+            }
+        };
+        outcome.unwrap_or_else(|| Err(cause.unwrap_or_else(no_reply).into()))
+    }
+
+    /// Asks under a new owner, with `BLOCK` if it gets the queue's connection.
+    async fn attempt(&mut self, idle: Option<&mut Idle>, untried: u32) -> RedisResult<Outcome> {
+        let mut attempt = Attempt::new(self.session, self.holder.clone());
+        let blocks = idle.is_some();
+        let reply = match idle {
+            Some(idle) => {
+                let index = self.coordinators.current();
+                let reply = self.block(&mut attempt, index, idle).await;
+                reply.inspect_err(|error| self.coordinators.report(index, error))
+            }
+            None => self.ask(&mut attempt, untried).await,
+        };
+        attempt.is_pending &= match &reply {
+            Ok(reply) => *reply != Value::Nil,
+            Err(error) => error.code().is_none(),
+        };
+        if attempt.is_pending {
+            self.abandoned.push_front(attempt.holder.owner.clone());
+            self.abandoned.truncate(REMEMBERED_ATTEMPTS);
+        }
+        match decode_quorum_grant(&reply?)? {
+            Some((token, validity)) => {
+                let lease = attempt.accept(token, validity, blocks).await?;
+                Ok(Outcome::Granted(Box::new(lease)))
+            }
+            None if self.abandoned.is_empty() => Ok(Outcome::Taken),
+            None => {
+                self.release_abandoned().await?;
+                Ok(Outcome::Unclear)
+            }
+        }
+    }
+
+    async fn release_abandoned(&mut self) -> RedisResult<()> {
+        let (route, key) = (&self.session.route, &self.holder.key);
+        while let Some(owner) = self.abandoned.back() {
+            let slot = route
+                .admit(key, Lane::Release, self.holder.settings.ttl)
+                .await?;
+            slot.send(&route.release(key, owner.as_bytes(), None))
+                .await?;
+            self.abandoned.pop_back();
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, attempt: &mut Attempt<'_>, untried: u32) -> RedisResult<Value> {
+        // A silent coordinator must leave time for the others. The last one has the rest.
+        let left = (self.deadline + self.grace).saturating_duration_since(Instant::now());
+        let limit = match untried {
+            1 => ATTEMPT_TIMEOUT,
+            _ => (left / untried).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT),
+        };
+        let reservation = self
+            .coordinators
+            .reserve(None, Lane::Acquisition, limit)
+            .await?;
+        attempt.begin();
+        reservation
+            .send(&attempt.holder.acquire_on_quorum(self.mode, None))
+            .await
+    }
+
+    /// Owns the connection meanwhile, so that dropping this future ends the wait on the coordinator.
+    async fn block(
+        &self,
+        attempt: &mut Attempt<'_>,
+        index: usize,
+        idle: &mut Idle,
+    ) -> RedisResult<Value> {
+        let mut connection = match idle.take().filter(|(used, _)| *used == index) {
+            Some((_, connection)) => connection,
+            None => self.coordinators.dedicated(index).await?,
+        };
+        let block = if self.is_endless {
+            Duration::ZERO
+        } else {
+            self.rest().max(Duration::from_millis(1))
+        };
+        let command = attempt.holder.acquire_on_quorum(self.mode, Some(block));
+        attempt.begin();
+        let reply = tokio::select! {
+            biased;
+            reply = connection.send(&command) => reply?,
+            error = self.probe(index, &attempt.holder.owner) => return Err(error),
+        };
+        *idle = Some((index, connection));
+        Ok(reply)
+    }
+
+    /// Returns when no reply to `BLOCK` is to be expected. Silence alone is what waiting looks like.
+    async fn probe(&self, index: usize, owner: &str) -> RedisError {
+        let key = &self.holder.key;
+        let mut suspicious = 0;
+        while suspicious < SUSPICIOUS_PROBES {
+            sleep(PROBE_INTERVAL).await;
+            let info = async {
+                let command = self.session.route.info(key);
+                LockInfo::of_quorum(key, &self.coordinators.probe(index, &command).await?)
+            };
+            suspicious = match info.await {
+                Err(error) if is_transient(&error) => return error,
+                Ok(info)
+                    if !info.is_locked()
+                        || info.holders.iter().any(|holder| holder.owner == owner) =>
+                {
+                    suspicious + 1
+                }
+                _ => 0,
+            };
+        }
+        no_reply()
+    }
+}
+
+/// One `LOCK.QACQUIRE`. It cannot be sent again, but its owner is unique, so dropping it can
+/// release whatever it was granted.
+struct Attempt<'a> {
+    session: &'a Session,
+    runtime: Handle,
+    holder: Holder,
+    sent: Instant,
+    /// Whether the nodes may have a grant for the owner.
+    is_pending: bool,
+}
+
+impl<'a> Attempt<'a> {
+    fn new(session: &'a Session, mut holder: Holder) -> Self {
+        holder.owner = format!("{}:{}", holder.owner, random_id());
+        Self {
+            session,
+            runtime: Handle::current(),
+            holder,
+            sent: Instant::now(),
+            is_pending: false,
+        }
+    }
+
+    fn begin(&mut self) {
+        self.sent = Instant::now();
+        self.is_pending = true;
+    }
+
+    /// The validity counts from the request, since a reply can be late. So a wait uses it up, and
+    /// a renewal has to start it anew.
+    async fn accept(
+        mut self,
+        token: u64,
+        validity: Duration,
+        has_waited: bool,
+    ) -> RedisResult<Lease> {
+        let route = self.session.route.clone();
+        let Holder {
+            key,
+            owner,
+            settings,
+        } = &self.holder;
+        let mut term = Term::confirmed(*settings, self.sent, validity.min(settings.ttl), None);
+        if self.sent.elapsed() >= settings.ttl / 3 || settings.is_fixed && has_waited {
+            let renew = || route.renew(key, owner, token, settings.ttl);
+            let last = route
+                .retry(key, Lane::Renewal, settings.ttl.min(CALL_TIMEOUT), renew)
+                .await?;
+            let validity = route.decode_renewal(last.reply, settings.ttl)?;
+            term = Term::confirmed(*settings, last.sent, validity.unwrap_or_default(), None);
+        }
+        if term.end <= Instant::now() {
+            return Err(slow_link());
+        }
+        self.is_pending = false;
+        Ok(Lease::new(route, self.holder.clone(), token, term))
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if !self.is_pending {
+            return;
+        }
+        let release = || {
+            let route = self.session.route.clone();
+            let Holder {
+                key,
+                owner,
+                settings,
+            } = self.holder.clone();
+            async move {
+                let command = || route.release(&key, owner.as_bytes(), None);
+                let _ = route
+                    .retry(&key, Lane::Release, settings.ttl, command)
+                    .await;
+            }
+        };
+        self.session
+            .clean_up(&self.runtime, self.holder.settings.ttl, release());
+        // The first release may overtake the request. Closing does not wait for this one.
+        let again = release();
+        self.runtime.spawn(async move {
+            sleep(ATTEMPT_TIMEOUT).await;
+            again.await;
+        });
+    }
+}

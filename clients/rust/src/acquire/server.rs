@@ -1,0 +1,281 @@
+//! The state of one call of `acquire`, however many requests that takes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::{RedisError, RedisResult};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::lease::{Lease, Term};
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, Error, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire, is_transient,
+    no_reply, random_id, slow_link,
+};
+use crate::runtime::{locked, timeout_while_running};
+use crate::transport::{Backoff, Lane, Listener, Session, Subscriber, Transport, Waiter};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    /// There is no subscription, and a free lock needs none.
+    Trying,
+    Waiting,
+    /// The caller's time is over.
+    Leaving,
+}
+
+#[derive(Clone, Copy)]
+struct Grant {
+    token: u64,
+    sent: Instant,
+}
+
+/// Dropping it gives up its place or its grant in the background.
+pub(crate) struct Acquisition<'a> {
+    session: &'a Session,
+    transport: &'a Arc<Transport>,
+    subscriber: &'a Arc<Subscriber>,
+    runtime: Handle,
+    holder: Holder,
+    mode: Mode,
+    keep: Duration,
+    id: String,
+    /// When the id was first sent.
+    first_sent: Option<Instant>,
+    phase: Phase,
+    listener: Arc<Listener>,
+    waiter: Option<Waiter<'a>>,
+    backoff: Backoff,
+    /// Whether the server may have a place or a grant for the id.
+    is_pending: bool,
+    /// A grant that arrived with its renewal due.
+    late: Option<Grant>,
+    /// The last real error since the server last said that the lock is taken.
+    cause: Option<RedisError>,
+}
+
+impl<'a> Acquisition<'a> {
+    pub(crate) fn new(
+        session: &'a Session,
+        transport: &'a Arc<Transport>,
+        subscriber: &'a Arc<Subscriber>,
+        holder: Holder,
+        mode: Mode,
+        keep: Duration,
+    ) -> Self {
+        Self {
+            session,
+            transport,
+            subscriber,
+            runtime: Handle::current(),
+            holder,
+            mode,
+            keep,
+            id: random_id(),
+            first_sent: None,
+            phase: if subscriber.is_running() {
+                Phase::Waiting
+            } else {
+                Phase::Trying
+            },
+            listener: Arc::default(),
+            waiter: None,
+            backoff: Backoff::default(),
+            is_pending: false,
+            late: None,
+            cause: None,
+        }
+    }
+
+    /// Returns within the wait and the grace.
+    pub(crate) async fn run(mut self, wait: Duration, grace: Duration) -> Result<Lease, Error> {
+        if !wait.is_zero()
+            && let Ok(outcome) = timeout(wait, self.repeat()).await
+        {
+            return outcome;
+        }
+        self.phase = Phase::Leaving;
+        self.backoff = Backoff::default();
+        if let Some(outcome) = timeout_while_running(grace, self.repeat()).await {
+            return outcome;
+        }
+        if let Some(grant) = self
+            .late
+            .filter(|grant| grant.sent.elapsed() < self.holder.settings.ttl)
+        {
+            return Ok(self.lease(grant));
+        }
+        let cause = self.transport.cause().or(self.cause.take());
+        Err(cause.unwrap_or_else(no_reply).into())
+    }
+
+    /// Sends requests until there is an outcome.
+    async fn repeat(&mut self) -> Result<Lease, Error> {
+        let mut has_failed = false;
+        loop {
+            if let Some(lease) = self.take_notice() {
+                return Ok(lease);
+            }
+            let (sent, reply) = self.attempt().await;
+            let failed_before = std::mem::replace(&mut has_failed, reply.is_err());
+            let route = &self.session.route;
+            match reply {
+                Err(error) if route.ttl_limit().follow(&error, &mut self.holder.settings) => {
+                    continue;
+                }
+                Err(error) if is_transient(&error) => {
+                    // One broken connection is no outage.
+                    if self.phase != Phase::Leaving
+                        && (failed_before || sent.elapsed() >= ATTEMPT_TIMEOUT)
+                    {
+                        let cause = self.transport.cause();
+                        self.transport
+                            .outage_of(&self.holder.key)
+                            .report(sent, cause.as_ref().unwrap_or(&error));
+                    }
+                    if !error.is_timeout() {
+                        self.cause = Some(error);
+                    }
+                    let _ = timeout(self.backoff.next(), self.listener.wake_up.notified()).await;
+                }
+                Err(error) => return Err(error.into()),
+                Ok(Reply::Granted(token)) => {
+                    if let Some(lease) = self.accept(Grant { token, sent }).await? {
+                        return Ok(lease);
+                    }
+                }
+                Ok(reply) if self.phase == Phase::Leaving => {
+                    self.is_pending = false;
+                    return Err(match reply {
+                        Reply::Ended if self.late.is_some() => slow_link().into(),
+                        _ => Error::Busy,
+                    });
+                }
+                Ok(Reply::Ended) => self.start_over().await,
+                Ok(reply) => self.await_turn(reply).await,
+            }
+            if self.phase == Phase::Trying {
+                self.phase = Phase::Waiting;
+            }
+        }
+    }
+
+    /// Takes the grant in a message, if that makes another request needless.
+    fn take_notice(&mut self) -> Option<Lease> {
+        let notice = locked(&self.listener.notice).take()?;
+        let settings = self.holder.settings;
+        // An unclaimed grant may end before the minimum hold.
+        if self.phase == Phase::Leaving || !settings.min_hold.is_zero() {
+            return None;
+        }
+        let term = Term::announced(settings, self.first_sent?, notice, Instant::now())?;
+        Some(self.lease_for(notice.token, term))
+    }
+
+    async fn attempt(&mut self) -> (Instant, RedisResult<Reply>) {
+        let (transport, subscriber) = (self.transport, self.subscriber);
+        let (queue, lane) = match self.phase {
+            Phase::Trying => (Queue::Skip, Lane::Acquisition),
+            Phase::Waiting => {
+                subscriber.listen(&self.id, &self.listener);
+                let (keep, channel) = (self.keep, subscriber.channel());
+                (Queue::Join { keep, channel }, Lane::Acquisition)
+            }
+            Phase::Leaving if self.is_pending => (Queue::Leave, Lane::Release),
+            Phase::Leaving => (Queue::Leave, Lane::Acquisition),
+        };
+        let command = self.holder.acquire(&self.id, self.mode, queue);
+        let permit = transport.admit(&self.holder.key, lane).await;
+        let was_pending = std::mem::replace(&mut self.is_pending, true);
+        let sent = Instant::now();
+        self.first_sent.get_or_insert(sent);
+        let reply = decode_acquire(transport.send(permit, &command).await);
+        if reply.as_ref().is_err_and(|error| !is_transient(error)) {
+            self.is_pending = was_pending;
+        }
+        (sent, reply)
+    }
+
+    async fn await_turn(&mut self, reply: Reply) {
+        self.cause = None;
+        self.late = None;
+        self.waiter = Some(self.subscriber.add_waiter());
+        let pause = match reply {
+            Reply::Queued => {
+                self.backoff = Backoff::default();
+                if self.subscriber.is_polling() {
+                    MIN_BACKOFF.max(self.keep.min(self.holder.settings.ttl) / 3)
+                } else {
+                    self.keep / 3
+                }
+            }
+            _ if self.phase == Phase::Trying => return,
+            _ => self.backoff.next(),
+        };
+        let _ = timeout(pause, self.listener.wake_up.notified()).await;
+    }
+
+    /// Takes a grant if enough of its lease is left. The same request starts a lease anew, but on
+    /// a slow link every reply is late, so that is tried once.
+    async fn accept(&mut self, grant: Grant) -> RedisResult<Option<Lease>> {
+        let (age, ttl) = (grant.sent.elapsed(), self.holder.settings.ttl);
+        if age < ttl / 3 || self.late.is_some() && age < ttl {
+            return Ok(Some(self.lease(grant)));
+        }
+        self.cause = Some(slow_link());
+        if self.late.replace(grant).is_some() {
+            if self.phase == Phase::Leaving {
+                return Err(slow_link());
+            }
+            let release = self.holder.release(grant.token);
+            self.session
+                .route
+                .give_up(&self.holder.key, &release)
+                .await?;
+            self.start_over().await;
+        }
+        Ok(None)
+    }
+
+    /// Takes a new id, since the grant of the old one is gone.
+    async fn start_over(&mut self) {
+        self.subscriber.forget(&self.id);
+        self.id = random_id();
+        self.first_sent = None;
+        self.listener = Arc::default();
+        self.is_pending = false;
+        self.late = None;
+        sleep(self.backoff.next()).await;
+    }
+
+    fn lease(&mut self, grant: Grant) -> Lease {
+        let settings = self.holder.settings;
+        self.lease_for(
+            grant.token,
+            Term::confirmed(settings, grant.sent, settings.ttl, None),
+        )
+    }
+
+    fn lease_for(&mut self, token: u64, term: Term) -> Lease {
+        self.is_pending = false;
+        Lease::new(self.session.route.clone(), self.holder.clone(), token, term)
+    }
+}
+
+impl Drop for Acquisition<'_> {
+    fn drop(&mut self) {
+        self.subscriber.forget(&self.id);
+        if !self.is_pending {
+            return;
+        }
+        let (route, holder) = (self.session.route.clone(), self.holder.clone());
+        let withdrawal = holder.acquire(&self.id, self.mode, Queue::Leave);
+        let limit = self.keep.saturating_add(holder.settings.ttl);
+        self.session.clean_up(&self.runtime, limit, async move {
+            let reply = route.give_up(&holder.key, &withdrawal).await;
+            if let Ok(Reply::Granted(token)) = decode_acquire(reply) {
+                let _ = route.give_up(&holder.key, &holder.release(token)).await;
+            }
+        });
+    }
+}

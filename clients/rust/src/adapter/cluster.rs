@@ -1,0 +1,242 @@
+//! The adapter for a cluster.
+//!
+//! redis-rs routes the commands, but never gives up on a node that is silent, and subscribes only
+//! in RESP3. So this remembers the nodes, to ask them about a failover and to subscribe on any.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Once};
+
+use futures_util::future::{BoxFuture, join_all};
+use redis::aio::{ConnectionLike, PubSub};
+use redis::cluster::ClusterClient;
+use redis::cluster_async::ClusterConnection;
+use redis::{
+    Client, Cmd, ConnectionAddr, ConnectionInfo, RedisResult, Value, cmd, from_redis_value_ref,
+};
+
+use super::connection::{Source, subscribe};
+use super::contract::{Adapter, Subscription};
+use crate::protocol::CONNECT_TIMEOUT;
+use crate::runtime::{locked, within};
+
+const SLOTS: u16 = 16384;
+
+/// The client is that of any node, since messages reach all of them.
+impl Source<ClusterConnection> for Client {
+    async fn reconnect(&self, broken: ClusterConnection) -> RedisResult<ClusterConnection> {
+        Ok(broken)
+    }
+
+    async fn pubsub(&self) -> RedisResult<PubSub> {
+        self.get_async_pubsub().await
+    }
+}
+
+type Address = (String, u16);
+
+#[derive(Clone, Default)]
+struct Topology {
+    nodes: BTreeSet<Address>,
+    /// By the first slot of each range.
+    primaries: BTreeMap<u16, Address>,
+}
+
+impl Topology {
+    async fn load(mut connection: impl ConnectionLike) -> RedisResult<Self> {
+        let ranges: Vec<Vec<Value>> = cmd("CLUSTER")
+            .arg("SLOTS")
+            .query_async(&mut connection)
+            .await?;
+        let mut topology = Self::default();
+        for range in &ranges {
+            let [first_slot, _, nodes @ ..] = range.as_slice() else {
+                continue;
+            };
+            if let Some(primary) = nodes.first().and_then(address) {
+                topology
+                    .primaries
+                    .insert(from_redis_value_ref(first_slot)?, primary);
+            }
+            topology.nodes.extend(nodes.iter().filter_map(address));
+        }
+        Ok(topology)
+    }
+}
+
+fn address(node: &Value) -> Option<Address> {
+    let [host, port, ..] = node.as_sequence()? else {
+        return None;
+    };
+    Some((
+        from_redis_value_ref(host).unwrap_or_default(),
+        from_redis_value_ref(port).ok()?,
+    ))
+}
+
+fn slot(key: &str) -> u16 {
+    let hashed = match key
+        .split_once('{')
+        .and_then(|(_, rest)| rest.split_once('}'))
+    {
+        Some((tag, _)) if !tag.is_empty() => tag,
+        _ => key,
+    };
+    crc16::State::<crc16::XMODEM>::calculate(hashed.as_bytes()) % SLOTS
+}
+
+pub(crate) struct ClusterAdapter {
+    cluster: Option<ClusterClient>,
+    /// Has the credentials and certificates for all nodes.
+    seed: Client,
+    connection: Mutex<ClusterConnection>,
+    topology: Arc<Mutex<Topology>>,
+    first_use: Once,
+    subscriptions: AtomicUsize,
+}
+
+impl ClusterAdapter {
+    pub(crate) fn new(
+        cluster: Option<ClusterClient>,
+        seed: Client,
+        connection: ClusterConnection,
+    ) -> Self {
+        Self {
+            cluster,
+            seed,
+            connection: Mutex::new(connection),
+            topology: Arc::default(),
+            first_use: Once::new(),
+            subscriptions: AtomicUsize::new(0),
+        }
+    }
+
+    /// Recognises a cluster among the arguments of `Locks::new`. As a [`Source`], a `Client` has
+    /// nowhere to keep the nodes.
+    pub(crate) fn recognise(source: &dyn Any, connection: &dyn Any) -> Option<Self> {
+        Some(Self::new(
+            None,
+            source.downcast_ref().cloned()?,
+            connection.downcast_ref().cloned()?,
+        ))
+    }
+
+    fn settings_for(&self, node: &Address) -> ConnectionInfo {
+        let settings = self.seed.get_connection_info().clone();
+        let mut address = settings.addr().clone();
+        if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
+            &mut address
+        {
+            // An empty host stands for the one that was asked.
+            if !node.0.is_empty() {
+                host.clone_from(&node.0);
+            }
+            *port = node.1;
+        }
+        settings.set_addr(address)
+    }
+
+    async fn ask(settings: ConnectionInfo) -> RedisResult<Topology> {
+        Topology::load(
+            Client::open(settings)?
+                .get_multiplexed_async_connection()
+                .await?,
+        )
+        .await
+    }
+
+    async fn follow_failover(&self) -> RedisResult<()> {
+        let known = locked(&self.topology).clone();
+        let replies = join_all(
+            known
+                .nodes
+                .iter()
+                .map(|node| Self::ask(self.settings_for(node))),
+        )
+        .await;
+        let views: BTreeMap<_, _> = known
+            .nodes
+            .iter()
+            .zip(replies)
+            .filter_map(|(node, reply)| Some((node, reply.ok()?)))
+            .collect();
+        let topology = if views.is_empty() {
+            Self::ask(self.seed.get_connection_info().clone()).await?
+        } else if let Some(changed) = views
+            .values()
+            .find(|view| view.primaries != known.primaries)
+        {
+            changed.clone()
+        } else if known
+            .primaries
+            .values()
+            .all(|primary| views.contains_key(primary))
+        {
+            known.clone()
+        } else {
+            // A new connection would stall all requests whenever it tries the missing primary.
+            return Ok(());
+        };
+        let connection = self.connect(&topology).await?;
+        *locked(&self.connection) = connection;
+        *locked(&self.topology) = topology;
+        Ok(())
+    }
+
+    async fn connect(&self, topology: &Topology) -> RedisResult<ClusterConnection> {
+        // This fails if all of the client's initial nodes are gone.
+        if let Some(cluster) = &self.cluster
+            && let Ok(connection) = cluster.get_async_connection().await
+        {
+            return Ok(connection);
+        }
+        let primaries: BTreeSet<_> = topology.primaries.values().collect();
+        let cluster =
+            ClusterClient::new(primaries.into_iter().map(|node| self.settings_for(node)))?;
+        cluster.get_async_connection().await
+    }
+}
+
+impl Adapter for ClusterAdapter {
+    fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
+        let mut connection = locked(&self.connection).clone();
+        self.first_use.call_once(|| {
+            let (connection, topology) = (connection.clone(), self.topology.clone());
+            tokio::spawn(async move {
+                if let Ok(loaded) = within(CONNECT_TIMEOUT, Topology::load(connection)).await {
+                    *locked(&topology) = loaded;
+                }
+            });
+        });
+        Box::pin(async move { command.query_async(&mut connection).await })
+    }
+
+    fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>> {
+        Box::pin(async { self.follow_failover().await.map(|()| false) })
+    }
+
+    /// Takes the seed and the known nodes in turn.
+    fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>> {
+        let nodes = &locked(&self.topology).nodes;
+        let turn = self.subscriptions.fetch_add(1, Ordering::Relaxed) % (nodes.len() + 1);
+        let settings = match turn
+            .checked_sub(1)
+            .and_then(|index| nodes.iter().nth(index))
+        {
+            Some(node) => self.settings_for(node),
+            None => self.seed.get_connection_info().clone(),
+        };
+        Box::pin(async {
+            subscribe(Client::open(settings)?.get_async_pubsub().await?, channel).await
+        })
+    }
+
+    fn server_of(&self, key: &str) -> usize {
+        let topology = locked(&self.topology);
+        let range = topology.primaries.range(..=slot(key)).next_back();
+        range
+            .and_then(|(_, primary)| topology.nodes.iter().position(|node| node == primary))
+            .unwrap_or(0)
+    }
+}

@@ -1,0 +1,145 @@
+//! Adapters for the connections of redis-rs.
+
+use std::sync::Mutex;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use redis::aio::{
+    ConnectionLike, ConnectionManager, ConnectionManagerConfig, MultiplexedConnection, PubSub,
+};
+use redis::{AsyncConnectionConfig, Client, Cmd, RedisResult, Value, cmd};
+
+use super::contract::{Adapter, Connection, Dialer, Subscription};
+use crate::protocol::CONNECT_TIMEOUT;
+use crate::runtime::locked;
+
+/// Where locks get further connections from: the client that made the application's connection `C`.
+pub trait Source<C>: Send + Sync + 'static {
+    /// Replaces a connection that is broken or silent, or whose server is no longer the primary.
+    fn reconnect(&self, broken: C) -> impl Future<Output = RedisResult<C>> + Send;
+
+    /// Opens the connection for messages.
+    fn pubsub(&self) -> impl Future<Output = RedisResult<PubSub>> + Send;
+}
+
+/// The caller limits the time. The defaults of redis-rs are too short for a slow link.
+async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    client
+        .get_multiplexed_async_connection_with_config(&config)
+        .await
+}
+
+impl Source<MultiplexedConnection> for Client {
+    async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
+        let new = connect(self).await?;
+        Ok(if_authenticated(new).await.unwrap_or(broken))
+    }
+
+    async fn pubsub(&self) -> RedisResult<PubSub> {
+        self.get_async_pubsub().await
+    }
+}
+
+/// A connection manager reconnects by itself, but not after a timeout or `READONLY`.
+impl Source<ConnectionManager> for Client {
+    async fn reconnect(&self, broken: ConnectionManager) -> RedisResult<ConnectionManager> {
+        // The manager's own retries would hide why it cannot connect.
+        let config = ConnectionManagerConfig::new()
+            .set_number_of_retries(0)
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(None);
+        let new = self.get_connection_manager_with_config(config).await?;
+        Ok(if_authenticated(new).await.unwrap_or(broken))
+    }
+
+    async fn pubsub(&self) -> RedisResult<PubSub> {
+        self.get_async_pubsub().await
+    }
+}
+
+/// The application's connection may have credentials that its client lacks. Then it has to stay.
+async fn if_authenticated<C: ConnectionLike>(mut connection: C) -> Option<C> {
+    match cmd("PING").exec_async(&mut connection).await {
+        Err(error) if error.code() == Some("NOAUTH") => None,
+        _ => Some(connection),
+    }
+}
+
+#[cfg(feature = "sentinel")]
+impl Source<MultiplexedConnection> for tokio::sync::Mutex<redis::sentinel::SentinelClient> {
+    async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {
+        let primary = self.lock().await.async_get_client().await?;
+        primary.reconnect(broken).await
+    }
+
+    async fn pubsub(&self) -> RedisResult<PubSub> {
+        let primary = self.lock().await.async_get_client().await?;
+        primary.get_async_pubsub().await
+    }
+}
+
+pub(crate) struct SourceAdapter<C, S> {
+    connection: Mutex<C>,
+    source: S,
+}
+
+impl<C, S> SourceAdapter<C, S> {
+    pub(crate) fn new(source: S, connection: C) -> Self {
+        let connection = Mutex::new(connection);
+        Self { connection, source }
+    }
+}
+
+impl<C, S> Adapter for SourceAdapter<C, S>
+where
+    C: ConnectionLike + Clone + Send + Sync + 'static,
+    S: Source<C>,
+{
+    fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
+        let mut connection = locked(&self.connection).clone();
+        Box::pin(async move { command.query_async(&mut connection).await })
+    }
+
+    fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>> {
+        let broken = locked(&self.connection).clone();
+        Box::pin(async move {
+            let new = self.source.reconnect(broken).await?;
+            *locked(&self.connection) = new;
+            Ok(true)
+        })
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>> {
+        Box::pin(async { subscribe(self.source.pubsub().await?, channel).await })
+    }
+}
+
+pub(super) async fn subscribe(mut connection: PubSub, channel: &str) -> RedisResult<Subscription> {
+    connection.subscribe(channel).await?;
+    let (sink, messages) = connection.split();
+    let texts =
+        messages.map(|message| String::from_utf8_lossy(message.get_payload_bytes()).into_owned());
+    Ok(Subscription {
+        messages: texts.boxed(),
+        ping: Box::new(move || {
+            let mut sink = sink.clone();
+            Box::pin(async move { sink.ping().await })
+        }),
+    })
+}
+
+impl Dialer for Client {
+    fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>> {
+        let client = self.clone();
+        Box::pin(async move { Ok(Box::new(connect(&client).await?) as Box<dyn Connection>) })
+    }
+}
+
+impl Connection for MultiplexedConnection {
+    fn send<'a>(&'a mut self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
+        Box::pin(command.query_async(self))
+    }
+}

@@ -1,0 +1,39 @@
+//! What the package needs of a Redis library.
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use redis::{Cmd, RedisResult, Value};
+
+/// The application's way to a server or cluster.
+pub(crate) trait Adapter: Send + Sync {
+    fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>>;
+
+    /// Connects to the current primary. Returns whether the subscriber has to follow.
+    fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>>;
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>>;
+
+    /// Numbers the server that probably has a key.
+    fn server_of(&self, _key: &str) -> usize {
+        0
+    }
+}
+
+/// Sends `PING` on the connection of a subscription.
+pub(crate) type Ping = Box<dyn FnMut() -> BoxFuture<'static, RedisResult<Value>> + Send>;
+
+pub(crate) struct Subscription {
+    /// Ends when the connection breaks.
+    pub(crate) messages: BoxStream<'static, String>,
+    pub(crate) ping: Ping,
+}
+
+/// Opens connections of the package's own to one coordinator.
+pub(crate) trait Dialer: Send + Sync {
+    fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>>;
+}
+
+/// Closes when it is dropped, never reconnects, and sends nothing again.
+pub(crate) trait Connection: Send {
+    fn send<'a>(&'a mut self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>>;
+}

@@ -1,0 +1,212 @@
+//! A lock that is held.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redis::{Cmd, FromRedisValue};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::lease::{Lease, Renewal, schedule};
+use crate::protocol::{Error, MAX_TIME, round_down};
+use crate::transport::Session;
+
+/// A lock that is held. It is renewed until it is released, unless its lease is fixed, and dropping
+/// it releases it in the background. It belongs to no thread or task.
+///
+/// A runtime that ends does not wait for that, and the others wait until the lease is over. So call
+/// [`release`](Self::release) or [`Locks::close`](crate::Locks::close) at the end of a program.
+#[must_use = "a lock is released when it is dropped"]
+pub struct LockGuard {
+    lease: Arc<Lease>,
+    hold: Arc<Hold>,
+}
+
+/// Shared by the guards of a re-entered lock. The last of them releases it.
+struct Hold {
+    session: Arc<Session>,
+    lease: Arc<Lease>,
+    runtime: Handle,
+    needs_release: bool,
+}
+
+impl LockGuard {
+    pub(super) async fn new(session: Arc<Session>, lease: Lease) -> Self {
+        let lease = Arc::new(lease);
+        schedule(lease.clone(), &session.alarm);
+        let hold = Arc::new(Hold {
+            session,
+            lease: lease.clone(),
+            runtime: Handle::current(),
+            needs_release: true,
+        });
+        let guard = Self { lease, hold };
+        guard.let_renewals_run().await;
+        guard
+    }
+
+    /// A task that was just spawned or woken stays with this worker, where no other can take it.
+    /// The caller may compute next, so the renewing task gets to set its timer first.
+    async fn let_renewals_run(&self) {
+        if self.hold.runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The owner, as the server shows it.
+    #[must_use]
+    pub fn owner(&self) -> &str {
+        &self.lease.holder.owner
+    }
+
+    /// When the lock will count as lost unless a renewal succeeds first, or `None` if it is lost.
+    /// The server's lease ends no sooner.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<Instant> {
+        self.lease.end().map(Into::into)
+    }
+
+    /// The lease that renewals ask for now. It changes with [`extend`](Self::extend) and, unless it
+    /// was set, with the server's limit.
+    #[must_use]
+    pub fn ttl(&self) -> Duration {
+        self.lease.ttl()
+    }
+
+    /// The fencing token: each grant of a lock has a higher one than those before. A database that
+    /// stores it with each write can refuse writes with a lower one.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.lease.token
+    }
+
+    /// Whether the lock is still held. Reads the clock, and sends nothing.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.lease.end().is_some()
+    }
+
+    /// Waits until the lock is lost.
+    ///
+    /// ```no_run
+    /// # async fn ship(_token: u64) {}
+    /// # async fn example(lock: redis_lock_client::LockGuard) {
+    /// tokio::select! {
+    ///     () = ship(lock.token()) => println!("shipped"),
+    ///     () = lock.lost() => println!("stopped: somebody else may hold the lock"),
+    /// }
+    /// # }
+    /// ```
+    pub async fn lost(&self) {
+        self.lease.lost().await;
+    }
+
+    /// Returns another guard of this lock, and sends nothing. The lock is released with its last
+    /// guard.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`].
+    pub fn reenter(&self) -> Result<Self, Error> {
+        self.lease.check()?;
+        Ok(Self {
+            lease: self.lease.clone(),
+            hold: self.hold.clone(),
+        })
+    }
+
+    /// How many guards this lock has.
+    #[must_use]
+    pub fn hold_count(&self) -> usize {
+        Arc::strong_count(&self.hold)
+    }
+
+    /// Makes the lease end `ttl` from now, which may be sooner than before, but not within the
+    /// minimum hold. A renewed lock goes on with this `ttl`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`], [`Error::Invalid`] for less than a millisecond, and [`Error::Redis`] if the
+    /// server refuses so long a lease.
+    pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
+        let ttl = round_down(ttl);
+        if ttl.is_zero() || ttl > MAX_TIME {
+            return Err(Error::Invalid("ttl must be 1 to 2^53 - 1 milliseconds"));
+        }
+        let extension = self.lease.renew(Renewal::Extension(ttl));
+        self.lease.while_held(extension).await??;
+        self.let_renewals_run().await;
+        self.lease.check()
+    }
+
+    /// Runs a command only if the server still has this grant, in one step. In a cluster its keys
+    /// must be in the slot of the lock.
+    ///
+    /// This package sends it once. A cluster connection of redis-rs sends it again after a broken
+    /// connection, as it does with any command.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`], [`Error::Unsupported`] over a quorum, and [`Error::Redis`] with the error
+    /// of the command. After a timeout or a broken connection the command may have run.
+    pub async fn guarded<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
+        let reply = self.lease.guard(command).await?;
+        T::from_redis_value(reply).map_err(|error| Error::Redis(error.into()))
+    }
+
+    /// Turns the lock into a handle for [`Locks::resume`](crate::Locks::resume), in any process.
+    /// Nothing renews the lease until then.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`], [`Error::Redis`], and [`Error::Invalid`] while the lock has other guards.
+    /// This guard is dropped then.
+    pub async fn export(self) -> Result<String, Error> {
+        let mut hold = Arc::into_inner(self.hold)
+            .ok_or(Error::Invalid("a re-entered lock cannot be exported"))?;
+        let handle = self.lease.export().await?;
+        hold.needs_release = false;
+        Ok(handle.to_string())
+    }
+
+    /// Releases the lock, if this is its last guard.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`] if it was lost before, and [`Error::Redis`] if the server refuses the
+    /// command.
+    pub async fn release(self) -> Result<(), Error> {
+        // Afterwards another thread may have released the last guard.
+        let was_held = self.lease.check();
+        let Some(mut hold) = Arc::into_inner(self.hold) else {
+            return was_held;
+        };
+        self.lease.begin_release();
+        let outcome = self.lease.while_held(self.lease.release()).await?;
+        hold.needs_release = false;
+        outcome
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        if self.needs_release {
+            self.lease.begin_release();
+            let lease = self.lease.clone();
+            let release = async move { lease.release().await };
+            self.session
+                .clean_up(&self.runtime, self.lease.ttl(), release);
+        }
+    }
+}
+
+impl fmt::Debug for LockGuard {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("LockGuard")
+            .field("key", &self.lease.holder.key)
+            .field("owner", &self.lease.holder.owner)
+            .field("token", &self.lease.token)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,237 @@
+//! The settings of a lock.
+
+use std::time::Duration;
+
+use super::guard::LockGuard;
+use super::locks::Locks;
+use crate::acquire::{Acquisition, QuorumAcquisition};
+use crate::protocol::{Error, GRACE, Holder, Mode, Settings, random_id, round_down};
+use crate::transport::Route;
+
+/// A lock to acquire: its name, and how it is held and waited for.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use redis_lock_client::Lock;
+/// let lock = Lock::new("order:17").ttl(Duration::from_secs(10)).wait(Duration::from_secs(5));
+/// ```
+#[derive(Clone, Debug)]
+pub struct Lock {
+    key: String,
+    owner: Option<String>,
+    settings: Settings,
+    wait: Option<Duration>,
+    failover_timeout: Duration,
+    keep: Duration,
+    mode: Mode,
+}
+
+impl Lock {
+    /// An exclusive lock that is waited for until it is granted, with a lease of 30 seconds, or
+    /// the longest that the server allows if that is less.
+    #[must_use]
+    pub fn new(key: impl Into<String>) -> Self {
+        Self {
+            key: key.into(),
+            owner: None,
+            settings: Settings {
+                ttl: Duration::from_secs(30),
+                is_fixed: false,
+                follows_limit: true,
+                min_hold: Duration::ZERO,
+            },
+            wait: None,
+            failover_timeout: GRACE,
+            keep: Duration::from_secs(10),
+            mode: Mode::Exclusive,
+        }
+    }
+
+    /// Sets the lease. It is renewed while the lock is held; after a crash others wait for this
+    /// long at most.
+    ///
+    /// # Panics
+    ///
+    /// If it is shorter than a millisecond.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        assert!(ttl.as_millis() > 0, "ttl must be at least a millisecond");
+        self.settings.ttl = round_down(ttl);
+        self.settings.follows_limit = false;
+        self
+    }
+
+    /// Makes the lease fixed: it is not renewed, and the lock is lost after `ttl`, unless it is
+    /// [extended](LockGuard::extend).
+    #[must_use]
+    pub fn fixed(mut self) -> Self {
+        self.settings.is_fixed = true;
+        self.settings.follows_limit = false;
+        self
+    }
+
+    /// Keeps the lock taken for this long after the grant, even if it is released sooner or the
+    /// process crashes. It must not exceed `ttl`.
+    #[must_use]
+    pub fn hold_at_least(mut self, time: Duration) -> Self {
+        self.settings.min_hold = round_down(time);
+        self
+    }
+
+    /// Sets how long to wait for the lock. Zero: it is asked for once.
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = Some(wait);
+        self
+    }
+
+    /// Sets for how long after the wait the last request is repeated while it fails, as during a
+    /// failover or a stall of the server. The default and minimum is one second.
+    #[must_use]
+    pub fn failover_timeout(mut self, timeout: Duration) -> Self {
+        self.failover_timeout = timeout.max(GRACE);
+        self
+    }
+
+    /// Sets for how long the server keeps a place in the queue that is not asked for. The default
+    /// is 10 seconds.
+    ///
+    /// # Panics
+    ///
+    /// If it is shorter than a millisecond.
+    #[must_use]
+    pub fn keep(mut self, keep: Duration) -> Self {
+        assert!(keep.as_millis() > 0, "keep must be at least a millisecond");
+        self.keep = keep;
+        self
+    }
+
+    /// Sets who holds the lock, for operators to read. The default is the host, the process id and a random number.
+    ///
+    /// The server finds deadlocks among the locks of one owner, so this must be the name of one
+    /// task, not of a process.
+    #[must_use]
+    pub fn owner(mut self, owner: impl Into<String>) -> Self {
+        self.owner = Some(owner.into());
+        self
+    }
+
+    /// Shares the lock with all that ask for it in this way, like the readers of a read/write lock.
+    #[must_use]
+    pub fn shared(mut self) -> Self {
+        self.mode = Mode::Shared;
+        self
+    }
+
+    /// Shares the lock among so many at most, like the permits of a semaphore. All that use it must
+    /// give the same number.
+    ///
+    /// # Panics
+    ///
+    /// If it is zero.
+    #[must_use]
+    pub fn limit(mut self, limit: u32) -> Self {
+        assert!(limit > 0, "limit must be at least 1");
+        self.mode = Mode::Limit(limit);
+        self
+    }
+
+    /// Waits until the lock is granted.
+    ///
+    /// Dropping this future leaves neither a lock nor a place in the queue behind.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Busy`] when the time to wait is over, [`Error::Deadlock`], [`Error::QueueFull`],
+    /// [`Error::Closed`], and [`Error::Redis`] if a retry would not help, or if there is no reply
+    /// within the [`failover_timeout`](Self::failover_timeout) after the wait. [`Error::Invalid`]
+    /// and [`Error::Unsupported`] name settings that do not go together.
+    pub async fn acquire(&self, locks: &Locks) -> Result<LockGuard, Error> {
+        self.acquire_within(locks, self.wait.unwrap_or(Duration::MAX))
+            .await
+    }
+
+    /// Returns `None` if the lock is busy. Asks once, unless [`wait`](Self::wait) is set.
+    ///
+    /// # Errors
+    ///
+    /// The other errors of [`acquire`](Self::acquire).
+    pub async fn try_acquire(&self, locks: &Locks) -> Result<Option<LockGuard>, Error> {
+        match self
+            .acquire_within(locks, self.wait.unwrap_or_default())
+            .await
+        {
+            Err(Error::Busy) => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Acquires the lock, runs `work`, and releases the lock however that ends. A loss does not
+    /// interrupt the work, which can watch [`LockGuard::lost`].
+    ///
+    /// # Errors
+    ///
+    /// The first error of acquiring, working and releasing. So work that succeeded under a lock
+    /// that was lost gives [`Error::Lost`].
+    pub async fn run<T, E: From<Error>>(
+        &self,
+        locks: &Locks,
+        work: impl AsyncFnOnce(&LockGuard) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let guard = self.acquire(locks).await?;
+        let outcome = work(&guard).await;
+        let released = guard.release().await;
+        let value = outcome?;
+        released?;
+        Ok(value)
+    }
+
+    async fn acquire_within(&self, locks: &Locks, wait: Duration) -> Result<LockGuard, Error> {
+        if self.settings.min_hold > self.settings.ttl {
+            return Err(Error::Invalid("hold_at_least must not exceed ttl"));
+        }
+        let session = &locks.0;
+        let holder = Holder {
+            key: self.key.clone(),
+            owner: self.owner.clone().unwrap_or_else(default_owner),
+            settings: Settings {
+                ttl: session.route.ttl_limit().first_ttl(self.settings),
+                ..self.settings
+            },
+        };
+        let mut is_closed = session.is_closed.subscribe();
+        let acquisition = async {
+            match &session.route {
+                Route::Server(transport, subscriber) => {
+                    Acquisition::new(session, transport, subscriber, holder, self.mode, self.keep)
+                        .run(wait, self.failover_timeout)
+                        .await
+                }
+                Route::Quorum(coordinators) => {
+                    let acquisition = QuorumAcquisition::new(
+                        session,
+                        coordinators,
+                        holder,
+                        self.mode,
+                        wait,
+                        self.failover_timeout,
+                    );
+                    // Boxed, to keep the future of every other call small.
+                    Box::pin(acquisition.run()).await
+                }
+            }
+        };
+        let lease = tokio::select! {
+            biased;
+            _ = is_closed.wait_for(|is_closed| *is_closed) => return Err(Error::Closed),
+            outcome = acquisition => outcome?,
+        };
+        Ok(LockGuard::new(session.clone(), lease).await)
+    }
+}
+
+/// Tells operators which process holds a lock.
+fn default_owner() -> String {
+    let host = gethostname::gethostname();
+    format!("{}:{}:{}", host.display(), std::process::id(), random_id())
+}

@@ -1,0 +1,146 @@
+//! The connection that locks are acquired over.
+
+use std::fmt;
+use std::sync::Arc;
+
+use redis::aio::ConnectionLike;
+
+use super::guard::LockGuard;
+#[cfg(feature = "cluster")]
+use crate::adapter::ClusterAdapter;
+use crate::adapter::{Source, SourceAdapter};
+use crate::lease::Handle;
+use crate::protocol::{Error, HolderInfo, LockInfo, decode_held, random_id};
+use crate::transport::{CALL_TIMEOUT, Coordinators, Lane, Route, Session};
+
+/// The connections that the locks of a process use: one for commands, and one for notifications
+/// while somebody waits.
+///
+/// Create one of these for a server, and clone it.
+#[derive(Clone)]
+pub struct Locks(pub(crate) Arc<Session>);
+
+impl Locks {
+    /// Uses a connection, and the client that made it.
+    ///
+    /// The application may share the connection. But a server replies in order, so a blocking
+    /// command then delays renewals, and a renewal during a write pause delays reads.
+    pub fn new<C, S>(client: S, connection: C) -> Self
+    where
+        C: ConnectionLike + Clone + Send + Sync + 'static,
+        S: Source<C>,
+    {
+        #[cfg(feature = "cluster")]
+        if let Some(adapter) = ClusterAdapter::recognise(&client, &connection) {
+            return Self(Session::new(adapter));
+        }
+        Self(Session::new(SourceAdapter::new(client, connection)))
+    }
+
+    /// Connects to a cluster, and reconnects with all settings of its client, such as
+    /// certificates. `node` is the client of any node, for notifications.
+    ///
+    /// # Errors
+    ///
+    /// If the cluster cannot be reached.
+    #[cfg(feature = "cluster")]
+    pub async fn cluster(
+        cluster: redis::cluster::ClusterClient,
+        node: redis::Client,
+    ) -> redis::RedisResult<Self> {
+        let connection = cluster.get_async_connection().await?;
+        let adapter = ClusterAdapter::new(Some(cluster), node, connection);
+        Ok(Self(Session::new(adapter)))
+    }
+
+    /// Acquires locks over a quorum (Redlock), with a client for each coordinator. Requests go to
+    /// the first, and move to the next when one fails. Connections are opened on demand.
+    ///
+    /// # Panics
+    ///
+    /// If there is no coordinator.
+    pub fn quorum(coordinators: impl IntoIterator<Item = redis::Client>) -> Self {
+        let coordinators = Coordinators::new(coordinators);
+        assert!(coordinators.count() > 0, "a quorum needs a coordinator");
+        Self(Session::quorum(coordinators))
+    }
+
+    /// Takes over a lock from [`LockGuard::export`], and starts its lease anew.
+    ///
+    /// Resume a handle once: the server cannot tell two processes with the same handle apart.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`] if the lock has expired or was released, [`Error::Invalid`] for a wrong
+    /// handle, [`Error::Closed`], and [`Error::Redis`] within three seconds.
+    pub async fn resume(&self, handle: &str) -> Result<LockGuard, Error> {
+        let handle = Handle::parse(handle).ok_or(Error::Invalid(
+            "the handle is malformed, or its key or owner is not UTF-8",
+        ))?;
+        if *self.0.is_closed.borrow() {
+            return Err(Error::Closed);
+        }
+        let lease = handle.resume(self.0.route.clone()).await?;
+        Ok(LockGuard::new(self.0.clone(), lease).await)
+    }
+
+    /// Tells whether a lock is held, by whom, and for how long.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Redis`], within three seconds.
+    pub async fn inspect(&self, key: &str) -> Result<LockInfo, Error> {
+        let route = self.0.route.clone();
+        let last = route
+            .retry(key, Lane::Inspection, CALL_TIMEOUT, || route.info(key))
+            .await?;
+        Ok(match route {
+            Route::Server(..) => LockInfo::of_server(key, &last.reply)?,
+            Route::Quorum(_) => LockInfo::of_quorum(key, &last.reply)?,
+        })
+    }
+
+    /// Ends a grant that [`inspect`](Self::inspect) showed, and returns whether the server
+    /// confirmed that. The token keeps it from ending a later grant.
+    ///
+    /// The holder goes on working until its next renewal, or to the end of a fixed lease.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Redis`].
+    pub async fn force_release(&self, holder: &HolderInfo) -> Result<bool, Error> {
+        let (route, key) = (self.0.route.clone(), &holder.key);
+        for released in 0..holder.holds {
+            let mut release = route.release(key, &holder.owner_bytes, holder.token);
+            if !route.is_quorum() {
+                // Otherwise the server takes this and the holder's own release for copies.
+                release.arg(("REQID", random_id()));
+            }
+            let last = route
+                .retry(key, Lane::Release, CALL_TIMEOUT, || release.clone())
+                .await?;
+            if !decode_held(&last.reply)? {
+                return Ok(released > 0);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Fails waiting and later calls of `acquire` with [`Error::Closed`](crate::Error::Closed), for
+    /// all clones. Waits up to a second until their places are given up and dropped guards are
+    /// released.
+    ///
+    /// Locks that are held stay held until their release.
+    pub async fn close(&self) {
+        self.0.close().await;
+    }
+}
+
+impl fmt::Debug for Locks {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Locks")
+            .field("is_closed", &*self.0.is_closed.borrow())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,343 @@
+//! A grant, kept until it is released, exported or lost.
+
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
+use std::time::Duration;
+
+use redis::{Cmd, RedisError, RedisResult, Value};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::handle::Handle;
+use super::term::Term;
+use crate::protocol::{
+    Error, Holder, MIN_BACKOFF, Settings, decode_held, is_transient, no_reply, round_up,
+};
+use crate::runtime::locked;
+use crate::transport::{Lane, Route};
+
+const NOT_HELD: &str = "the server no longer has it";
+
+pub(crate) struct Lease {
+    pub(crate) holder: Holder,
+    pub(crate) token: u64,
+    route: Route,
+    /// The end of the minimum hold.
+    hold_until: Instant,
+    state: Mutex<State>,
+    /// Held during each renewal: it replaces the lease, so two must not cross.
+    turn: tokio::sync::Mutex<()>,
+    /// Held during all attempts of an extension, which replace a renewal that is due.
+    extending: tokio::sync::Mutex<()>,
+    /// Notified when the term changes or the release begins.
+    pub(crate) changed: Notify,
+    loss: Notify,
+}
+
+struct State {
+    term: Term,
+    is_over: bool,
+    is_releasing: bool,
+    /// Why the last renewal failed.
+    cause: Option<RedisError>,
+}
+
+/// Why a renewal is sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Renewal {
+    Due,
+    Claim,
+    Extension(Duration),
+}
+
+impl Lease {
+    pub(crate) fn new(route: Route, holder: Holder, token: u64, term: Term) -> Self {
+        Self {
+            hold_until: Instant::now() + holder.settings.min_hold,
+            holder,
+            token,
+            route,
+            state: Mutex::new(State {
+                term,
+                is_over: false,
+                is_releasing: false,
+                cause: None,
+            }),
+            turn: tokio::sync::Mutex::default(),
+            extending: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+            loss: Notify::new(),
+        }
+    }
+
+    /// Reads the clock, and returns the state of a lease that is still running.
+    fn running(&self) -> Option<MutexGuard<'_, State>> {
+        let mut state = locked(&self.state);
+        if !state.is_over && Instant::now() < state.term.end {
+            return Some(state);
+        }
+        if state.term.due.is_none() {
+            self.lose(state, "its fixed lease expired");
+        } else {
+            let cause = state.cause.take().unwrap_or_else(no_reply);
+            self.lose(state, format_args!("the lease expired: {cause}"));
+        }
+        None
+    }
+
+    /// Like `running`, until the release begins.
+    fn kept(&self) -> Option<MutexGuard<'_, State>> {
+        self.running().filter(|state| !state.is_releasing)
+    }
+
+    pub(crate) fn end(&self) -> Option<Instant> {
+        self.running().map(|state| state.term.end)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        self.running().map(drop).ok_or(Error::Lost)
+    }
+
+    /// The term, until the lock is lost or its release begins.
+    pub(crate) fn term(&self) -> Option<Term> {
+        self.kept().map(|state| state.term)
+    }
+
+    pub(crate) fn ttl(&self) -> Duration {
+        locked(&self.state).term.ttl
+    }
+
+    /// Reads the clock at each poll, since timers are late after a blocked runtime.
+    pub(crate) async fn lost(&self) {
+        let mut loss = pin!(self.loss.notified());
+        poll_fn(|context| match self.end() {
+            Some(_) => loss.as_mut().poll(context),
+            None => Poll::Ready(()),
+        })
+        .await;
+    }
+
+    /// Runs `work` until the lock is lost. Its timer wakes the callers of `lost` too.
+    pub(crate) async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        let watch = async {
+            loop {
+                let changed = self.changed.notified();
+                let Some(end) = self.end() else { return };
+                let _ = timeout_at(end, changed).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.lost() => Err(Error::Lost),
+            () = watch => Err(Error::Lost),
+            outcome = work => Ok(outcome),
+        }
+    }
+
+    /// Counts the lock as lost if nothing will renew or release it.
+    pub(crate) fn abandon(&self) {
+        let state = locked(&self.state);
+        if !state.is_releasing {
+            self.lose(state, "its runtime has ended");
+        }
+    }
+
+    pub(crate) fn begin_release(&self) {
+        locked(&self.state).is_releasing = true;
+        self.changed.notify_waiters();
+    }
+
+    /// Retries until there is an outcome. A renewal that is due has nobody to report a refusal to,
+    /// and retries after that too.
+    pub(crate) async fn renew(&self, renewal: Renewal) -> RedisResult<()> {
+        let _extending = match renewal {
+            Renewal::Extension(_) => Some(self.extending.lock().await),
+            _ => None,
+        };
+        let mut backoff = self.route.backoff();
+        while let Err(error) = self.attempt(renewal).await {
+            if !matches!(renewal, Renewal::Extension(_)) && self.follow_limit(&error) {
+                continue;
+            }
+            if !is_transient(&error) && !matches!(renewal, Renewal::Due) {
+                return Err(error);
+            }
+            locked(&self.state).cause = Some(error);
+            sleep(backoff.next().min(MIN_BACKOFF.max(self.ttl() / 10))).await;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the next renewal asks for less, because the server refused this one.
+    fn follow_limit(&self, error: &RedisError) -> bool {
+        let term = &mut locked(&self.state).term;
+        let mut settings = Settings {
+            ttl: term.ttl,
+            follows_limit: term.follows_limit,
+            min_hold: self.hold_left(),
+            ..self.holder.settings
+        };
+        let is_shorter = self.route.ttl_limit().follow(error, &mut settings);
+        term.ttl = settings.ttl;
+        is_shorter
+    }
+
+    async fn attempt(&self, renewal: Renewal) -> RedisResult<()> {
+        let Holder { key, owner, .. } = &self.holder;
+        if matches!(renewal, Renewal::Due) {
+            drop(self.extending.lock().await);
+        }
+        let _turn = self.turn.lock().await;
+        let Some(before) = self.term() else {
+            return Ok(());
+        };
+        // The request that had the turn may have made this one needless.
+        match renewal {
+            Renewal::Due if before.due.is_none_or(|due| Instant::now() < due) => return Ok(()),
+            Renewal::Claim if before.is_claimed => return Ok(()),
+            _ => {}
+        }
+        let slot = self.route.admit(key, Lane::Renewal, before.ttl).await?;
+        let sent = Instant::now();
+        let length = match renewal {
+            Renewal::Extension(ttl) => ttl.max(self.hold_left()),
+            Renewal::Due | Renewal::Claim => before.renewal(sent),
+        };
+        match self.kept() {
+            None => return Ok(()),
+            // The nodes of a quorum never shorten a lease.
+            Some(_) if self.route.is_quorum() => {}
+            Some(mut state) => state.term.expect(sent, length),
+        }
+        self.changed.notify_waiters();
+        let reply = slot
+            .send(&self.route.renew(key, owner, self.token, length))
+            .await;
+
+        // A lost lock stays lost, and the release may have overtaken this renewal.
+        let Some(mut state) = self.kept() else {
+            return Ok(());
+        };
+        if reply
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.code().is_some())
+        {
+            state.term.cap = before.cap;
+        }
+        let validity = self.route.decode_renewal(reply?, length)?;
+        state.cause = None;
+        match (validity, renewal) {
+            (Some(validity), Renewal::Extension(_)) => state.term.extend(length, sent, validity),
+            (Some(validity), _) => state.term.confirm(sent, validity),
+            (None, _) => self.lose(state, NOT_HELD),
+        }
+        self.changed.notify_waiters();
+        Ok(())
+    }
+
+    /// Ends this process's part in the lease, and leaves it on the server.
+    pub(crate) async fn export(&self) -> Result<Handle, Error> {
+        self.while_held(self.renew(Renewal::Claim)).await??;
+        let _turn = self.while_held(self.turn.lock()).await?;
+        let term = self.term().ok_or(Error::Lost)?;
+        self.finish();
+        let settings = Settings {
+            ttl: term.ttl,
+            min_hold: self.hold_left().min(term.ttl),
+            ..self.holder.settings
+        };
+        Ok(Handle {
+            is_quorum: self.route.is_quorum(),
+            holder: Holder {
+                settings,
+                ..self.holder.clone()
+            },
+            token: self.token,
+            cap: term.cap,
+        })
+    }
+
+    /// Makes one attempt, since the command may not be safe to repeat.
+    pub(crate) async fn guard(&self, command: &Cmd) -> Result<Value, Error> {
+        let Route::Server(transport, _) = &self.route else {
+            return Err(Error::Unsupported(
+                "a quorum cannot guard a write: check the token where the data is stored",
+            ));
+        };
+        let permit = self
+            .while_held(transport.admit(&self.holder.key, Lane::Release))
+            .await?;
+        match transport
+            .send(permit, &self.holder.guard(self.token, command))
+            .await
+        {
+            Err(error) if error.code() == Some("NOTHELD") => {
+                self.lose(locked(&self.state), NOT_HELD);
+                Err(Error::Lost)
+            }
+            reply => reply.map_err(Error::Redis),
+        }
+    }
+
+    /// Retries for a `ttl`. Also for a lost lock, which the server may still have.
+    pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
+        let was_held = if self.hold_left().is_zero() {
+            self.send_release().await
+        } else if self.route.is_quorum() {
+            let lease = self.clone();
+            tokio::spawn(async move {
+                sleep_until(lease.hold_until).await;
+                lease.send_release().await
+            });
+            Ok(true)
+        } else {
+            let _turn = self.turn.lock().await;
+            self.send_release().await
+        };
+        if matches!(was_held, Ok(false)) {
+            self.lose(locked(&self.state), NOT_HELD);
+            return Err(Error::Lost);
+        }
+        self.finish();
+        Ok(was_held.map(drop)?)
+    }
+
+    /// Releases the lock, or cuts its lease to the rest of the minimum hold.
+    async fn send_release(&self) -> RedisResult<bool> {
+        let Holder { key, owner, .. } = &self.holder;
+        let is_remembered = !self.route.is_quorum() && self.hold_left().is_zero();
+        let command = || match self.hold_left() {
+            Duration::ZERO => self.route.release(key, owner.as_bytes(), Some(self.token)),
+            rest => self.route.renew(key, owner, self.token, rest),
+        };
+        let last = self
+            .route
+            .retry(key, Lane::Release, self.ttl(), command)
+            .await?;
+        // Only `LOCK.RELEASE` repeats its reply when an earlier attempt has freed the lock.
+        let may_have_freed = last.is_repeat && !is_remembered && self.hold_left().is_zero();
+        Ok(decode_held(&last.reply)? || may_have_freed)
+    }
+
+    fn hold_left(&self) -> Duration {
+        round_up(self.hold_until.saturating_duration_since(Instant::now()))
+    }
+
+    /// Ends the lease without a notice of loss.
+    fn finish(&self) {
+        locked(&self.state).is_over = true;
+        self.changed.notify_waiters();
+    }
+
+    fn lose(&self, mut state: MutexGuard<'_, State>, cause: impl Display) {
+        if !std::mem::replace(&mut state.is_over, true) {
+            drop(state);
+            self.loss.notify_waiters();
+            log::warn!("lock {:?} was lost: {cause}", self.holder.key);
+        }
+    }
+}

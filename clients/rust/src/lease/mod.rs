@@ -1,0 +1,11 @@
+//! A lock that is held, lost or released, and the arithmetic of its lease.
+
+mod handle;
+mod held;
+mod scheduler;
+mod term;
+
+pub(crate) use handle::Handle;
+pub(crate) use held::{Lease, Renewal};
+pub(crate) use scheduler::schedule;
+pub(crate) use term::Term;

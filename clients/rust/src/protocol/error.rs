@@ -1,0 +1,110 @@
+//! What a caller can act on, and which failures are worth a retry.
+
+use std::io;
+use std::time::Duration;
+
+use redis::{ErrorKind, RedisError, RetryMethod};
+
+use super::constants::MIN_GUESSED_TTL;
+use super::wire::{Settings, round_down};
+
+/// Ends the refusals of `lock.max-ttl` and `lock.quorum-max-ttl`, which have no code of their own.
+const TTL_TOO_LONG: &str = "max-ttl allows";
+
+/// Why a lock was not granted, or not kept.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The lock was not granted within the time that the caller would wait.
+    #[error("the lock was not granted in time")]
+    Busy,
+    /// The lock was lost before it was released, so somebody else may have worked at the same time.
+    #[error("the lock was lost")]
+    Lost,
+    /// The owner would wait for itself, directly or through other owners.
+    #[error("{0}")]
+    Deadlock(#[source] redis::RedisError),
+    /// As many requests wait already as the server allows.
+    #[error("{0}")]
+    QueueFull(#[source] redis::RedisError),
+    /// [`Locks::close`](crate::Locks::close) was called.
+    #[error("the locks are closed")]
+    Closed,
+    /// A quorum cannot keep this kind of lock. Nothing was sent.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    /// A setting, a handle or the call itself is wrong. Nothing was sent.
+    #[error("{0}")]
+    Invalid(&'static str),
+    /// The command failed, or had no answer.
+    #[error(transparent)]
+    Redis(redis::RedisError),
+}
+
+impl From<redis::RedisError> for Error {
+    fn from(error: redis::RedisError) -> Self {
+        match error.code() {
+            Some("DEADLOCK") => Self::Deadlock(error),
+            Some("QUEUEFULL") => Self::QueueFull(error),
+            Some("ERR") if error.to_string().contains("unknown command") => {
+                let text = if error.to_string().contains("command 'LOCK.Q") {
+                    "the redis-lock module is not loaded: a coordinator needs libredis_quorum.so"
+                } else {
+                    "the redis-lock module is not loaded"
+                };
+                Self::Redis((error.kind(), text, error.to_string()).into())
+            }
+            _ => Self::Redis(error),
+        }
+    }
+}
+
+pub(crate) fn no_reply() -> RedisError {
+    io::Error::new(io::ErrorKind::TimedOut, "no reply from the server").into()
+}
+
+pub(crate) fn slow_link() -> RedisError {
+    let text = "the lease expired before the reply arrived: raise ttl";
+    io::Error::new(io::ErrorKind::TimedOut, text).into()
+}
+
+/// Whether another server may be the primary by now.
+pub(crate) fn needs_lookup(error: &RedisError) -> bool {
+    match error.code() {
+        Some(code) => matches!(code, "READONLY" | "NOREPLICAS" | "MASTERDOWN"),
+        None => !matches!(error.retry_method(), RetryMethod::NoRetry),
+    }
+}
+
+/// Whether a retry may succeed. Redirections get here when redis-rs has followed too many.
+pub(crate) fn is_transient(error: &RedisError) -> bool {
+    match error.code() {
+        Some(
+            "LOADING" | "BUSY" | "CLUSTERDOWN" | "TRYAGAIN" | "UNBLOCKED" | "QUIET" | "MOVED"
+            | "ASK",
+        ) => true,
+        Some("NOQUORUM") => !error.to_string().contains(TTL_TOO_LONG),
+        _ => error.kind() != ErrorKind::AuthenticationFailed && needs_lookup(error),
+    }
+}
+
+/// The longest lease to ask for, if the server refused the `ttl` as too long. Older modules do not
+/// name their limit, so it is approached by halves.
+pub(crate) fn allowed_ttl(error: &RedisError, settings: Settings) -> Option<Duration> {
+    if !matches!(error.code(), Some("ERR" | "NOQUORUM")) {
+        return None;
+    }
+    // A coordinator quotes several nodes.
+    let limits = error.detail()?.split(TTL_TOO_LONG).skip(1).map(|rest| {
+        let number = rest
+            .strip_prefix(": ")
+            .and_then(|rest| rest.split_once(" ms"));
+        match number.and_then(|(number, _)| number.parse().ok()) {
+            Some(limit @ 1..) => Duration::from_millis(limit),
+            _ => round_down(settings.ttl / 2)
+                .max(MIN_GUESSED_TTL)
+                .max(settings.min_hold),
+        }
+    });
+    limits.min()
+}

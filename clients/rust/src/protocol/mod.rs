@@ -1,0 +1,13 @@
+//! Constants, commands, replies and errors. No I/O.
+
+mod constants;
+mod error;
+mod info;
+mod wire;
+
+pub(crate) use constants::*;
+pub use error::Error;
+pub(crate) use error::{allowed_ttl, is_transient, needs_lookup, no_reply, slow_link};
+pub(crate) use info::Fields;
+pub use info::{HolderInfo, LockInfo};
+pub(crate) use wire::*;

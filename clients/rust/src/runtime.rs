@@ -1,0 +1,88 @@
+//! Mutexes, timeouts, and what it takes to stay on time in a busy tokio runtime.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread;
+use std::time::Duration;
+
+use redis::RedisResult;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::{Instant, timeout};
+
+use crate::protocol::no_reply;
+
+/// Ignores poisoning, because destructors lock too and must not panic.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Like `timeout`, but time in which the task could not run counts only up to a slice. So after a
+/// blocked runtime, the connection's task still gets to read a reply that has arrived.
+pub(crate) async fn timeout_while_running<T>(
+    limit: Duration,
+    call: impl Future<Output = T>,
+) -> Option<T> {
+    const SLICE: Duration = Duration::from_millis(100);
+    const TIMER_LAG: Duration = Duration::from_millis(25);
+    let (mut call, mut left) = (pin!(call), limit);
+    while !left.is_zero() {
+        let (slice, began) = (left.min(SLICE), Instant::now());
+        if let Ok(outcome) = timeout(slice, &mut call).await {
+            return Some(outcome);
+        }
+        let elapsed = began.elapsed();
+        // A late last slice is repeated, each time shorter.
+        let counted = if elapsed > slice + TIMER_LAG {
+            slice.min(left / 2).max(TIMER_LAG)
+        } else {
+            elapsed
+        };
+        left = left.saturating_sub(counted);
+    }
+    None
+}
+
+pub(crate) async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = RedisResult<T>>,
+) -> RedisResult<T> {
+    let outcome = timeout_while_running(limit, call).await;
+    outcome.unwrap_or_else(|| Err(no_reply()))
+}
+
+/// Keeps the timers and sockets of a multi-threaded runtime going while one of its tasks computes.
+///
+/// One worker of tokio 1.x polls them. When it goes on to run a task, the idle workers sleep until
+/// they get work (tokio-rs/tokio#4730). So a thread hands the runtime an empty task now and then.
+#[derive(Default)]
+pub(crate) struct Alarm(Mutex<Weak<()>>);
+
+impl Alarm {
+    const INTERVAL: Duration = Duration::from_millis(50);
+
+    /// The thread runs while one of the returned values lives.
+    pub(crate) fn keep_awake(&self, runtime: &Handle) -> Option<Arc<()>> {
+        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
+            return None;
+        }
+        let mut current = locked(&self.0);
+        if let Some(users) = current.upgrade() {
+            return Some(users);
+        }
+        let users = Arc::new(());
+        *current = Arc::downgrade(&users);
+        let (mut own, runtime) = (users.clone(), runtime.clone());
+        let wake = move || {
+            // Succeeds only for the last user, and then no other can join.
+            while let Err(shared) = Arc::try_unwrap(own) {
+                own = shared;
+                thread::sleep(Self::INTERVAL);
+                runtime.spawn(async {});
+            }
+        };
+        if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
+            log::warn!("cannot start a thread, so a busy task may delay renewals: {error}");
+        }
+        Some(users)
+    }
+}

@@ -1,0 +1,214 @@
+//! Which coordinator is in use, and one attempt on it.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use redis::{Cmd, RedisError, RedisResult, Value, make_extension_error};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
+
+use super::local_queue::LocalQueues;
+use super::outage::Outage;
+use super::pool::Pool;
+use super::room::{Lane, Room, Ticket};
+use super::ttl_limit::TtlLimit;
+use crate::adapter::{Connection, Dialer};
+use crate::protocol::{ATTEMPT_TIMEOUT, Fields, is_transient, no_reply};
+use crate::runtime::timeout_while_running;
+use crate::runtime::{locked, within};
+
+/// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys
+/// would use up the connections.
+const PROBES_AT_ONCE: usize = 2;
+
+struct Coordinator {
+    room: Arc<Room>,
+    pool: Arc<Pool>,
+    replies: AtomicUsize,
+    probes: Semaphore,
+    failed_probe: Notify,
+}
+
+pub(crate) struct Coordinators {
+    all: Vec<Coordinator>,
+    current: AtomicUsize,
+    pub(crate) queues: LocalQueues,
+    pub(super) ttl_limit: TtlLimit,
+    pub(crate) outage: Outage,
+    /// A `ttl` after the last late renewal. Until then, another one is no news.
+    behind_until: Mutex<Option<Instant>>,
+}
+
+/// An open connection for one attempt. Dropping it ends the request on the coordinator.
+pub(crate) struct Reservation<'a> {
+    coordinators: &'a Coordinators,
+    index: usize,
+    lane: Lane,
+    limit: Duration,
+    /// For room.
+    pub(super) waited: Duration,
+    connection: Box<dyn Connection>,
+    _ticket: Ticket,
+}
+
+impl Coordinators {
+    pub(crate) fn new(dialers: impl IntoIterator<Item = impl Dialer + 'static>) -> Self {
+        let all = dialers.into_iter().map(|dialer| Coordinator {
+            room: Arc::default(),
+            pool: Pool::new(Box::new(dialer)),
+            replies: AtomicUsize::new(0),
+            probes: Semaphore::new(PROBES_AT_ONCE),
+            failed_probe: Notify::new(),
+        });
+        Self {
+            all: all.collect(),
+            current: AtomicUsize::new(0),
+            queues: LocalQueues::default(),
+            ttl_limit: TtlLimit::default(),
+            outage: Outage::default(),
+            behind_until: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn current(&self) -> usize {
+        self.current.load(Ordering::Relaxed)
+    }
+
+    /// Moves on from a coordinator that has failed, unless another request has done so.
+    pub(crate) fn report(&self, index: usize, error: &RedisError) {
+        if is_transient(error) {
+            let next = (index + 1) % self.count();
+            let _ =
+                self.current
+                    .compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+
+    /// Opens a connection for `BLOCK`, which does not count towards the bound.
+    pub(crate) async fn dedicated(&self, index: usize) -> RedisResult<Box<dyn Connection>> {
+        within(ATTEMPT_TIMEOUT, self.all[index].pool.dialer.dial()).await
+    }
+
+    /// Waits for room, then for a connection to the given coordinator or else the current one.
+    /// `limit` applies to connecting, and again to the reply.
+    pub(crate) async fn reserve(
+        &self,
+        fixed: Option<usize>,
+        lane: Lane,
+        limit: Duration,
+    ) -> RedisResult<Reservation<'_>> {
+        let began = Instant::now();
+        let choose = || fixed.unwrap_or_else(|| self.current());
+        loop {
+            let index = choose();
+            let coordinator = &self.all[index];
+            let report = |error: &_| self.report(index, error);
+            let ticket = coordinator.enter(lane, limit).await.inspect_err(report)?;
+            if index != choose() {
+                continue;
+            }
+            let waited = began.elapsed();
+            let (connection, ticket) = within(limit, coordinator.pool.take(ticket))
+                .await
+                .inspect_err(report)?;
+            return Ok(Reservation {
+                coordinators: self,
+                index,
+                lane,
+                limit,
+                waited,
+                connection,
+                _ticket: ticket,
+            });
+        }
+    }
+
+    /// Sends an inspection to one coordinator. A failure also fails the probes that wait behind
+    /// it, which would otherwise time out one after the other.
+    pub(crate) async fn probe(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
+        let coordinator = &self.all[index];
+        let attempt = async {
+            let _turn = coordinator.probes.acquire().await;
+            let reservation = self.reserve(Some(index), Lane::Inspection, ATTEMPT_TIMEOUT);
+            reservation.await?.send(command).await
+        };
+        let reply = tokio::select! {
+            biased;
+            () = coordinator.failed_probe.notified() => return Err(no_reply()),
+            reply = attempt => reply,
+        };
+        if reply.as_ref().is_err_and(is_transient) {
+            coordinator.failed_probe.notify_waiters();
+        }
+        reply
+    }
+
+    /// Warns when a renewal has waited for a connection for half of the time between two.
+    pub(super) fn note_renewal(&self, waited: Duration, ttl: Duration) {
+        if waited <= ttl / 6 {
+            return;
+        }
+        let now = Instant::now();
+        let last = locked(&self.behind_until).replace(now + ttl);
+        if last.is_none_or(|until| until < now) {
+            log::warn!(
+                "renewals are falling behind, locks may be lost: one waited {waited:.0?} for a \
+                 connection to the coordinator. Hold fewer locks, or raise their ttl"
+            );
+        }
+    }
+
+    pub(super) fn close_idle(&self) {
+        for coordinator in &self.all {
+            coordinator.pool.close_idle();
+        }
+    }
+}
+
+impl Coordinator {
+    /// Waits for room for as long as other requests get replies. Those that fill the room of a
+    /// silent coordinator may have far more time than this one.
+    async fn enter(&self, lane: Lane, limit: Duration) -> RedisResult<Ticket> {
+        let mut ticket = pin!(self.room.enter(lane));
+        loop {
+            let replies = self.replies.load(Ordering::Relaxed);
+            match timeout_while_running(limit, &mut ticket).await {
+                Some(ticket) => return Ok(ticket),
+                None if replies == self.replies.load(Ordering::Relaxed) => return Err(no_reply()),
+                None => {}
+            }
+        }
+    }
+}
+
+impl Reservation<'_> {
+    pub(crate) async fn send(mut self, command: &Cmd) -> RedisResult<Value> {
+        let (coordinators, index) = (self.coordinators, self.index);
+        let coordinator = &coordinators.all[index];
+        let mut reply = within(self.limit, self.connection.send(command)).await;
+        if reply.as_ref().is_err_and(|error| error.code().is_none()) {
+            // Its other connections are probably dead too.
+            coordinator.pool.close_idle();
+        } else {
+            coordinator.replies.fetch_add(1, Ordering::Relaxed);
+            coordinator.pool.put(self.connection);
+        }
+        if let (Lane::Inspection, Ok(info)) = (self.lane, &reply)
+            && Fields::new(info)?.is("state", "unknown")
+        {
+            let detail = Some("too few nodes answered".into());
+            reply = Err(make_extension_error("NOQUORUM".into(), detail));
+        }
+        match &reply {
+            Ok(_) => coordinators.outage.end(),
+            Err(error) => coordinators.report(index, error),
+        }
+        reply
+    }
+}

@@ -1,0 +1,22 @@
+//! Bounds, retries, connections and the subscriber.
+
+mod backoff;
+mod coordinators;
+mod local_queue;
+mod outage;
+mod pool;
+mod room;
+mod route;
+mod server;
+mod session;
+mod subscriber;
+mod ttl_limit;
+
+pub(crate) use backoff::Backoff;
+pub(crate) use coordinators::Coordinators;
+pub(crate) use local_queue::{Idle, LocalQueue};
+pub(crate) use room::Lane;
+pub(crate) use route::{CALL_TIMEOUT, Route};
+pub(crate) use server::Transport;
+pub(crate) use session::Session;
+pub(crate) use subscriber::{Listener, Subscriber, Waiter};

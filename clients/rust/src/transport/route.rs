@@ -1,0 +1,178 @@
+//! Hides from a held lock whether it is on a server or on a quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::{Cmd, RedisResult, Value, cmd};
+use tokio::time::{Instant, sleep};
+
+use super::backoff::Backoff;
+use super::coordinators::{Coordinators, Reservation};
+use super::room::Lane;
+use super::server::{Permit, Transport};
+use super::subscriber::Subscriber;
+use super::ttl_limit::TtlLimit;
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, decode_held, is_transient, milliseconds,
+    no_reply,
+};
+use crate::runtime::timeout_while_running;
+
+/// For how long calls retry that have neither a wait nor a lease to limit them.
+pub(crate) const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(GRACE);
+
+#[derive(Clone)]
+pub(crate) enum Route {
+    Server(Arc<Transport>, Arc<Subscriber>),
+    Quorum(Arc<Coordinators>),
+}
+
+/// Room for one attempt.
+pub(crate) enum Slot<'a> {
+    Server(&'a Arc<Transport>, Permit),
+    Quorum(Reservation<'a>),
+}
+
+impl Slot<'_> {
+    pub(crate) async fn send(self, command: &Cmd) -> RedisResult<Value> {
+        match self {
+            Self::Server(transport, permit) => transport.send(permit, command).await,
+            Self::Quorum(reservation) => reservation.send(command).await,
+        }
+    }
+}
+
+/// The reply that ended a series of attempts.
+pub(crate) struct Retried {
+    pub(crate) reply: Value,
+    pub(crate) sent: Instant,
+    /// Whether an earlier attempt may have taken effect, or still may.
+    pub(crate) is_repeat: bool,
+}
+
+impl Route {
+    pub(crate) fn is_quorum(&self) -> bool {
+        matches!(self, Self::Quorum(_))
+    }
+
+    pub(crate) fn backoff(&self) -> Backoff {
+        match self {
+            Self::Server(..) => Backoff::default(),
+            Self::Quorum(coordinators) => Backoff::after_each(coordinators.count()),
+        }
+    }
+
+    pub(crate) fn ttl_limit(&self) -> &TtlLimit {
+        match self {
+            Self::Server(transport, _) => &transport.ttl_limit,
+            Self::Quorum(coordinators) => &coordinators.ttl_limit,
+        }
+    }
+
+    /// Waits for room. A coordinator gets a part of the time that is `available`, to leave some
+    /// for the next one.
+    pub(crate) async fn admit(
+        &self,
+        key: &str,
+        lane: Lane,
+        available: Duration,
+    ) -> RedisResult<Slot<'_>> {
+        Ok(match self {
+            Self::Server(transport, _) => Slot::Server(transport, transport.admit(key, lane).await),
+            Self::Quorum(coordinators) => {
+                let limit = (available / 4).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT);
+                let reservation = coordinators.reserve(None, lane, limit).await?;
+                if lane == Lane::Renewal {
+                    coordinators.note_renewal(reservation.waited, available);
+                }
+                Slot::Quorum(reservation)
+            }
+        })
+    }
+
+    /// Repeats a request after transient errors, for `limit` at most.
+    pub(crate) async fn retry(
+        &self,
+        key: &str,
+        lane: Lane,
+        limit: Duration,
+        command: impl Fn() -> Cmd,
+    ) -> RedisResult<Retried> {
+        let mut cause = None;
+        let attempts = async {
+            let (mut backoff, mut was_sent) = (self.backoff(), false);
+            loop {
+                let attempt = async {
+                    let slot = self.admit(key, lane, limit).await?;
+                    let is_repeat = std::mem::replace(&mut was_sent, true);
+                    let sent = Instant::now();
+                    let reply = slot.send(&command()).await?;
+                    Ok(Retried {
+                        reply,
+                        sent,
+                        is_repeat,
+                    })
+                };
+                match attempt.await {
+                    Err(error) if is_transient(&error) => {
+                        if !error.is_timeout() {
+                            cause = Some(error);
+                        }
+                        sleep(backoff.next()).await;
+                    }
+                    outcome => return outcome,
+                }
+            }
+        };
+        let outcome = timeout_while_running(limit, attempts).await;
+        outcome.unwrap_or_else(|| Err(cause.unwrap_or_else(no_reply)))
+    }
+
+    /// Repeats a release or a withdrawal for as long as the caller waits.
+    pub(crate) async fn give_up(&self, key: &str, command: &Cmd) -> RedisResult<Value> {
+        Ok(self
+            .retry(key, Lane::Release, MAX_TIME, || command.clone())
+            .await?
+            .reply)
+    }
+
+    pub(crate) fn renew(&self, key: &str, owner: &str, token: u64, length: Duration) -> Cmd {
+        let mut command = self.command("LOCK.RENEW", "LOCK.QRENEW", key);
+        command.arg((owner, milliseconds(length), "TOKEN", token));
+        command
+    }
+
+    /// Returns the validity of a renewal, or `None` if the lock is lost.
+    pub(crate) fn decode_renewal(
+        &self,
+        reply: Value,
+        length: Duration,
+    ) -> RedisResult<Option<Duration>> {
+        match reply {
+            Value::Int(validity @ 1..) if self.is_quorum() => Ok(Some(
+                length.min(Duration::from_millis(validity.unsigned_abs())),
+            )),
+            reply => Ok(decode_held(&reply)?.then_some(length)),
+        }
+    }
+
+    pub(crate) fn release(&self, key: &str, owner: &[u8], token: Option<u64>) -> Cmd {
+        let mut command = self.command("LOCK.RELEASE", "LOCK.QRELEASE", key);
+        command.arg(owner).arg(token.map(|token| ("TOKEN", token)));
+        command
+    }
+
+    pub(crate) fn info(&self, key: &str) -> Cmd {
+        self.command("LOCK.INFO", "LOCK.QINFO", key)
+    }
+
+    fn command(&self, on_server: &str, on_quorum: &str, key: &str) -> Cmd {
+        let mut command = cmd(if self.is_quorum() {
+            on_quorum
+        } else {
+            on_server
+        });
+        command.arg(key);
+        command
+    }
+}

@@ -1,0 +1,172 @@
+//! Sends attempts: bounds, priority, the attempt timeout, and finding the primary. The multiplexed
+//! connection pipelines them.
+
+use std::collections::HashMap;
+use std::mem;
+use std::sync::{Arc, Mutex};
+
+use redis::{Cmd, RedisError, RedisResult, Value};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
+
+use super::outage::Outage;
+use super::room::Lane;
+use super::ttl_limit::TtlLimit;
+use crate::adapter::Adapter;
+use crate::protocol::{
+    ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, is_transient, needs_lookup,
+};
+use crate::runtime::{locked, within};
+
+/// Each kind of request has its own share of a server's bound, and never waits for another kind.
+fn capacity(lane: Lane) -> usize {
+    match lane {
+        Lane::Renewal => MAX_IN_FLIGHT,
+        Lane::Acquisition => MAX_IN_FLIGHT / 2,
+        Lane::Release => MAX_IN_FLIGHT / 8 * 3,
+        Lane::Inspection => MAX_IN_FLIGHT / 8,
+    }
+}
+
+/// Room for one request in flight.
+pub(crate) struct Permit {
+    server: usize,
+    _room: OwnedSemaphorePermit,
+}
+
+#[derive(Default)]
+struct Lookups {
+    /// How many have succeeded. An attempt from before the last one says nothing about the primary.
+    generation: u64,
+    task: Option<JoinHandle<()>>,
+    last_start: Option<Instant>,
+    /// Why the last one failed, if no reply has come since.
+    error: Option<RedisError>,
+    /// Whether a primary has replied since the last one began.
+    has_reply: bool,
+    moves_subscriber: bool,
+}
+
+pub(crate) struct Transport {
+    pub(crate) adapter: Box<dyn Adapter>,
+    /// Notified at the first reply over a new connection, which may lead to another server.
+    pub(crate) moved: Notify,
+    pub(super) ttl_limit: TtlLimit,
+    lanes: Mutex<HashMap<(usize, Lane), Arc<Semaphore>>>,
+    lookups: Mutex<Lookups>,
+    outages: Mutex<HashMap<usize, Arc<Outage>>>,
+}
+
+impl Transport {
+    pub(crate) fn new(adapter: Box<dyn Adapter>) -> Self {
+        Self {
+            adapter,
+            moved: Notify::new(),
+            ttl_limit: TtlLimit::default(),
+            lanes: Mutex::default(),
+            lookups: Mutex::default(),
+            outages: Mutex::default(),
+        }
+    }
+
+    /// Waits for room, in order of arrival.
+    pub(crate) async fn admit(&self, key: &str, lane: Lane) -> Permit {
+        let server = self.adapter.server_of(key);
+        let room = locked(&self.lanes)
+            .entry((server, lane))
+            .or_insert_with(|| Arc::new(Semaphore::new(capacity(lane))))
+            .clone();
+        Permit {
+            server,
+            _room: room.acquire_owned().await.expect("lanes are never closed"),
+        }
+    }
+
+    /// Makes one attempt.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        permit: Permit,
+        command: &Cmd,
+    ) -> RedisResult<Value> {
+        let generation = locked(&self.lookups).generation;
+        let server = permit.server;
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
+        let reply = within(ATTEMPT_TIMEOUT, self.adapter.send(command)).await;
+        if reply.as_ref().is_err_and(RedisError::is_timeout) {
+            // The connection's own timeout may be shorter, and the request is still in flight.
+            tokio::spawn(async move {
+                sleep_until(deadline).await;
+                drop(permit);
+            });
+        }
+        if !reply.as_ref().is_err_and(is_transient) {
+            self.outage(server).end();
+        }
+        let mut lookups = locked(&self.lookups);
+        match reply {
+            _ if generation != lookups.generation => reply,
+            Err(error) if needs_lookup(&error) => {
+                let is_broken = error.is_unrecoverable_error();
+                self.start_lookup(&mut lookups, is_broken);
+                // "Broken pipe" says less than why there is no new connection.
+                Err(lookups.error.clone().filter(|_| is_broken).unwrap_or(error))
+            }
+            _ => {
+                lookups.has_reply = true;
+                lookups.error = None;
+                if mem::take(&mut lookups.moves_subscriber) {
+                    self.moved.notify_waiters();
+                }
+                reply
+            }
+        }
+    }
+
+    pub(crate) fn outage_of(&self, key: &str) -> Arc<Outage> {
+        self.outage(self.adapter.server_of(key))
+    }
+
+    fn outage(&self, server: usize) -> Arc<Outage> {
+        locked(&self.outages).entry(server).or_default().clone()
+    }
+
+    /// Why there is no connection, if that is known and more than a timeout.
+    pub(crate) fn cause(&self) -> Option<RedisError> {
+        locked(&self.lookups)
+            .error
+            .clone()
+            .filter(|error| !error.is_timeout())
+    }
+
+    /// Looks up the primary in a task, so that a caller who leaves does not interrupt it.
+    fn start_lookup(self: &Arc<Self>, lookups: &mut Lookups, is_broken: bool) {
+        if lookups
+            .task
+            .as_ref()
+            .is_some_and(|task| !task.is_finished())
+        {
+            return;
+        }
+        // A connection that worked and was closed is replaced at once: short leases cannot wait.
+        let start = match lookups.last_start {
+            Some(last) if !(is_broken && lookups.has_reply) => {
+                Instant::now().max(last + LOOKUP_INTERVAL)
+            }
+            _ => Instant::now(),
+        };
+        lookups.last_start = Some(start);
+        lookups.has_reply = false;
+        let transport = self.clone();
+        lookups.task = Some(tokio::spawn(async move {
+            sleep_until(start).await;
+            let outcome = within(CONNECT_TIMEOUT, transport.adapter.look_up_primary()).await;
+            let mut lookups = locked(&transport.lookups);
+            if let Ok(moves_subscriber) = outcome {
+                lookups.generation += 1;
+                lookups.moves_subscriber = moves_subscriber;
+            }
+            lookups.error = outcome.err();
+        }));
+    }
+}

@@ -1,0 +1,77 @@
+//! What all locks of one connection share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::coordinators::Coordinators;
+use super::route::Route;
+use super::server::Transport;
+use super::subscriber::Subscriber;
+use crate::adapter::Adapter;
+use crate::protocol::GRACE;
+use crate::runtime::Alarm;
+
+pub(crate) struct Session {
+    pub(crate) route: Route,
+    pub(crate) alarm: Alarm,
+    /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
+    pub(crate) is_closed: watch::Sender<bool>,
+}
+
+impl Session {
+    pub(crate) fn new(adapter: impl Adapter + 'static) -> Arc<Self> {
+        let transport = Arc::new(Transport::new(Box::new(adapter)));
+        let subscriber = Arc::new(Subscriber::new(transport.clone()));
+        Self::with(Route::Server(transport, subscriber))
+    }
+
+    pub(crate) fn quorum(coordinators: Coordinators) -> Arc<Self> {
+        Self::with(Route::Quorum(Arc::new(coordinators)))
+    }
+
+    fn with(route: Route) -> Arc<Self> {
+        Arc::new(Self {
+            route,
+            alarm: Alarm::default(),
+            is_closed: watch::channel(false).0,
+        })
+    }
+
+    /// Finishes in the background what a dropped future or guard leaves behind. Either may be
+    /// dropped outside of its runtime.
+    pub(crate) fn clean_up(
+        &self,
+        runtime: &Handle,
+        limit: Duration,
+        work: impl Future + Send + 'static,
+    ) {
+        let unfinished = self.is_closed.subscribe();
+        runtime.spawn(async move {
+            let _ = timeout(limit, work).await;
+            drop(unfinished);
+        });
+    }
+
+    pub(crate) async fn close(&self) {
+        self.is_closed.send_replace(true);
+        let _ = timeout(GRACE, self.is_closed.closed()).await;
+        self.disconnect();
+    }
+
+    fn disconnect(&self) {
+        match &self.route {
+            Route::Server(_, subscriber) => subscriber.stop(),
+            Route::Quorum(coordinators) => coordinators.close_idle(),
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.disconnect();
+    }
+}

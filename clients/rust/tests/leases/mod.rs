@@ -1,0 +1,197 @@
+//! Runs the lease table of `clients/conformance` on tokio's paused clock. This is a unit test,
+//! because it takes the place of the adapter.
+
+mod application;
+mod server;
+
+use std::collections::HashMap;
+use std::panic::catch_unwind;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use serde_json::Value as Json;
+use tokio::task::{LocalSet, yield_now};
+use tokio::time::{Instant, advance, sleep, sleep_until};
+
+use crate::Locks;
+use crate::runtime::locked;
+use crate::transport::{Coordinators, Session};
+use application::Application;
+use server::{Request, Server};
+
+const MS: Duration = Duration::from_millis(1);
+
+#[test]
+fn every_case_holds() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/leases.json");
+    let table: Json = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let cases = table["cases"].as_array().unwrap();
+    assert!(!cases.is_empty());
+    let fails = |case: &&Json| {
+        println!("{}", case["name"]);
+        let outcome = catch_unwind(|| {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+            LocalSet::new().block_on(&runtime, run(&table, case));
+        });
+        outcome.is_err()
+    };
+    let failed: Vec<_> = cases
+        .iter()
+        .filter(fails)
+        .map(|case| &case["name"])
+        .collect();
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+async fn run(table: &Json, case: &Json) {
+    let server = Server::default();
+    locked(&server.0).refuses_subscriptions = case["subscription"] == "refused";
+    let session = if case["quorum"] == true {
+        Session::quorum(Coordinators::new([server.clone()]))
+    } else {
+        Session::new(server.clone())
+    };
+    let mut settings = table["settings"].clone();
+    for (name, value) in case["settings"].as_object().into_iter().flatten() {
+        settings[name] = value.clone();
+    }
+    let mut runner = Runner {
+        application: Application::new(Locks(session), &settings),
+        server,
+        times: HashMap::from([("start".to_owned(), Instant::now())]),
+        taken: Vec::new(),
+    };
+    let opening = table["openings"][text(case, "opening")].as_array();
+    for step in opening
+        .into_iter()
+        .chain(case["steps"].as_array())
+        .flatten()
+    {
+        runner.take(step).await;
+    }
+    let left = locked(&runner.server.0).requests.pop_front();
+    assert_eq!(left.map(|request| request.text), None, "left over");
+}
+
+struct Runner {
+    application: Rc<Application>,
+    server: Server,
+    times: HashMap<String, Instant>,
+    /// With the names of their steps.
+    taken: Vec<(String, Request)>,
+}
+
+impl Runner {
+    async fn take(&mut self, step: &Json) {
+        let now = Instant::now();
+        let from = step["from"].as_str().map_or(now, |name| self.times[name]);
+        let at = |field: &str, default| {
+            from + MS
+                * step[field]
+                    .as_u64()
+                    .map_or(default, |ms| ms.try_into().unwrap())
+        };
+        self.times.insert(text(step, "name").to_owned(), now);
+        let call = text(step, "call");
+        match text(step, "do") {
+            "call" => self.application.call(call, at("ms", 0) - from),
+            "request" => self.request(step, from, at("min", 0), at("max", 10)).await,
+            "answer" => {
+                let is_meant = |name: &str| step["to"].as_str().is_none_or(|to| to == name);
+                let (_, request) = self
+                    .taken
+                    .iter_mut()
+                    .rfind(|(name, _)| is_meant(name))
+                    .unwrap();
+                request.answer(step);
+            }
+            "rules" => locked(&self.server.0)
+                .rules
+                .clone_from(step["rules"].as_array().unwrap()),
+            "message" => locked(&self.server.0).publish(text(step, "text")),
+            "unsubscribe" => locked(&self.server.0).subscriber = None,
+            "pass" => sleep_until(at("ms", 0)).await,
+            // No timer runs before the next step, since this does not yield.
+            "jump" => {
+                advance(at("ms", 0) - now).now_or_never();
+                return;
+            }
+            "returned" => {
+                let result = || self.application.results.borrow().get(call).cloned();
+                let (result, returned) = poll_until(at("max", 10), step, result).await;
+                assert!(
+                    result == step["result"] && returned <= at("max", 10),
+                    "{step}: {result}"
+                );
+            }
+            "pending" => assert_eq!(self.application.results.borrow().get(call), None, "{step}"),
+            "held" => self.check(step, step["held"] == true, step["told"].as_bool()),
+            "lost" => {
+                if !step["ms"].is_null() {
+                    sleep_until(at("ms", 0) - 3 * MS).await;
+                    settle().await;
+                    self.check(step, true, Some(false));
+                }
+                sleep_until(at("ms", 0) + 2 * MS).await;
+                settle().await;
+                self.check(step, false, Some(true));
+            }
+            other => panic!("unknown step {other}"),
+        }
+        settle().await;
+    }
+
+    async fn request(&mut self, step: &Json, from: Instant, min: Instant, max: Instant) {
+        let request = poll_until(max, step, || locked(&self.server.0).requests.pop_front()).await;
+        let (words, sent) = (&request.text, request.sent);
+        // Without a name to count from, a request may be as old as the step before.
+        let is_early = sent < min && (min > from || !step["from"].is_null());
+        assert!(
+            request.matches(step) && !is_early && sent <= max,
+            "{step}: {words} after {:?}",
+            sent - from
+        );
+        if let Some(ends) = step["ends"].as_u64().map(Duration::from_millis) {
+            let length = words.split(' ').nth(3).unwrap().parse().unwrap();
+            let end = sent + Duration::from_millis(length) - from;
+            assert!(
+                (ends..=ends + 2 * MS).contains(&end),
+                "{step}: ends after {end:?}"
+            );
+        }
+        let name = text(step, "name").to_owned();
+        self.times.insert(name.clone(), sent);
+        self.taken.push((name, request));
+    }
+
+    fn check(&self, step: &Json, is_held: bool, is_told: Option<bool>) {
+        // First, because asking may be what tells.
+        let was_told = self.application.is_told.get();
+        assert_eq!(self.application.is_held(), is_held, "held: {step}");
+        assert_eq!(was_told, is_told.unwrap_or(was_told), "told: {step}");
+    }
+}
+
+async fn poll_until<T>(end: Instant, step: &Json, look: impl Fn() -> Option<T>) -> T {
+    loop {
+        if let Some(found) = look() {
+            settle().await;
+            return found;
+        }
+        assert!(Instant::now() <= end, "it did not happen: {step}");
+        sleep(MS).await;
+    }
+}
+
+/// Lets all tasks run until they are idle, while no time passes.
+async fn settle() {
+    for _ in 0..20 {
+        yield_now().await;
+    }
+}
+
+fn text<'a>(object: &'a Json, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
