@@ -6,11 +6,14 @@ let spans = 0;
 
 /** Must run before the Redis client is loaded. */
 export function startTracing(load: NodeJS.Require): void {
-  const { NodeTracerProvider } = load("@opentelemetry/sdk-trace-node");
+  const { context, trace } = load("@opentelemetry/api");
+  const { AsyncLocalStorageContextManager } = load("@opentelemetry/context-async-hooks");
+  const { TracerProvider } = load("@opentelemetry/sdk-trace");
   const { IORedisInstrumentation } = load("@opentelemetry/instrumentation-ioredis");
   const { RedisInstrumentation } = load("@opentelemetry/instrumentation-redis");
   const counter = { onStart: () => spans++, onEnd() {}, forceFlush() {}, shutdown() {} };
-  new NodeTracerProvider({ spanProcessors: [counter] }).register();
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [counter] }));
   new IORedisInstrumentation({ requireParentSpan: false });
   new RedisInstrumentation({ requireParentSpan: false });
 }
