@@ -1,5 +1,6 @@
 //! Settings: `CONFIG GET <module>.*`, `CONFIG SET`, lines of the configuration file, and the same names
 //! without that of the module as load arguments. Texts and switches are settings of the configuration only.
+//! A number whose name ends in `-memory` is a size, and may have a unit of the server, as in `64mb`.
 
 use super::api::{ERR, OK, api};
 use super::args::Args;
@@ -42,12 +43,7 @@ impl<M> Setting<M> {
         match self.value {
             SettingValue::Number {
                 min, max, field, ..
-            } => {
-                let number: i64 = value.parse().ok()?;
-                *field(module) = (min..=max)
-                    .contains(&number)
-                    .then_some(number.unsigned_abs())?;
-            }
+            } => *field(module) = self.read_number(value, min, max)?.unsigned_abs(),
             SettingValue::Text { read, field, .. } => *field(module) = read(value).ok()?,
             SettingValue::Switch(field) => {
                 *field(module) = matches!(value, "yes" | "no").then_some(value == "yes")?;
@@ -55,6 +51,35 @@ impl<M> Setting<M> {
         }
         Some(())
     }
+
+    fn is_size(&self) -> bool {
+        self.name.to_bytes().ends_with(b"-memory")
+    }
+
+    fn read_number(&self, text: &str, min: i64, max: i64) -> Option<i64> {
+        let number = if self.is_size() {
+            size(text)
+        } else {
+            text.parse().ok()
+        };
+        number.filter(|number| (min..=max).contains(number))
+    }
+}
+
+/// Reads bytes as the server reads `maxmemory`.
+fn size(text: &str) -> Option<i64> {
+    let digits = text.trim_end_matches(|char: char| char.is_ascii_alphabetic());
+    let unit = match text.get(digits.len()..)?.to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" => 1_000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    digits.parse::<i64>().ok()?.checked_mul(unit)
 }
 
 fn all<M: Module>() -> impl Iterator<Item = &'static Setting<M>> {
@@ -88,27 +113,24 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
             SettingValue::Number { min, max, .. }
                 if setting.name.to_bytes().eq_ignore_ascii_case(name) =>
             {
-                Some((setting.name, min..=max))
+                Some((setting, min, max))
             }
             _ => None,
         });
-        let (name, range) = number.ok_or_else(|| {
+        let (setting, min, max) = number.ok_or_else(|| {
             let start = name.get(..64).unwrap_or(name);
             format!("unknown load argument '{}'", start.escape_ascii())
         })?;
         let value = args
             .next()
-            .and_then(|value| std::str::from_utf8(value.bytes()).ok()?.parse().ok())
-            .filter(|value| range.contains(value))
+            .and_then(|value| {
+                setting.read_number(std::str::from_utf8(value.bytes()).ok()?, min, max)
+            })
             .ok_or_else(|| {
-                format!(
-                    "load argument {} needs an integer from {} to {}",
-                    name.to_string_lossy(),
-                    range.start(),
-                    range.end()
-                )
+                let name = setting.name.to_string_lossy();
+                format!("load argument {name} needs an integer from {min} to {max}")
             })?;
-        given.push((name, value));
+        given.push((setting.name, value));
     }
     Ok(given)
 }
@@ -117,10 +139,25 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
 fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<i64>) -> c_int {
     let (raw_ctx, name) = (ctx.as_raw(), setting.name.as_ptr());
     let data = ptr::from_ref(setting).cast_mut().cast();
-    // SAFETY: the context is that of the module being loaded, names and texts end with a NUL, and the
-    // callbacks get back a pointer to a static.
+    // SAFETY: the context is that of the module being loaded, names and texts end with a NUL, the server
+    // copies a default, and the callbacks get back a pointer to a static.
     unsafe {
         match setting.value {
+            // `CONFIG REWRITE` writes the server's own kind of size with a unit, and after a roll-back
+            // an older module would not start with that. A text is written as `get_text` shows it.
+            SettingValue::Number { default, .. } if setting.is_size() => {
+                let default = format!("{}\0", given.unwrap_or(default));
+                api!(RedisModule_RegisterStringConfig(
+                    raw_ctx,
+                    name,
+                    default.as_ptr().cast(),
+                    raw::REDISMODULE_CONFIG_DEFAULT,
+                    Some(get_text::<M>),
+                    Some(set_text::<M>),
+                    None,
+                    data
+                ))
+            }
             SettingValue::Number {
                 default, min, max, ..
             } => api!(RedisModule_RegisterNumericConfig(
@@ -177,12 +214,12 @@ pub(crate) fn describe<M: Module>(module: &mut M) -> String {
 /// `data` is what [`add`] passed.
 unsafe fn with_setting<M: Module, R>(
     data: *mut c_void,
-    f: impl FnOnce(&SettingValue<M>, &mut Shared<M>) -> Option<R>,
+    f: impl FnOnce(&Setting<M>, &mut Shared<M>) -> Option<R>,
 ) -> Option<R> {
     let result = guard(|| {
         // SAFETY: passed on to the caller.
         let setting = unsafe { data.cast::<Setting<M>>().as_ref()? };
-        with_state::<M, _>(|shared| f(&setting.value, shared))
+        with_state::<M, _>(|shared| f(setting, shared))
     });
     result.flatten().flatten()
 }
@@ -191,7 +228,7 @@ unsafe fn with_setting<M: Module, R>(
 unsafe extern "C" fn get_number<M: Module>(_name: *const c_char, data: *mut c_void) -> c_longlong {
     // SAFETY: `add` passed the data.
     let number = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
+        with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Number { field, .. } => Some(field(&mut shared.module).cast_signed()),
             _ => None,
         })
@@ -208,7 +245,7 @@ unsafe extern "C" fn set_number<M: Module>(
 ) -> c_int {
     // SAFETY: `add` passed the data.
     let done = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
+        with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Number { field, .. } => {
                 *field(&mut shared.module) = value.unsigned_abs();
                 Some(OK)
@@ -227,12 +264,9 @@ unsafe extern "C" fn get_text<M: Module>(
 ) -> *mut raw::RedisModuleString {
     // SAFETY: `add` passed the data.
     let text = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
-            SettingValue::Text { field, .. } => {
-                let text = OwnedStr::new(field(&mut shared.module).as_bytes());
-                Some(shared.shown_setting.insert(text).as_str().as_raw())
-            }
-            _ => None,
+        with_setting::<M, _>(data, |setting, shared| {
+            let text = OwnedStr::new(setting.get(&mut shared.module).as_bytes());
+            Some(shared.shown_setting.insert(text).as_str().as_raw())
         })
     };
     text.unwrap_or(ptr::null_mut())
@@ -247,14 +281,22 @@ unsafe extern "C" fn set_text<M: Module>(
 ) -> c_int {
     // SAFETY: `add` passed the data; the value lives until this function returns.
     let outcome = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
+        with_setting::<M, _>(data, |setting, shared| {
+            match setting.value {
             SettingValue::Text { read, field, .. } => Some(
                 std::str::from_utf8(Str::from_raw(value).bytes())
                     .map_err(|_| "the value is no text".to_owned())
                     .and_then(read)
                     .map(|text| *field(&mut shared.module) = text),
             ),
-            _ => None,
+            SettingValue::Number { min, max, .. } => Some(
+                std::str::from_utf8(Str::from_raw(value).bytes())
+                    .ok()
+                    .and_then(|text| setting.set(&mut shared.module, text))
+                    .ok_or_else(|| format!("argument must be between {min} and {max} inclusive, in bytes or with a unit such as mb")),
+            ),
+            SettingValue::Switch(_) => None,
+        }
         })
     };
     match outcome {
@@ -273,7 +315,7 @@ unsafe extern "C" fn set_text<M: Module>(
 unsafe extern "C" fn get_switch<M: Module>(_name: *const c_char, data: *mut c_void) -> c_int {
     // SAFETY: `add` passed the data.
     let value = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
+        with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Switch(field) => Some(*field(&mut shared.module)),
             _ => None,
         })
@@ -290,7 +332,7 @@ unsafe extern "C" fn set_switch<M: Module>(
 ) -> c_int {
     // SAFETY: `add` passed the data.
     let done = unsafe {
-        with_setting::<M, _>(data, |setting, shared| match setting {
+        with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Switch(field) => {
                 *field(&mut shared.module) = value != 0;
                 Some(OK)

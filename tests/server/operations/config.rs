@@ -171,6 +171,26 @@ on_every_server! {
         assert_eq!(*server.call("CONFIG GET lock.max-waiters").field("lock.max-waiters"), "8");
     }
 
+    fn sizes_take_the_units_of_the_server(flavour) needs(own_config) {
+        const NAME: &str = "lock.max-request-memory";
+        let size = |server: &Server, name| server.call(("CONFIG", "GET", name)).field(name).as_text().to_string();
+        let server = Server::build(flavour).without_coordinator().module_args(&["max-request-memory", "2MB"]).start();
+        assert_eq!(size(&server, NAME), "2097152");
+        for text in ["1gb", "1g", "900000k", "900000Kb", "500000000b", "700m", "512mb"] {
+            assert_eq!(server.call(("CONFIG", "SET", NAME, text, "maxmemory", text)), "OK");
+            assert_eq!(size(&server, NAME), size(&server, "maxmemory"), "{text}");
+        }
+        for text in ["", "mb", "0mb", "-1", "2gb", "1.5mb", "1tb", "9999999999999gb"] {
+            assert_eq!(server.call(("CONFIG", "SET", NAME, text)).error_code(), Some("ERR"), "{text}");
+        }
+        assert_eq!(server.call("CONFIG SET lock.max-keep 1k").error_code(), Some("ERR"));
+        // An older module reads no unit.
+        server.call("CONFIG REWRITE");
+        assert_eq!(module_lines(server.dir())[1..], [format!("{NAME} \"536870912\"")]);
+        assert_eq!(size(&server.restart(), NAME), "536870912");
+        assert_eq!(size(&Server::build(flavour).config(NAME, "3mb").start(), NAME), "3145728");
+    }
+
     fn settings_without_the_module_keep_a_server_from_starting(flavour) needs(own_config) {
         let server = Server::build(flavour).without_coordinator().start();
         server.call("CONFIG SET lock.max-waiters 8");
@@ -303,9 +323,9 @@ on_every_server! {
         figures.extend(server.info("quorum"));
         let alerts = packaged("prometheus/alerts.yaml");
         let named: Vec<&str> = alerts
-            .split("key=\"")
+            .split("key=")
             .skip(1)
-            .map(|rest| rest.split('"').next().unwrap())
+            .flat_map(|rest| rest.split('"').nth(1).unwrap().split('|'))
             .collect();
         assert!(named.len() > 10);
         for name in named {

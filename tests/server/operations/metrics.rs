@@ -863,7 +863,7 @@ on_every_server! {
                 assert_eq!(get(&server, name), good);
             }
             let (low, high) = ((min - 1).to_string(), (max + 1).to_string());
-            for bad in [&low, &high, "", "x", "1.5", "1k", " 1", "1 ", "0x1", "9223372036854775808"] {
+            for bad in [&low, &high, "", "x", "1.5", "1t", " 1", "1 ", "0x1", "9223372036854775808"] {
                 let reply = server.call(("CONFIG", "SET", name.to_uppercase(), bad));
                 assert_eq!(reply.error_code(), Some("ERR"), "{name} '{bad}': {reply:?}");
                 assert_eq!(get(&server, name), min + 1, "{name} '{bad}'");
