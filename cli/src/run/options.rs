@@ -2,7 +2,7 @@
 
 use super::timing::Timing;
 use crate::duration::{seconds_by_default, with_unit};
-use crate::failure::{Result, status};
+use crate::failure::{Failure, status};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueHint};
 use redis_lock_client::Lock;
@@ -75,32 +75,32 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Refuses a command line in which a value of redis-cli's `-n`, `-s` or `-c` would pass for the
-    /// key or the job.
-    pub(crate) fn ensure_unambiguous(
-        &self,
-        words: &[OsString],
-    ) -> std::result::Result<(), &'static str> {
-        let mut before_job = words.iter().rev().skip(self.job.len());
-        if self.script.is_some() {
-            let mut before_script = words
-                .iter()
-                .take_while(|word| !["-c", "--command"].iter().any(|name| word == name));
-            if !before_script.any(|word| *word == *self.key) {
-                return Err(
-                    "flock's -c follows the key; a cluster is detected without redis-cli's -c",
-                );
-            }
-        } else if before_job.next().is_some_and(|word| word != "--") {
-            if self.nonblock && self.key.parse::<u32>().is_ok() && self.job.contains(&"--".into()) {
-                return Err(
-                    "-n takes no database, which belongs in the URL; if the number is the key, put -- behind it",
-                );
-            }
-            if self.shared && fs::metadata(&self.key).is_ok_and(|file| file.file_type().is_socket())
-            {
-                return Err("-s shares the lock; give a socket as -u /path/to/socket");
-            }
+    /// Refuses a command line in which something else would pass for the key or the job: a value of
+    /// redis-cli's `-n`, `-s` or `-c`, or the job's first word after an empty variable.
+    pub(crate) fn ensure_unambiguous(&self, words: &[OsString]) -> Result<(), &'static str> {
+        let own = words.iter().take(words.len() - self.job.len());
+        let is_separator = |word: &OsString| word == "--";
+        if own.clone().rev().skip(1).any(is_separator) {
+            return Err("the key is missing: it stands before --");
+        }
+        let is_before_script = |word: &&OsString| *word != "-c" && *word != "--command";
+        if !own
+            .clone()
+            .take_while(is_before_script)
+            .any(|word| *word == *self.key)
+        {
+            return Err("flock's -c follows the key; a cluster is detected without redis-cli's -c");
+        }
+        if own.clone().any(is_separator) {
+            return Ok(());
+        }
+        if self.nonblock && self.key.parse::<u32>().is_ok() && self.job.iter().any(is_separator) {
+            return Err(
+                "-n takes no database, which belongs in the URL; if the number is the key, put -- behind it",
+            );
+        }
+        if self.shared && fs::metadata(&self.key).is_ok_and(|file| file.file_type().is_socket()) {
+            return Err("-s shares the lock; give a socket as -u /path/to/socket");
         }
         Ok(())
     }
@@ -123,7 +123,7 @@ impl Options {
         self.wait.or(self.nonblock.then_some(Duration::ZERO))
     }
 
-    pub(super) fn timing(&self) -> Result<Timing> {
+    pub(super) fn timing(&self) -> Result<Timing, Failure> {
         Timing::new(self.lease(), self.grace)
     }
 

@@ -1,6 +1,7 @@
 //! What users of redis-cli, flock and the client libraries type.
 
 use crate::support::{Expect, Wrapper, redis_lock, redis_lock_at};
+use std::os::unix::net::UnixListener;
 use std::process::Command;
 use testkit::{Server, address, cli, on_servers};
 
@@ -59,6 +60,9 @@ on_servers! {
     fn what_cannot_be_done_is_refused_with_the_remedy(flavour) {
         let server = Server::start(flavour);
         let url = cli::url(&server);
+        let socket = server.dir().join("other.sock");
+        let _listener = UnixListener::bind(&socket).unwrap();
+        let socket = socket.display();
         for (line, remedy) in [
             ("-a secret run job -- true", "REDISCLI_AUTH"),
             ("run -asecret job -- true", "REDISCLI_AUTH"),
@@ -71,6 +75,8 @@ on_servers! {
             ("run -F job true", "renew"),
             ("run --at-least 5M job -- true", "5m"),
             ("run job", "COMMAND"),
+            ("run -n -- nice true", "key is missing"),
+            (&format!("run -s {socket} job -- true"), "-u /path"),
             (&format!("-u {url} -p 1 list"), "either"),
             (&format!("-u {url} list -u {url}/1"), "both before and after"),
             (&format!("-h {} -p 1 list", address(&server)), "different ports"),
