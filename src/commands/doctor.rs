@@ -1,34 +1,38 @@
-//! `LOCK.DOCTOR`
+//! `LOCK.DOCTOR [SETTINGS]`
 
-use crate::doctor::examine;
+use crate::doctor::{examine, settings};
 use crate::error::Error;
 use crate::locks::Locks;
-use module_api::{Args, Command, Context, KeySpec, Reply, Spec};
+use arguments::{Printable, end};
+use module_api::{ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 
 /// Says what is wrong with a server for locks.
 pub(crate) struct Doctor;
-
-/// The whole answer of a server that has nothing wrong.
-const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
 impl Command<Locks> for Doctor {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.DOCTOR",
         summary: c"Says what is wrong with this server for locks, and what to set",
         complexity: c"O(1)",
-        arity: 1,
+        arity: -1,
         flags: c"admin",
         tips: None,
         keys: KeySpec::None,
-        args: &[],
+        args: &[ArgSpec::word(c"SETTINGS", c"settings")],
     };
 
-    fn run(ctx: Context<'_>, _args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        let mut lines = examine(ctx, module);
-        if lines.is_empty() {
-            lines.push(HEALTHY.to_owned());
+    fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        let bulk = |text: String| Reply::Bulk(text.into_bytes());
+        let Some(option) = args.next() else {
+            let lines = examine(ctx, module).into_iter();
+            return Ok(Reply::Array(lines.map(bulk).collect()));
+        };
+        if !option.bytes().eq_ignore_ascii_case(b"SETTINGS") {
+            return Err(arguments::Error::UnknownOption(Printable::new(option.bytes())).into());
         }
-        let lines = lines.into_iter().map(String::into_bytes);
-        Ok(Reply::Array(lines.map(Reply::Bulk).collect()))
+        end(&mut args)?;
+        let pairs = settings(ctx, module).into_iter();
+        let pairs = pairs.map(|(name, value)| (Reply::Word(name), bulk(value)));
+        Ok(Reply::Map(pairs.collect()))
     }
 }

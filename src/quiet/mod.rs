@@ -133,7 +133,7 @@ impl Locks {
     /// Warns when a quiet time could not protect anybody: a primary that is cut off from its replicas would go on
     /// granting.
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
-        self.quiet.needed_replicas = ctx.setting("min-replicas-to-write").parse().unwrap_or(1);
+        self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
             Replicas::Needed
         } else if self.engine.max_ttl.millis() > 0 && has_replicas(ctx) {

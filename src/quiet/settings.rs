@@ -1,26 +1,55 @@
 //! What the server's settings and its replicas mean for a quiet time.
+//!
+//! Where `CONFIG` is disabled or renamed, each answer is the one that makes the server wait longer.
 
+use crate::doctor::startup::Startup;
 use lock::failover::Timing;
 use module_api::Context;
+use std::sync::OnceLock;
+
+/// The server's own defaults.
+const DEFAULT_LAG_S: u64 = 10;
+const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
 /// The times for leases of up to `longest_ms`.
 ///
 /// The former primary may go on granting until it refuses writes: because its replicas have left it, which it looks at
 /// once a second, or because it has lost its cluster.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
-    let number = |name| ctx.setting(name).parse().unwrap_or(0_u64);
-    let lag = number("min-replicas-max-lag").saturating_add(2);
+    let lag = number(ctx, "min-replicas-max-lag", DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
     let others_grant_ms = if ctx.is_in_cluster() {
-        lag_ms.max(number("cluster-node-timeout"))
+        lag_ms.max(number(ctx, "cluster-node-timeout", DEFAULT_NODE_TIMEOUT_MS))
     } else {
         lag_ms
     };
     Timing {
         quiet_ms: longest_ms.saturating_add(others_grant_ms),
         lag_ms,
-        needed_replicas: number("min-replicas-to-write"),
+        needed_replicas: needed_replicas(ctx),
     }
+}
+
+/// `min-replicas-to-write`, if that is in force: `min-replicas-max-lag 0` switches it off.
+pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
+    good_replicas(ctx).map_or(0, |_| number(ctx, "min-replicas-to-write", 1))
+}
+
+/// A setting. If the server does not tell, what its configuration says, but at least `assumed`: a renamed `CONFIG`
+/// may have changed it since.
+fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
+    static STARTUP: OnceLock<Startup> = OnceLock::new();
+    ctx.setting(name).parse().unwrap_or_else(|_| {
+        let written = STARTUP.get_or_init(|| Startup::read(ctx)).value(name);
+        let written = written.and_then(|value| value.parse().ok());
+        assumed.max(written.unwrap_or(0))
+    })
+}
+
+/// The server reports this count only while `min-replicas-to-write` is in force.
+fn good_replicas(ctx: Context<'_>) -> Option<u64> {
+    let count = ctx.info(c"replication", c"min_slaves_good_slaves")?;
+    Some(count.parse().unwrap_or(0))
 }
 
 pub(super) fn has_replicas(ctx: Context<'_>) -> bool {
@@ -28,13 +57,9 @@ pub(super) fn has_replicas(ctx: Context<'_>) -> bool {
     replicas.is_some_and(|count| count != "0")
 }
 
-/// Whether `min-replicas-to-write` is met. The server reports its count only while that setting is in force.
+/// Whether `min-replicas-to-write` is met.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
-    let needed: u64 = ctx.setting("min-replicas-to-write").parse().unwrap_or(1);
-    needed == 0
-        || ctx
-            .info(c"replication", c"min_slaves_good_slaves")
-            .is_none_or(|good| good.parse().unwrap_or(0) >= needed)
+    good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))
 }
 
 /// Whether every write of this server is on disk before it is answered.

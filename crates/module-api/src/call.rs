@@ -49,8 +49,13 @@ impl Value {
 impl Context<'_> {
     /// A setting of the server; empty if it does not tell.
     pub fn setting(self, name: &str) -> String {
+        self.try_setting(name).unwrap_or_default()
+    }
+
+    /// A setting of the server. `None` if there is no such setting, or if `CONFIG` is disabled or renamed.
+    pub fn try_setting(self, name: &str) -> Option<String> {
         let answer = call(self, c"CONFIG", c"", &[b"GET", name.as_bytes()]);
-        String::from_utf8(answer.item(1).text().to_vec()).unwrap_or_default()
+        String::from_utf8(answer.items().get(1)?.text().to_vec()).ok()
     }
 }
 

@@ -696,7 +696,7 @@ on_every_server! {
             "LOCK.CONTENDED [COUNT count]",
             "LOCK.WATCHED [COUNT count]",
             "LOCK.SLOWLOG [KEY name] [COUNT count]",
-            "LOCK.DOCTOR",
+            "LOCK.DOCTOR [SETTINGS]",
             "LOCK.HELP",
         ];
         if cfg!(debug_assertions) {

@@ -1,20 +1,31 @@
 //! What `LOCK.DOCTOR` says of a server that is set up for locks, and of others.
 
-use testkit::{Flavour, Server, on_every_server, wait_until};
+use std::fs;
 
-/// What is said, without what only a newer version of the server mends.
-fn advice(server: &Server, flavour: Flavour) -> Vec<String> {
+use testkit::{Server, on_every_server, wait_until};
+
+const HEALTHY: &str = "Nothing is wrong with this server for locks.";
+
+fn lines(server: &Server) -> Vec<String> {
     let reply = server.call("LOCK.DOCTOR");
-    let mut lines: Vec<String> = reply
-        .items()
-        .iter()
-        .map(|line| line.as_text().to_owned())
-        .collect();
-    if flavour.misleads_clients() {
-        lines.retain(|line| !line.contains("This version of Valkey"));
-        assert_eq!(lines.len() + 1, reply.items().len(), "{reply:?}");
-    }
+    let lines = reply.items().iter();
+    lines.map(|line| line.as_text().to_owned()).collect()
+}
+
+/// What is said, without the notes.
+fn advice(server: &Server) -> Vec<String> {
+    let mut lines = lines(server);
+    lines.retain(|line| !line.starts_with("Note: "));
     lines
+}
+
+fn says(server: &Server, text: &str) -> bool {
+    lines(server).iter().any(|line| line.contains(text))
+}
+
+fn append_to_file(server: &Server, text: &str) {
+    let file = server.dir().join("server.conf");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + text).unwrap();
 }
 
 /// The cause that the doctor gives for granting no locks, if any.
@@ -46,7 +57,7 @@ on_every_server! {
     fn the_doctor_reports_a_failed_disk_a_replica_and_a_cluster_that_is_down(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().start();
         // A snapshot cannot replace a directory.
-        std::fs::create_dir(server.dir().join("dump.rdb")).unwrap();
+        fs::create_dir(server.dir().join("dump.rdb")).unwrap();
         server.call(("CONFIG", "SET", "save", "3600 1"));
         server.call("BGSAVE");
         wait_until("the failure", || server.call("LOCK.ACQUIRE k o 1").error_code() == Some("MISCONF"));
@@ -67,46 +78,131 @@ on_every_server! {
 
     fn the_doctor_warns_of_a_long_keepalive_once_the_watchdog_is_used(flavour) {
         let server = Server::start(flavour);
-        let warns = || advice(&server, flavour).concat().contains("up to 600 seconds");
+        let warns = || advice(&server).concat().contains("up to 600 seconds");
         assert!(!warns());
         let mut holder = server.raw();
         holder.call("LOCK.ACQUIRE k o 600000 WATCHDOG");
         assert!(warns());
         server.call("CONFIG SET tcp-keepalive 20");
-        assert!(!advice(&server, flavour).concat().contains("tcp-keepalive"));
+        assert!(!advice(&server).concat().contains("tcp-keepalive"));
     }
 
     fn the_doctor_names_the_setting_that_is_wrong(flavour) {
         let server = Server::build(flavour).aof().without_follower().start();
-        let none = ["Nothing is wrong with this server for locks."];
-        let healthy = if flavour.misleads_clients() { &[][..] } else { &none[..] };
-        assert_eq!(advice(&server, flavour), healthy);
+        assert_eq!(lines(&server)[0], HEALTHY);
+        assert_eq!(lines(&server).len(), 1 + usize::from(flavour.misleads_clients()));
         for (setting, wrong, right) in [
             ("timeout", "300", "0"),
             ("tcp-keepalive", "0", "300"),
             ("appendfsync", "everysec", "always"),
+            ("no-appendfsync-on-rewrite", "yes", "no"),
         ] {
             assert_eq!(server.call(("CONFIG", "SET", setting, wrong)), "OK");
-            let lines = advice(&server, flavour);
+            let lines = advice(&server);
             assert_eq!(lines.len(), 1, "{setting}: {lines:?}");
             assert!(lines[0].contains(setting), "{lines:?}");
             assert_eq!(server.call(("CONFIG", "SET", setting, right)), "OK");
         }
         let eviction = "CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru";
         assert_eq!(server.call(eviction), "OK");
-        assert!(advice(&server, flavour)[0].contains("noeviction"));
+        assert!(advice(&server)[0].contains("noeviction"));
         assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
 
         let replica = Server::build(flavour).replica_of(&server).start();
         replica.wait_in_sync_with(&server);
-        let lines = advice(&server, flavour);
+        let lines = advice(&server);
         assert!(lines[0].contains("lock.max-ttl") && lines[1].contains("min-replicas-to-write"), "{lines:?}");
         let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000";
         assert_eq!(server.call(settings), "OK");
         // The primary counts its replica a moment after that has loaded the data, and a stall makes it quiet.
         wait_until("the doctor to find nothing", || {
             server.call("LOCK.QUIET END");
-            advice(&server, flavour) == healthy
+            advice(&server) == [HEALTHY]
         });
+    }
+
+    fn a_replica_is_asked_for_what_it_needs_as_a_primary(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let replica = Server::build(flavour).aof().replica_of(&primary).start();
+        replica.call("CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru");
+        for setting in ["lock.max-ttl 60000", "min-replicas-to-write 1", "maxmemory-policy noeviction"] {
+            let command = format!("CONFIG SET {setting}");
+            assert!(says(&replica, &command), "{command}");
+            replica.call(&command);
+            assert!(!says(&replica, &command), "{command}");
+        }
+        // That switches min-replicas-to-write off.
+        replica.call("CONFIG SET min-replicas-max-lag 0");
+        assert!(says(&replica, "CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 2"));
+    }
+
+    fn the_file_is_advised_only_when_the_data_is_safe(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        server.call("SET cart books");
+        server.call("CONFIG SET rdb-key-save-delay 600000000");
+        server.call("CONFIG SET appendonly yes appendfsync always");
+        assert!(advice(&server)[0].contains("not complete yet"));
+        assert!(!says(&server, "Put them into"));
+
+        server.call("CONFIG SET appendonly no rdb-key-save-delay 0");
+        server.call("CONFIG SET appendonly yes");
+        wait_until("the file", || advice(&server) == [HEALTHY]);
+        assert!(says(&server, "would undo these settings: appendonly yes, appendfsync always."));
+        append_to_file(&server, "appendonly yes\nappendfsync always\n");
+        assert!(!says(&server, "would undo"));
+
+        server.call("CONFIG SET appendonly no lock.max-ttl 1");
+        assert!(advice(&server)[0].starts_with("The next start would lose data"));
+    }
+
+    fn included_files_and_load_arguments_count_as_saved(flavour) needs(own_config) {
+        let server = Server::build(flavour).module_args(&["max-ttl", "1"]).without_follower().start();
+        server.call("CONFIG SET min-replicas-max-lag 2");
+        assert!(says(&server, "would undo these settings: min-replicas-max-lag 2."));
+        fs::write(server.dir().join("a.more"), "# a comment\n  min-slaves-max-lag \"2\"\n").unwrap();
+        append_to_file(&server, "include *.more\n");
+        assert!(!says(&server, "would undo") && !says(&server, "cannot read"), "{:?}", lines(&server));
+        // A file that includes itself.
+        append_to_file(&server, "include server.conf\n");
+        assert!(says(&server, "cannot read"));
+    }
+
+    fn without_config_only_what_can_be_checked_is_asked_for(flavour) needs(own_config) {
+        let build = || Server::build(flavour).aof().without_follower().config("rename-command CONFIG", "");
+        let server = build().start();
+        assert!(says(&server, "Note: CONFIG is disabled") && !says(&server, "CONFIG SET"));
+        let [line] = &advice(&server)[..] else { panic!("{:?}", lines(&server)) };
+        assert!(line.contains("Put lock.max-ttl 60000 into"), "{line}");
+
+        let server = build().config("lock.max-ttl", "60000").start();
+        server.call("LOCK.QUIET END");
+        assert_eq!(advice(&server), [HEALTHY]);
+        assert_eq!(server.call("LOCK.DOCTOR SETTINGS").items().len(), 4);
+    }
+
+    fn without_config_the_quiet_time_still_covers_the_lag(flavour) needs(own_config) {
+        for (lag, assumed_s) in [("2", 10), ("900", 900)] {
+            let server = Server::build(flavour)
+                .without_follower()
+                .config("rename-command CONFIG", "hidden")
+                .config("lock.max-ttl", "1000")
+                .config("min-replicas-to-write", "1")
+                .config("min-replicas-max-lag", lag)
+                .start();
+            // Without a replica it does not count down.
+            let ms = (1 + assumed_s + 2) * 1_000;
+            assert_eq!(server.info_number("lock", "lock_quiet_ms"), ms + ms / 100 + 2);
+        }
+    }
+
+    fn the_settings_that_are_shown_have_no_password(flavour) {
+        let server = Server::start(flavour);
+        server.call("CONFIG SET masterauth secret quorum.password secret min-replicas-max-lag 3");
+        let settings = server.call("LOCK.DOCTOR settings");
+        assert_eq!(*settings.field("min-replicas-max-lag"), "3");
+        assert!(!format!("{settings:?}").contains("secret"));
+        for wrong in ["LOCK.DOCTOR other", "LOCK.DOCTOR SETTINGS more"] {
+            assert_eq!(server.call(wrong).error_code(), Some("ERR"));
+        }
     }
 }

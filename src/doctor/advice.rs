@@ -1,0 +1,342 @@
+//! Turns facts about a running server into advice. Tests send each `CONFIG SET` in it as it stands.
+
+/// Begins a line that is no problem, or none that can still be fixed.
+pub(super) const NOTE: &str = "Note: ";
+
+/// What is looked at.
+#[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
+pub(super) struct Facts {
+    pub(super) may_evict: bool,
+    pub(super) evicted: u64,
+    pub(super) append_only: AppendOnly,
+    /// Whether a server that may have forgotten locks grants none until they have expired.
+    pub(super) has_quiet_time: bool,
+    pub(super) is_replica: bool,
+    pub(super) replicas: u64,
+    /// Whether `min-replicas-to-write` is in force, which takes a `min-replicas-max-lag` too.
+    pub(super) needs_replicas: bool,
+    /// `None` where `CONFIG` is disabled or renamed.
+    pub(super) settings: Option<Settings>,
+    /// Whether a client has used `WATCHDOG` here.
+    pub(super) uses_watchdog: bool,
+    pub(super) blocked: u64,
+    pub(super) max_blocked: u64,
+    pub(super) has_event_db_bug: bool,
+    /// By how many milliseconds the wall clock was set since the module was loaded.
+    pub(super) clock_step_ms: i64,
+}
+
+/// What only `CONFIG GET` tells.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    pub(super) syncs_always: bool,
+    pub(super) syncs_during_rewrite: bool,
+    pub(super) min_replicas: u64,
+    pub(super) idle_timeout_s: u64,
+    pub(super) keepalive_s: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum AppendOnly {
+    #[default]
+    Off,
+    /// Switched on, but a start would not find the data in the file yet.
+    Beginning,
+    On,
+}
+
+/// A step of the clock that does no harm to leases of seconds.
+const SMALL_STEP_MS: u64 = 1_000;
+
+/// The server drops a dead host after twice its `tcp-keepalive`. From this value on, that takes minutes.
+const SLOW_KEEPALIVE_S: u64 = 60;
+
+const TWO_HOLDERS: &str = "others get them while their holders work";
+
+impl Facts {
+    pub(super) fn is_replicated(&self) -> bool {
+        self.is_replica || self.replicas > 0
+    }
+
+    /// How to change settings on this server. It never says `CONFIG REWRITE`, which can keep a server from starting.
+    fn remedy(&self, settings: &[&str]) -> String {
+        if self.settings.is_some() {
+            format!("Send CONFIG SET {}.", settings.join(" "))
+        } else {
+            format!(
+                "Put {} into the configuration file, and restart.",
+                settings.join(" and ")
+            )
+        }
+    }
+
+    fn quiet_time_remedy(&self) -> String {
+        let remedy = self.remedy(&["lock.max-ttl 60000"]);
+        format!("{remedy} Longer leases are then refused, so take more if your clients need it.")
+    }
+}
+
+pub(super) fn advice(facts: &Facts) -> Vec<String> {
+    let mut lines = Vec::new();
+    lines.extend(eviction(facts));
+    lines.extend(persistence(facts));
+    lines.extend(replication(facts));
+    lines.extend(connections(facts));
+    lines.extend(notes(facts));
+    lines
+}
+
+fn eviction(facts: &Facts) -> Option<String> {
+    facts.may_evict.then(|| {
+        format!(
+            "Locks can be evicted to free memory, and {TWO_HOLDERS}. {} A full server then refuses writes \
+             instead of dropping keys, so move any cache to another server first.",
+            facts.remedy(&["maxmemory-policy noeviction"])
+        )
+    })
+}
+
+fn persistence(facts: &Facts) -> Option<String> {
+    if facts.append_only == AppendOnly::Beginning {
+        return Some(
+            "The first append-only file is not complete yet. Wait, and leave the configuration file alone until \
+             then: a restart with appendonly yes would lose the data. If this lasts, see the log."
+                .to_owned(),
+        );
+    }
+    // With replicas no file is enough, and the quiet time that they need covers a restart too.
+    if facts.has_quiet_time || facts.is_replicated() {
+        return None;
+    }
+    let Some(settings) = facts.settings else {
+        // Only CONFIG SET switches the file on without a loss of data, and only CONFIG GET could confirm it.
+        return Some(format!(
+            "A crash may forget the last locks, and {TWO_HOLDERS}. {}",
+            facts.quiet_time_remedy()
+        ));
+    };
+    let is_off = facts.append_only == AppendOnly::Off;
+    let wanted = [
+        ("appendonly yes", is_off),
+        ("appendfsync always", !settings.syncs_always),
+        (
+            "no-appendfsync-on-rewrite no",
+            !settings.syncs_during_rewrite,
+        ),
+    ];
+    let missing: Vec<&str> = wanted
+        .into_iter()
+        .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
+        .collect();
+    let order = if is_off {
+        " Change the configuration file only when INFO persistence shows that the append-only file is written: \
+         a restart with appendonly yes before that erases all data."
+    } else {
+        ""
+    };
+    (!missing.is_empty()).then(|| {
+        format!(
+            "A crash forgets the last locks, and {TWO_HOLDERS}. {}{order} Or set lock.max-ttl, which costs a pause \
+             after each start instead of a disk sync for each write.",
+            facts.remedy(&missing)
+        )
+    })
+}
+
+/// A replica needs the same as its primary, since its own settings count once it is promoted.
+fn replication(facts: &Facts) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !facts.is_replicated() {
+        return lines;
+    }
+    if !facts.has_quiet_time {
+        lines.push(format!(
+            "A replica that is promoted may lack the last locks, and grants them again. {} The primary and all \
+             replicas need the same value.",
+            facts.quiet_time_remedy()
+        ));
+    }
+    // With half of the replicas, a primary has a majority of all servers. A replica does not know their number.
+    let half = facts.replicas.div_ceil(2).max(1);
+    let enough = format!("min-replicas-to-write {half}");
+    if !facts.needs_replicas {
+        lines.push(format!(
+            "A primary that is cut off goes on to grant locks that its successor grants too. {} It then refuses \
+             all writes while fewer than half of its replicas are in sync. All replicas need the same values.",
+            facts.remedy(&[&enough, "min-replicas-max-lag 2"])
+        ));
+    } else if let Some(Settings { min_replicas, .. }) = facts.settings
+        && min_replicas < half
+    {
+        lines.push(format!(
+            "A primary that is cut off with {min_replicas} of its {} replicas goes on to grant locks that its \
+             successor grants too. {} All replicas need the same value.",
+            facts.replicas,
+            facts.remedy(&[&enough])
+        ));
+    }
+    lines
+}
+
+fn connections(facts: &Facts) -> Vec<String> {
+    let mut lines = Vec::new();
+    let Some(settings) = facts.settings else {
+        return lines;
+    };
+    if settings.idle_timeout_s > 0 {
+        lines.push(format!(
+            "The server closes connections that are idle for {} seconds, and stops renewing the locks that it \
+             watches for them. {}",
+            settings.idle_timeout_s,
+            facts.remedy(&["timeout 0"])
+        ));
+    }
+    let keep_alive = facts.remedy(&["tcp-keepalive 20"]);
+    if settings.keepalive_s == 0 {
+        lines.push(format!(
+            "The server does not notice clients that vanish, and they keep their places in queues. {keep_alive}"
+        ));
+    }
+    if facts.uses_watchdog && settings.keepalive_s >= SLOW_KEEPALIVE_S {
+        lines.push(format!(
+            "WATCHDOG renews the locks of a dead or unreachable host for up to {} seconds. {keep_alive} That \
+             applies to new connections.",
+            settings.keepalive_s.saturating_mul(2)
+        ));
+    }
+    if facts.blocked > facts.max_blocked / 2 {
+        lines.push(format!(
+            "{} connections wait for locks, and {} may. Set a higher maxclients, or have clients wait by QUEUE.",
+            facts.blocked, facts.max_blocked
+        ));
+    }
+    lines
+}
+
+fn notes(facts: &Facts) -> Vec<String> {
+    let mut lines = Vec::new();
+    if facts.settings.is_none() {
+        lines.push(format!(
+            "{NOTE}CONFIG is disabled or renamed, so the module cannot read or check appendfsync, timeout, \
+             tcp-keepalive, maxclients, cluster-node-timeout and the numbers of min-replicas-to-write and \
+             min-replicas-max-lag. It assumes that a restart forgets locks. For the quiet time it takes the \
+             server's defaults, or the configuration file's values where they are higher."
+        ));
+    }
+    if facts.evicted > 0 {
+        lines.push(format!(
+            "{NOTE}Locks were evicted since the module was loaded: {}.",
+            facts.evicted
+        ));
+    }
+    if facts.has_event_db_bug {
+        lines.push(format!(
+            "{NOTE}This version of Valkey does not tell that a lease was shortened by hand, so its waiters are up \
+             to a tenth of a second late. 9.1.2 fixes that."
+        ));
+    }
+    if facts.clock_step_ms.unsigned_abs() > SMALL_STEP_MS {
+        lines.push(format!(
+            "{NOTE}The clock was set by {} ms since the module was loaded, and leases ended earlier or later by as \
+             much. Have it adjusted slowly.",
+            facts.clock_step_ms
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A primary with nothing wrong.
+    fn healthy() -> Facts {
+        Facts {
+            has_quiet_time: true,
+            replicas: 2,
+            needs_replicas: true,
+            settings: Some(Settings {
+                syncs_always: false,
+                syncs_during_rewrite: true,
+                min_replicas: 1,
+                idle_timeout_s: 0,
+                keepalive_s: 300,
+            }),
+            blocked: 4_500,
+            max_blocked: 9_000,
+            clock_step_ms: -1_000,
+            ..Facts::default()
+        }
+    }
+
+    fn settings(facts: &mut Facts) -> &mut Settings {
+        facts.settings.as_mut().unwrap()
+    }
+
+    /// Makes something wrong.
+    type Fault = fn(&mut Facts);
+
+    fn only_line(fault: Fault) -> String {
+        let mut facts = healthy();
+        fault(&mut facts);
+        let lines = advice(&facts);
+        assert_eq!(lines.len(), 1, "{lines:?}");
+        lines.concat()
+    }
+
+    #[test]
+    fn each_fault_has_its_own_advice() {
+        assert_eq!(advice(&healthy()), Vec::<String>::new());
+        let cases: [(Fault, &str); 13] = [
+            (|facts| facts.may_evict = true, "noeviction. A full server"),
+            (
+                |facts| (facts.replicas, facts.has_quiet_time) = (0, false),
+                "CONFIG SET appendonly yes appendfsync always. Change",
+            ),
+            (
+                |facts| {
+                    (facts.replicas, facts.has_quiet_time) = (0, false);
+                    facts.append_only = AppendOnly::On;
+                    settings(facts).syncs_always = true;
+                    settings(facts).syncs_during_rewrite = false;
+                },
+                "CONFIG SET no-appendfsync-on-rewrite no.",
+            ),
+            (|facts| facts.append_only = AppendOnly::Beginning, "Wait"),
+            (|facts| facts.has_quiet_time = false, "lock.max-ttl"),
+            (
+                |facts| (facts.is_replica, facts.replicas, facts.has_quiet_time) = (true, 0, false),
+                "lock.max-ttl",
+            ),
+            (|facts| facts.needs_replicas = false, "to-write 1 min-"),
+            (
+                |facts| (facts.is_replica, facts.replicas, facts.needs_replicas) = (true, 0, false),
+                "to-write 1 min-",
+            ),
+            (|facts| facts.replicas = 3, "min-replicas-to-write 2."),
+            (|facts| settings(facts).idle_timeout_s = 1, "timeout 0"),
+            (|facts| settings(facts).keepalive_s = 0, "tcp-keepalive 20"),
+            (|facts| facts.uses_watchdog = true, "600 seconds"),
+            (|facts| facts.blocked = 4_501, "maxclients"),
+        ];
+        for (fault, expected) in cases {
+            let line = only_line(fault);
+            assert!(line.contains(expected) && !line.starts_with(NOTE), "{line}");
+        }
+    }
+
+    #[test]
+    fn what_no_setting_fixes_is_a_note() {
+        let cases: [(Fault, &str); 4] = [
+            (|facts| facts.evicted = 1, "were evicted"),
+            (|facts| facts.settings = None, "CONFIG is disabled"),
+            (|facts| facts.has_event_db_bug = true, "9.1.2"),
+            (|facts| facts.clock_step_ms = -1_001, "-1001 ms"),
+        ];
+        for (fault, expected) in cases {
+            let line = only_line(fault);
+            assert!(line.contains(expected) && line.starts_with(NOTE), "{line}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What is wrong with a server for locks, in words.
+//!
+//! A line is a problem with its remedy, unless it begins with [`NOTE`].
+
+mod advice;
+mod restart;
+pub(crate) mod startup;
+
+use super::clock::clocks;
+use super::locks::Locks;
+use super::outage;
+use advice::{AppendOnly, Facts, NOTE, Settings};
+use lock::time::Now;
+use module_api::Context;
+use startup::Startup;
+
+/// The first line for a server without a problem.
+const HEALTHY: &str = "Nothing is wrong with this server for locks.";
+
+/// What `redis-lock doctor` compares between servers. None is a secret.
+const COMPARED: [&str; 8] = [
+    "appendonly",
+    "appendfsync",
+    "no-appendfsync-on-rewrite",
+    "maxmemory-policy",
+    "min-replicas-to-write",
+    "min-replicas-max-lag",
+    "cluster-node-timeout",
+    "quorum.nodes",
+];
+
+/// The problems of this server or [`HEALTHY`], and then the notes.
+pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
+    let facts = facts(ctx, locks);
+    let mut lines: Vec<String> = outage::describe(ctx).into_iter().collect();
+    lines.extend(advice::advice(&facts));
+    lines.extend(locks.quiet.report.advice(locks.engine.quiet));
+    lines.extend(locks.deprecated.missing_coordinator(ctx));
+
+    let startup = Startup::read(ctx);
+    lines.extend(restart::unsaved(
+        &startup,
+        &settings(ctx, locks),
+        facts.append_only,
+    ));
+    // A cluster keeps the roles in a file of its own.
+    if facts.is_replicated() && !ctx.is_in_cluster() {
+        lines.extend(restart::after_failover(&startup));
+    }
+
+    let (notes, mut problems): (Vec<_>, Vec<_>) =
+        lines.into_iter().partition(|line| line.starts_with(NOTE));
+    if problems.is_empty() {
+        problems.push(HEALTHY.to_owned());
+    }
+    [problems, notes].concat()
+}
+
+/// The names and values of the settings that decide what a crash costs, as far as the server tells them.
+pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
+    let mut settings = vec![
+        ("lock.max-ttl", locks.max_ttl_ms.to_string()),
+        ("lock.quorum-max-ttl", locks.quorum_max_ttl_ms.to_string()),
+    ];
+    let names = COMPARED.into_iter();
+    settings.extend(names.filter_map(|name| Some((name, ctx.try_setting(name)?))));
+    settings
+}
+
+fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
+    let number = |section, field| ctx.info(section, field)?.parse::<u64>().ok();
+    let is_set = |section, field| number(section, field) > Some(0);
+    let policy = ctx.info(c"memory", c"maxmemory_policy");
+    let is_rewriting = is_set(c"persistence", c"aof_rewrite_in_progress")
+        || is_set(c"persistence", c"aof_rewrite_scheduled");
+    Facts {
+        // A replica evicts nothing, and so `Context::may_evict` does not say what it would do as a primary.
+        may_evict: is_set(c"memory", c"maxmemory") && policy.as_deref() != Some("noeviction"),
+        evicted: locks.engine.stats.evicted,
+        append_only: if !ctx.has_aof() {
+            AppendOnly::Off
+        } else if is_rewriting && !is_set(c"persistence", c"aof_base_size") {
+            AppendOnly::Beginning
+        } else {
+            AppendOnly::On
+        },
+        has_quiet_time: locks.engine.max_ttl.millis() > 0,
+        is_replica: ctx.is_replica(),
+        replicas: number(c"replication", c"connected_slaves").unwrap_or(0),
+        needs_replicas: number(c"replication", c"min_slaves_good_slaves").is_some(),
+        settings: server_settings(ctx),
+        uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
+        blocked: locks.engine.waits.blocked_len() as u64,
+        max_blocked: locks.engine.limits.blocked,
+        has_event_db_bug: locks.listening.has_event_db_bug,
+        clock_step_ms: step(locks.loaded_at, clocks()),
+    }
+}
+
+fn server_settings(ctx: Context<'_>) -> Option<Settings> {
+    let number = |name| ctx.try_setting(name)?.parse().ok();
+    Some(Settings {
+        syncs_always: ctx.try_setting("appendfsync")? == "always",
+        syncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
+        min_replicas: number("min-replicas-to-write")?,
+        idle_timeout_s: number("timeout")?,
+        keepalive_s: number("tcp-keepalive")?,
+    })
+}
+
+/// By how many milliseconds the wall clock was set between two moments.
+fn step(before: Now, now: Now) -> i64 {
+    let wall = now.wall.0.wrapping_sub(before.wall.0).cast_signed();
+    let steady = now.steady.0.wrapping_sub(before.steady.0).cast_signed();
+    wall.saturating_sub(steady) / 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lock::time::{SteadyMicros, UnixMicros};
+
+    #[test]
+    fn a_step_is_what_the_wall_clock_went_more_than_the_other() {
+        let at = |wall: u64, steady: u64| Now {
+            wall: UnixMicros(wall * 1_000),
+            steady: SteadyMicros(steady * 1_000),
+        };
+        assert_eq!(step(at(5_000, 10), at(5_100, 110)), 0);
+        assert_eq!(step(at(5_000, 10), at(7_100, 110)), 2_000);
+        assert_eq!(step(at(5_000, 10), at(3_100, 110)), -2_000);
+    }
+}

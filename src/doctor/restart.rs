@@ -1,0 +1,135 @@
+//! What would go wrong at the server's next start.
+//!
+//! Most of it is a note, because the files may be generated anew before then, and the command line may have changed.
+
+use super::advice::{AppendOnly, NOTE};
+use super::startup::{Directive, Origin, Startup};
+use std::path::Path;
+
+/// `redis-lock failover` refuses a server with a line that begins like this.
+const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
+
+/// The settings against a second holder, with their defaults.
+const PROTECTIONS: [(&str, &str); 7] = [
+    ("appendonly", "no"),
+    ("appendfsync", "everysec"),
+    ("no-appendfsync-on-rewrite", "no"),
+    ("maxmemory-policy", "noeviction"),
+    ("min-replicas-to-write", "0"),
+    ("min-replicas-max-lag", "10"),
+    ("lock.max-ttl", "0"),
+];
+
+/// Compares the settings in force with those of the next start.
+pub(super) fn unsaved(
+    startup: &Startup,
+    running: &[(&str, String)],
+    append_only: AppendOnly,
+) -> Option<String> {
+    if !startup.unreadable.is_empty() {
+        return Some(format!(
+            "{NOTE}The module cannot read {}, and so cannot tell whether a restart keeps the settings.",
+            startup.unreadable.join(" or ")
+        ));
+    }
+    let starts_with_file = startup.value("appendonly").map(str::to_lowercase);
+    if append_only == AppendOnly::Off && starts_with_file.as_deref() == Some("yes") {
+        return Some(
+            "The next start would lose data: the configuration has appendonly yes, but the server writes no \
+             append-only file. Send CONFIG SET appendonly yes, or remove that line."
+                .to_owned(),
+        );
+    }
+    // It is too early to save that one.
+    if append_only == AppendOnly::Beginning {
+        return None;
+    }
+    let unsaved: Vec<String> = PROTECTIONS
+        .into_iter()
+        .filter_map(|(name, default)| {
+            let (_, value) = running.iter().find(|(found, _)| *found == name)?;
+            let saved = [startup.value(name), load_argument(startup, name)];
+            let is_saved = match saved {
+                [None, None] => value == default,
+                _ => saved
+                    .iter()
+                    .flatten()
+                    .any(|saved| saved.eq_ignore_ascii_case(value)),
+            };
+            (!is_saved).then(|| format!("{name} {value}"))
+        })
+        .collect();
+    (!unsaved.is_empty()).then(|| {
+        format!(
+            "{NOTE}A restart would undo these settings: {}. Put them into the configuration file, or change them \
+             on the command line if they are there.",
+            unsaved.join(", ")
+        )
+    })
+}
+
+/// The value of a setting of this module on its `loadmodule` line.
+fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
+    let name = name.strip_prefix("lock.")?;
+    let modules = startup.directives.iter();
+    modules
+        .filter(|line| line.name == "loadmodule")
+        .flat_map(|line| line.values.windows(2))
+        .find_map(|pair| match pair {
+            [found, value] if found.eq_ignore_ascii_case(name) => Some(value.as_str()),
+            _ => None,
+        })
+}
+
+/// A failover ends with `CONFIG REWRITE`, which changes only the main file.
+pub(super) fn after_failover(startup: &Startup) -> Vec<String> {
+    let (main, others): (Vec<_>, Vec<_>) = startup
+        .directives
+        .iter()
+        .partition(|line| line.origin == Origin::MainFile);
+    let mut lines = Vec::new();
+    for line in others {
+        let place = if line.origin == Origin::CommandLine {
+            "on the command line"
+        } else {
+            "in an included file"
+        };
+        if line.name == "replicaof" {
+            lines.push(format!(
+                "{NOTE}replicaof is set {place}, so a restart after a failover would bring back the old role. \
+                 Move it into the main configuration file."
+            ));
+        }
+        let Some(what) = allowed_once(line).filter(|_| startup.has_file) else {
+            continue;
+        };
+        let is_twice = main
+            .iter()
+            .any(|own| allowed_once(own) == allowed_once(line));
+        lines.push(if is_twice {
+            format!(
+                "{NOTE}{what} is in the main configuration file, and also {place}. The server does not start \
+                 with both, so remove the second before the next start."
+            )
+        } else {
+            format!(
+                "{REWRITE_BREAKS_START}: it would add {what} to the main configuration file, although that is \
+                 {place} already. Move it into the main file. No restart is needed."
+            )
+        });
+    }
+    lines
+}
+
+/// Names a directive that `CONFIG REWRITE` always writes, and that stops a start when it is repeated.
+fn allowed_once(line: &Directive) -> Option<String> {
+    let first = line.values.first()?;
+    match line.name.as_str() {
+        "loadmodule" => Some(format!(
+            "the loadmodule line of {}",
+            Path::new(first).file_name()?.display()
+        )),
+        "user" => Some(format!("the user {first}")),
+        _ => None,
+    }
+}

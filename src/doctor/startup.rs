@@ -1,0 +1,179 @@
+//! What the server would read at its next start: its configuration file, the files that it includes, and its
+//! command line. The server has no command that shows them.
+
+use module_api::Context;
+use std::env;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// Bounds on the work of the main thread, far above any real configuration.
+const MAX_FILES: usize = 100;
+const MAX_FILE_BYTES: u64 = 4 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The file that `CONFIG REWRITE` changes.
+    MainFile,
+    IncludedFile,
+    CommandLine,
+}
+
+/// A line of a file, or an option with its values.
+pub(super) struct Directive {
+    /// In lower case, with `replica` for the older `slave`.
+    pub(super) name: String,
+    pub(super) values: Vec<String>,
+    pub(super) origin: Origin,
+}
+
+#[derive(Default)]
+pub(crate) struct Startup {
+    pub(super) has_file: bool,
+    /// In the order in which they apply.
+    pub(super) directives: Vec<Directive>,
+    /// What could not be read.
+    pub(super) unreadable: Vec<String>,
+    files_read: usize,
+}
+
+impl Startup {
+    pub(crate) fn read(ctx: Context<'_>) -> Self {
+        let file = ctx.info(c"server", c"config_file").unwrap_or_default();
+        // The server overwrites its arguments with its title, but leaves copies in their place.
+        let arguments = env::args_os().map(|word| word.to_string_lossy().into_owned());
+        Self::new(&file, &arguments.collect::<Vec<_>>())
+    }
+
+    pub(super) fn new(file: &str, arguments: &[String]) -> Self {
+        let mut startup = Self {
+            has_file: !file.is_empty(),
+            ..Self::default()
+        };
+        if startup.has_file {
+            startup.add_file(Path::new(file), Origin::MainFile);
+        }
+        // Only glibc shows a library the arguments.
+        if arguments.is_empty() {
+            startup.unreadable.push("its command line".to_owned());
+        }
+        for option in arguments.chunk_by(|_, next| !next.starts_with("--")) {
+            if let [first, values @ ..] = option
+                && let Some(first) = first.strip_prefix("--")
+            {
+                let words = [split(first).as_slice(), values].concat();
+                startup.add(words, Origin::CommandLine);
+            }
+        }
+        startup
+    }
+
+    /// The value that a setting would get, if it is mentioned.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        let last = self.directives.iter().rfind(|line| line.name == name)?;
+        last.values.first().map(String::as_str)
+    }
+
+    fn add(&mut self, mut words: Vec<String>, origin: Origin) {
+        if words.is_empty() {
+            return;
+        }
+        let name = words.remove(0).to_lowercase().replace("slave", "replica");
+        match words.first() {
+            Some(pattern) if name == "include" => {
+                for path in expand(Path::new(pattern)) {
+                    self.add_file(&path, Origin::IncludedFile);
+                }
+            }
+            _ => self.directives.push(Directive {
+                name,
+                values: words,
+                origin,
+            }),
+        }
+    }
+
+    fn add_file(&mut self, path: &Path, origin: Origin) {
+        self.files_read += 1;
+        let Some(text) = (self.files_read <= MAX_FILES).then(|| text(path)).flatten() else {
+            self.unreadable.push(path.display().to_string());
+            return;
+        };
+        for line in text.lines() {
+            if !line.trim_start().starts_with('#') {
+                self.add(split(line), origin);
+            }
+        }
+    }
+}
+
+fn text(path: &Path) -> Option<String> {
+    // Opening a pipe would block.
+    if !path.is_file() {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    let mut file = File::open(path).ok()?.take(MAX_FILE_BYTES);
+    file.read_to_end(&mut bytes).ok()?;
+    (file.limit() > 0).then(|| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The files that `include` names, as in `conf.d/*.conf`. Other patterns come back as they are, and are not found.
+fn expand(pattern: &Path) -> Vec<PathBuf> {
+    let name = pattern.file_name().unwrap_or_default().to_string_lossy();
+    let Some((start, end)) = name
+        .split_once('*')
+        .filter(|(_, end)| !end.contains('*') && !name.contains(['?', '[']))
+    else {
+        return vec![pattern.to_owned()];
+    };
+    let Ok(entries) = fs::read_dir(pattern.with_file_name(".")) else {
+        return vec![pattern.to_owned()];
+    };
+    let mut paths: Vec<PathBuf> = entries
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .filter(|name| !name.starts_with('.') && name.starts_with(start) && name.ends_with(end))
+        .map(|name| pattern.with_file_name(name))
+        .collect();
+    paths.sort();
+    paths
+}
+
+/// The words of a line, without their quotes. Escapes stay: no word that is looked at has any.
+fn split(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut rest = line.trim_start();
+    while let Some(first) = rest.chars().next() {
+        let (word, after) = match rest.strip_prefix(['"', '\'']) {
+            Some(quoted) => quoted.split_once(first).unwrap_or((quoted, "")),
+            None => rest.split_once(char::is_whitespace).unwrap_or((rest, "")),
+        };
+        words.push(word.to_owned());
+        rest = after.trim_start();
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_keep_a_word_together() {
+        assert_eq!(split(" a  \"b c\"\t'' 'd"), ["a", "b c", "", "d"]);
+    }
+
+    #[test]
+    fn the_last_option_counts_in_either_spelling() {
+        let words = [
+            "redis-server",
+            "--min-replicas-max-lag",
+            "3",
+            "--MIN-slaves-max-lag 4",
+        ];
+        let startup = Startup::new("", &words.map(str::to_owned));
+        assert_eq!(startup.value("min-replicas-max-lag"), Some("4"));
+        assert_eq!(startup.value("port"), None);
+    }
+}
