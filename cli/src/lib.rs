@@ -4,6 +4,7 @@
 mod arguments;
 mod command_line;
 mod connect;
+mod deployment;
 mod doctor;
 mod duration;
 mod failover;

@@ -171,7 +171,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__failover)
-            opts="-u -h -p --to --timeout --accept-quiet-time --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            opts="-u -h -p --to --timeout --accept-quiet-time --dry-run --no-rewrite --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

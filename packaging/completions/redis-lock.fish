@@ -164,6 +164,8 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l senti
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l key -d 'The private key of the client certificate' -r -F
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if a server is too old for proofs, so that the new primary stays quiet'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if no proof can end the quiet time of the new primary'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l dry-run -d 'Only check whether a failover would work, and change nothing'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l no-rewrite -d 'Do not save the roles with CONFIG REWRITE, for servers whose configuration is generated'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l tls -d 'Connect with TLS, as rediss:// does'

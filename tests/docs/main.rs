@@ -8,7 +8,7 @@
 //!   `redis quorum`: by RESP3 clients of three servers that are the nodes of a quorum.
 //! - `conf`: lines of a configuration that every server starts with.
 //! - `sh`: lines that [`check_shell`] knows.
-//! - `bash`: only in `docs/runbooks.md`, which `tests/runbooks` executes.
+//! - `bash`: only in `docs/runbooks.md` and `docs/setup.md`, which `tests/runbooks` executes.
 //! - `sql`: tables that are created, and writes that must keep out who has a lower token.
 //! - `syntax`: what `LOCK.HELP` says.
 //! - `mermaid`: the messages to a server are commands that it has.
@@ -701,7 +701,8 @@ fn every_block_is_checked() {
         "tree",
     ];
     for block in pages().iter().flat_map(Page::blocks) {
-        if block.language == "bash" && block.place.starts_with("docs/runbooks.md:") {
+        let (page, _) = block.place.split_once(':').unwrap();
+        if block.language == "bash" && ["docs/runbooks.md", "docs/setup.md"].contains(&page) {
             continue;
         }
         assert!(

@@ -16,14 +16,16 @@ WORKERS = 3
 
 def connect(deployment, proxy):
     """A client with default settings. Plain replicas are reached through the proxy."""
+    login = {"password": deployment.servers[0].password}
     if isinstance(deployment, deployments.Quorum):
-        return Quorum([redis.Redis("127.0.0.1", node.port) for node in deployment.servers])
+        return Quorum([redis.Redis("127.0.0.1", node.port, **login) for node in deployment.servers])
     if isinstance(deployment, deployments.Monitored):
         addresses = [("127.0.0.1", sentinel.port) for sentinel in deployment.sentinels]
-        return redis.Sentinel(addresses).master_for("main")
+        there = {"password": deployment.sentinels[0].password}
+        return redis.Sentinel(addresses, sentinel_kwargs=there).master_for("main", **login)
     if isinstance(deployment, deployments.Sharded):
-        return redis.RedisCluster("127.0.0.1", deployment.servers[0].port)
-    return redis.Redis("127.0.0.1", proxy.port)
+        return redis.RedisCluster("127.0.0.1", deployment.servers[0].port, **login)
+    return redis.Redis("127.0.0.1", proxy.port, **login)
 
 
 class Load:

@@ -1,10 +1,9 @@
-"""Executes docs/runbooks.md under load: an upgrade, two restarts, and a rollback.
+"""Follows the runbooks, the page on setting up, and the doctor's advice on real deployments.
 
 `make test-runbooks` builds what this needs, and puts tools/ and the package on the module path.
 """
 
 import argparse
-import contextlib
 import sys
 import time
 import traceback
@@ -12,77 +11,56 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from load import Load, connect
+import advice
+import first_installation
+import refusals
+import upgrade
 
-from testkit import MODULE, Proxy, flavours, runbook, temporary
-from testkit.deployments import Installed, Monitored, Quorum, Replicated, Sharded
-
-# No quiet time ends by itself within a test, and a busy machine does not look like a failure.
-PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
-
-
-def rounds(deployment, before):
-    """Yields the release to install, the page's steps, and how many proofs that takes."""
-    present = MODULE.parent
-    if isinstance(deployment, Quorum):
-        yield from ((release, ["Quorum"], 0) for release in (present, present, before))
-        return
-    first = ["1. Restart the replicas", *runbook.waiting_steps(deployment)]
-    last = ["3. Move the clients"] if type(deployment) is Replicated else []
-    last.append("4. Restart the old primary")
-    manual = runbook.manual_steps(deployment)
-    yield present, [*first, *manual, "Without a proof", *last], 0
-    yield present, [*first, runbook.program_step(deployment), *last], 1
-    yield present, [*first, *manual, "Carry the proof", *last], 1
-    if isinstance(deployment, Sharded) and "valkey" not in deployment.flavour:
-        # The first primary is replaced again. No command shows when Redis would vote for that.
-        time.sleep(2 * deployment.timeout_s)
-    yield before, [*first, *manual, "Without a proof", *last], 0
+from testkit import flavours, runbook
+from testkit.deployments import Monitored, Quorum, Replicated, Sharded, Single
 
 
-def serving(deployment):
-    return deployment.servers[0] if isinstance(deployment, Quorum) else deployment.primary()
+def cases():
+    """A test, the server that it runs on by default, and any layout. The slow ones come first."""
+    redis, valkey = flavours.newest("redis"), flavours.newest("valkey")
+    oldest = flavours.oldest("redis")
+    return [
+        (upgrade.upgrade, redis, Monitored),
+        (upgrade.upgrade, valkey, Monitored),
+        (refusals.hanging_sentinel, valkey),
+        (upgrade.restart_nodes_without_persistence, redis),
+        (upgrade.upgrade, valkey, Sharded),
+        (upgrade.upgrade, oldest, Replicated),
+        (upgrade.upgrade, redis, Quorum),
+        (refusals.sentinel_logins, valkey),
+        (first_installation.install, redis, Monitored),
+        (advice.with_replicas, redis, Monitored),
+        (advice.with_replicas, valkey, Sharded),
+        (advice.with_replicas, oldest, Replicated),
+        (advice.differences, oldest),
+        (advice.quorum, redis),
+        (advice.one_server, flavours.oldest("valkey")),
+        (refusals.repeated_lines, redis),
+        (first_installation.install, valkey, Replicated),
+        (first_installation.install, oldest, Single),
+    ]
 
 
-def maintain(deployment, options):
-    """Returns the headings of the blocks that it ran."""
-    executed, expected_proofs = set(), 0
-    with contextlib.ExitStack() as stack:
-        proxy = Proxy(serving(deployment))
-        stack.callback(proxy.stop)
-        load = Load(connect(deployment, proxy))
-        stack.callback(load.close)
-        for release, steps, proofs in rounds(deployment, options.before):
-            runbook.run(
-                deployment,
-                steps,
-                options.program,
-                restart=partial(Installed.restart, release=release),
-                move_clients=partial(setattr, proxy, "server"),
-            )
-            executed.update(steps)
-            load.check(serving(deployment))
-            for server in deployment.servers:
-                assert ("lock_quiet_reason" in server.info("lock")) == (release != options.before)
-            expected_proofs += proofs
-            logs = "".join(server.log() for server in deployment.servers)
-            assert logs.count("accepted the old primary's proof") == expected_proofs
-        load.finish(serving(deployment))
-    return executed
+def describe(case):
+    test, flavour, *layout = case
+    return " ".join([test.__name__, *(kind.__name__ for kind in layout), "on", flavour])
 
 
 def run_case(options, case):
-    layout, flavour = case
+    """Returns the headings of the blocks that it ran, or None if it failed."""
+    test, *arguments = case
     started, executed = time.monotonic(), None
-    with temporary(layout, flavour, options.before / MODULE.name, **PATIENT) as deployment:
-        try:
-            executed = maintain(deployment, options)
-        except Exception:
-            for process in deployment.processes:
-                print(f"--- {process}", *process.log().splitlines()[-30:], sep="\n")
-            traceback.print_exc(file=sys.stdout)
-    verdict, seconds = "ok" if executed else "FAILED", time.monotonic() - started
-    print(f"{verdict:7}{layout.__name__} on {flavour}  {seconds:.0f} s", flush=True)
+    try:
+        executed = test(options, *arguments) or []
+    except Exception:
+        traceback.print_exc(file=sys.stdout)
+    verdict = "FAILED" if executed is None else "ok"
+    print(f"{verdict:7}{describe(case)}  {time.monotonic() - started:.0f} s", flush=True)
     return executed
 
 
@@ -90,27 +68,24 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("before", type=Path, help="absolute folder of the modules of ed93e7a")
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
-    parser.add_argument("--on", nargs="*", help="run every layout on these servers, or on `all`")
+    parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
+    parser.add_argument("-k", nargs="*", default=[], help="run the cases with any of these words")
     options = parser.parse_args()
+    chosen = cases()
     if options.on:
         names = ["" if name == "all" else name for name in options.on]
         servers = [server for name in names for server in flavours.installed(name)]
-        layouts = (Monitored, Sharded, Replicated, Quorum)
-        cases = [(layout, server) for server in servers for layout in layouts]
-    else:
-        cases = [
-            (Monitored, flavours.newest("redis")),
-            (Monitored, flavours.newest("valkey")),
-            (Sharded, flavours.newest("valkey")),
-            (Replicated, flavours.oldest("redis")),
-            (Quorum, flavours.newest("redis")),
-        ]
-    with ProcessPoolExecutor(5, max_tasks_per_child=1) as pool:
-        results = list(pool.map(partial(run_case, options), cases))
-    if not all(results):
-        sys.exit("a runbook failed")
-    skipped = set(runbook.blocks()).difference(["Before you start"], *results)
-    if skipped and not options.on:
+        everywhere = ((test, server, *rest) for server in servers for test, _, *rest in chosen)
+        chosen = list(dict.fromkeys(everywhere))
+    if options.k:
+        chosen = [case for case in chosen if any(word in describe(case) for word in options.k)]
+    with ProcessPoolExecutor(8, max_tasks_per_child=1) as pool:
+        results = list(pool.map(partial(run_case, options), chosen))
+    if not results or None in results:
+        sys.exit("a case failed" if results else "no case matches")
+    headings = {*runbook.blocks(), *(f"setup: {name}" for name in runbook.blocks("setup.md"))}
+    skipped = headings.difference(["Before you start"], *results)
+    if skipped and not options.on and not options.k:
         sys.exit(f"no case executes these blocks: {', '.join(skipped)}")
 
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from .access import documented_rules
 from .client import info
 from .paths import MODULE
 from .server import Server
@@ -12,15 +13,31 @@ from .waits import wait_until
 
 DURABLE = ("appendonly yes", "appendfsync always")
 
+# The passwords of the default users in a secured deployment. Any other user's is its name.
+PASSWORD = "of-the-servers"
+SENTINEL_PASSWORD = "of-the-sentinels"
+MAINTAINER = "maintainer, for [the runbooks](runbooks.md)"
+
+
+def user_line(name: str, *roles: str) -> str:
+    """A user with the rules that the operating guide gives to these roles."""
+    return f"user {name} on >{name} {' '.join(documented_rules(*roles))}"
+
 
 class Installed(Server):
     """A server whose `settings` are lines of its file, which it may rewrite."""
+
+    # Follow the file on the command line of the next start.
+    options: Sequence[object] = ()
 
     def __str__(self) -> str:
         return f"127.0.0.1:{self.port}"
 
     def _choose_ports(self) -> None:
         super()._choose_ports()
+        for name, _, value in (str(line).partition(" ") for line in self.settings):
+            if name == "requirepass":
+                self.password = value
         lines = [f"port {self.port}", "bind 127.0.0.1"]
         lines += [f'loadmodule "{self.home / module.name}"' for module in self.modules]
         lines += map(str, self.settings)
@@ -33,7 +50,12 @@ class Installed(Server):
         (self.home / module.name).symlink_to(module)
 
     def _arguments(self) -> list[object]:
-        return ["server.conf"] if self.modules else ["server.conf", "--sentinel"]
+        is_sentinel = any(str(line).startswith("sentinel ") for line in self.settings)
+        return ["server.conf", *["--sentinel"] * is_sentinel, *self.options]
+
+    def add_line(self, line: str) -> None:
+        with (self.home / "server.conf").open("a") as file:
+            print(line, file=file)
 
     def call(self, *arguments: object) -> Any:
         """Connects anew each time, because failovers close connections."""
@@ -53,7 +75,14 @@ class Installed(Server):
 
 
 class Deployment:
-    """`servers` are those that hold the locks. `timeout_s` is how soon one counts as down."""
+    """`servers` are those that hold the locks. `timeout_s` is how soon one counts as down.
+
+    A subclass may set `is_secured` for passwords and the documented ACL users, and clear
+    `is_protected` for servers with Redis' defaults in place of the settings for locks.
+    """
+
+    is_secured = False
+    is_protected = True
 
     def __init__(
         self,
@@ -85,15 +114,42 @@ class Deployment:
         self.processes.append(Installed(home, *lines, flavour=self.flavour, modules=modules))
         return self.processes[-1]
 
-    def _start_protected(self, *lines: str) -> Installed:
-        return self._start(
+    def _start_protected(self, *lines: str, needs_replicas: bool = False) -> Installed:
+        protection = [
             'save ""',
-            "repl-diskless-sync-delay 0",
             f"lock.max-ttl {self.max_ttl_ms}",
             f"min-replicas-max-lag {self.timeout_s - 3}",
+            f"min-replicas-to-write {int(needs_replicas)}",
+        ]
+        return self._start(
+            "repl-diskless-sync-delay 0",
+            *protection * self.is_protected,
+            *self._security(),
             *lines,
             modules=[self.module],
         )
+
+    def _end_quiet_time(self, server: Installed) -> None:
+        server.call("LOCK.QUIET", "END")
+
+    def _security(self, maintainer_rules: str = "") -> list[str]:
+        lines = [
+            f"requirepass {PASSWORD}",
+            f"{user_line('maintainer', MAINTAINER)} {maintainer_rules}",
+            user_line("sentinel", "Sentinel"),
+            user_line("replica", "replica"),
+            "masteruser replica",
+            "masterauth replica",
+        ]
+        return lines * self.is_secured
+
+    @property
+    def login(self) -> dict[str, str]:
+        """The environment of whoever maintains the deployment."""
+        variables = ["REDIS_LOCK_USER", "REDISCLI_AUTH"]
+        variables += ["REDIS_LOCK_SENTINEL_USER", "REDIS_LOCK_SENTINEL_AUTH"]
+        values = ["maintainer", "maintainer", "keeper", "keeper"]
+        return dict(zip(variables, values, strict=True)) if self.is_secured else {}
 
     def stop(self) -> None:
         for process in self.processes:
@@ -107,7 +163,7 @@ class Single(Deployment):
 
     def _set_up(self) -> None:
         self.servers = [self._start_protected(*self.lines)]
-        self.servers[0].call("LOCK.QUIET", "END")
+        self._end_quiet_time(self.servers[0])
 
 
 class DurableSingle(Single):
@@ -115,17 +171,20 @@ class DurableSingle(Single):
 
 
 class Replicated(Deployment):
-    """A primary and two replicas."""
+    """A primary and its replicas."""
+
+    replicas = 2
 
     def _set_up(self) -> None:
         self._start_servers()
         self.wait_for_replicas()
-        self.primary().call("LOCK.QUIET", "END")
+        self._end_quiet_time(self.primary())
 
     def _start_servers(self) -> None:
-        primary = self._start_protected("min-replicas-to-write 1")
-        lines = ("min-replicas-to-write 1", f"replicaof 127.0.0.1 {primary.port}")
-        self.servers = [primary, self._start_protected(*lines), self._start_protected(*lines)]
+        self.servers = [self._start_protected(needs_replicas=True)]
+        line = f"replicaof 127.0.0.1 {self.servers[0].port}"
+        for _ in range(self.replicas):
+            self.servers.append(self._start_protected(line, needs_replicas=True))
 
     def primary(self) -> Installed:
         """Fails unless there is exactly one."""
@@ -138,9 +197,9 @@ class Replicated(Deployment):
             links = [
                 server.info("replication").get("master_link_status") for server in self.servers
             ]
-            return len(replicas) == links.count("up") == 2
+            return len(replicas) == links.count("up") == self.replicas
 
-        wait_until("the primary has both replicas", are_online)
+        wait_until("the primary has its replicas", are_online)
 
 
 class Monitored(Replicated):
@@ -153,6 +212,7 @@ class Monitored(Replicated):
             f"sentinel down-after-milliseconds main {self.timeout_s * 1000}",
             # After a split vote, the next election waits for twice this time.
             f"sentinel failover-timeout main {self.timeout_s * 2000}",
+            *self._sentinel_security(),
         )
         self.sentinels = [self._start(*lines, modules=[]) for _ in range(3)]
 
@@ -160,6 +220,15 @@ class Monitored(Replicated):
             return "slaves=2,sentinels=3" in sentinel.info("sentinel")["master0"]
 
         wait_until("the Sentinels know everybody", lambda: all(map(knows_all, self.sentinels)))
+
+    def _sentinel_security(self) -> list[str]:
+        lines = [
+            f"requirepass {SENTINEL_PASSWORD}",
+            user_line("keeper", "maintainer, on a Sentinel"),
+            "sentinel auth-user main sentinel",
+            "sentinel auth-pass main sentinel",
+        ]
+        return lines * self.is_secured
 
 
 class Sharded(Replicated):
@@ -171,7 +240,7 @@ class Sharded(Replicated):
             "cluster-allow-replica-migration no",
             f"cluster-node-timeout {self.timeout_s * 1000}",
         )
-        self.servers = [self._start_protected(*lines, "min-replicas-to-write 1") for _ in range(3)]
+        self.servers = [self._start_protected(*lines, needs_replicas=True) for _ in range(3)]
         primary, *replicas = self.servers
         primary.call("CLUSTER", "ADDSLOTSRANGE", 2, 16383)
         for slot in range(2):
@@ -197,11 +266,15 @@ class Sharded(Replicated):
 class Quorum(Deployment):
     """Three nodes, each of which is a coordinator too."""
 
+    lines: tuple[str, ...] = DURABLE
+
     def _set_up(self) -> None:
         coordinator = self.module.with_name(self.module.name.replace("redis_lock", "redis_quorum"))
-        lines = (*DURABLE, f"quorum.node-timeout {self.timeout_s * 100}")
+        lines = [*self.lines * self.is_protected, f"quorum.node-timeout {self.timeout_s * 100}"]
+        lines += self._security("+lock.qinfo %R~any")
+        lines += [f"quorum.password {PASSWORD}"] * self.is_secured
         self.servers = [self._start(*lines, modules=[self.module, coordinator]) for _ in range(3)]
         for node in self.servers:
             node.call("CONFIG", "SET", "quorum.nodes", ",".join(map(str, self.servers)))
             node.call("CONFIG", "REWRITE")
-            node.call("LOCK.QUIET", "END")
+            self._end_quiet_time(node)

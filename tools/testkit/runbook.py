@@ -1,4 +1,4 @@
-"""Runs blocks of docs/runbooks.md, chosen by their headings, against a deployment."""
+"""Runs blocks of docs/runbooks.md and docs/setup.md, by their headings, against a deployment."""
 
 import os
 import re
@@ -6,15 +6,16 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from .deployments import Deployment, Installed, Monitored, Replicated, Sharded
+from .deployments import Deployment, Monitored, Replicated, Sharded
 from .paths import ROOT
 
-# A function that the reader supplies prints this, its name and its argument, and awaits a line.
+# A function that the reader supplies prints this, its name and its arguments, and awaits a line.
 CALL = "supplied:"
+PACKAGED = "/usr/lib/redis/modules/libredis_lock.so"
 
 
-def blocks() -> dict[str, str]:
-    sections = re.split(r"^#+ ", (ROOT / "docs/runbooks.md").read_text(), flags=re.M)
+def blocks(page: str = "runbooks.md") -> dict[str, str]:
+    sections = re.split(r"^#+ ", (ROOT / "docs" / page).read_text(), flags=re.M)
     return {
         section.partition("\n")[0]: "".join(code)
         for section in sections
@@ -57,18 +58,22 @@ def run(
     deployment: Deployment,
     headings: list[str],
     program: Path,
-    **supplied: Callable[[Installed], None],
+    prologue: str = "",
+    **supplied: Callable[..., None],
 ) -> None:
     """`program` is redis-lock, and `supplied` are the functions that the page leaves open."""
     page = blocks()
-    script = [variables(deployment), "trap 'echo \"failed: $BASH_COMMAND\"' ERR"]
-    script += [f'{name}() {{ echo "{CALL} {name} $1"; read -r; }}' for name in supplied]
+    page |= {f"setup: {heading}": code for heading, code in blocks("setup.md").items()}
+    script = [variables(deployment), prologue, "trap 'echo \"failed: $BASH_COMMAND\"' ERR"]
+    script += [f'{name}() {{ echo "{CALL} {name} $*"; read -r; }}' for name in supplied]
     script += [f'echo "# {name}"\n{page[name]}' for name in ["Before you start", *headings]]
+    # The pages name the path at which the packages install the module.
+    text = "\n".join(script).replace(PACKAGED, str(deployment.module))
     servers = {str(server): server for server in deployment.servers}
     output = []
     with subprocess.Popen(
-        ["bash", "-c", "\n".join(script)],
-        env={**os.environ, "PATH": f"{program.parent}:{os.environ['PATH']}"},
+        ["bash", "-c", text],
+        env={**os.environ, **deployment.login, "PATH": f"{program.parent}:{os.environ['PATH']}"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -78,8 +83,8 @@ def run(
         for line in shell.stdout:
             output.append(line)
             if line.startswith(CALL):
-                _, name, address = line.split()
-                supplied[name](servers[address])
+                _, name, address, *rest = line.strip().split(" ", 3)
+                supplied[name](servers[address], *rest)
                 print(file=shell.stdin, flush=True)
     if shell.returncode:
         raise RuntimeError(f"the runbook failed:\n{''.join(output[-40:])}")

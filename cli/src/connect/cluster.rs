@@ -11,6 +11,8 @@ pub(crate) struct Member {
     pub(crate) node: Node,
     /// Whether the locks of a shard are on this node.
     pub(crate) has_locks: bool,
+    /// The same number for a primary and its replicas.
+    pub(crate) shard: usize,
 }
 
 /// Lists all nodes. `CLUSTER SLOTS` would miss the locks on a node that is importing its first slot.
@@ -20,12 +22,14 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
         return Ok(vec![Member {
             node,
             has_locks: true,
+            shard: 0,
         }]);
     }
     let is_primary = |node: &Value| text_field(node, "role").as_deref() != Some("replica");
     let is_online = |node: &Value| text_field(node, "health").as_deref() == Some("online");
     let mut members = Vec::new();
-    for shard in items(&server.call(cmd("CLUSTER").arg("SHARDS"))?) {
+    let shards = server.call(cmd("CLUSTER").arg("SHARDS"))?;
+    for (number, shard) in items(&shards).iter().enumerate() {
         let nodes = list_field(shard, "nodes");
         // A failed primary stays in the list after its replica has taken over.
         let is_down = !list_field(shard, "slots").is_empty()
@@ -34,6 +38,7 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
             members.extend(address(node, server.node.is_tls()).map(|address| Member {
                 node: server.node.at(&address),
                 has_locks: is_primary(node) && (is_online(node) || is_down),
+                shard: number,
             }));
         }
     }

@@ -86,12 +86,21 @@ impl Node {
         Self(self.0.clone().set_redis_settings(login.clone()))
     }
 
-    /// Whether the server turns away a client without a password.
-    pub(crate) fn demands_login(&self) -> bool {
-        let anonymous = self.with_login(&RedisConnectionInfo::default());
-        anonymous
-            .handshake()
-            .is_err_and(|error| error.code() == Some("NOAUTH"))
+    /// The same server for a replica with this `masteruser` and `masterauth`, which may be empty.
+    pub(crate) fn as_replica(&self, user: &str, password: &str) -> Self {
+        let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
+        if !password.is_empty() {
+            login = login.set_password(password);
+            if !user.is_empty() {
+                login = login.set_username(user);
+            }
+        }
+        self.with_login(&login)
+    }
+
+    /// The ACL user that this program logs in as.
+    pub(crate) fn user(&self) -> &str {
+        self.0.redis_settings().username().unwrap_or("default")
     }
 
     pub(super) fn is_tls(&self) -> bool {
@@ -169,6 +178,13 @@ impl Connection {
     pub(crate) fn send(&mut self, command: &Cmd) -> Result<Value> {
         self.stream
             .req_command(command)
+            .map_err(|error| self.node.failure(error))
+    }
+
+    /// Waits for the next message of a subscription.
+    pub(crate) fn receive(&mut self) -> Result<Value> {
+        self.stream
+            .recv_response()
             .map_err(|error| self.node.failure(error))
     }
 

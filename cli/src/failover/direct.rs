@@ -1,27 +1,25 @@
 //! Failovers that the servers carry out among themselves. None is forced, so none loses a write.
 
-use super::server::{Server, wait_for};
+use super::checks::Checks;
 use super::shard::Shard;
 use crate::connect::Address;
+use crate::deployment::{sentinels, wait_for};
 use crate::failure::{Failure, Result};
-use crate::reply::number_field;
 
-/// Every Sentinel subscribes to this on the servers that it monitors.
-const SENTINEL_CHANNEL: &str = "__sentinel__:hello";
-
-pub(super) fn ensure_no_sentinels(shard: &mut Shard) -> Result<()> {
-    let subscribers = shard.old.send(("PUBSUB", "NUMSUB", SENTINEL_CHANNEL))?;
-    if number_field(&subscribers, SENTINEL_CHANNEL) > Some(0) {
-        return Err(Failure::usage(
-            "Sentinels monitor this primary, and would undo the failover: use --sentinel",
-        ));
+pub(super) fn ensure_no_sentinels(shard: &mut Shard, checks: &mut Checks) -> Result<()> {
+    match sentinels::are_watching(&mut shard.old) {
+        Ok(false) => {}
+        Ok(true) => {
+            return Err(Failure::usage(
+                "Sentinels monitor this primary, and would undo the failover: use --sentinel",
+            ));
+        }
+        Err(failure) => checks.skip("whether Sentinels monitor the primary", failure),
     }
     Ok(())
 }
 
-pub(super) fn promote(shard: &mut Shard, wanted: Option<&Address>) -> Result<Address> {
-    let address = shard.choose(wanted)?;
-    let mut new = shard.server_at(&address);
+pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
     let old = &mut shard.old;
     let catch_up_ms = (shard.timeout / 2).as_millis().to_string();
     old.call((
@@ -41,40 +39,29 @@ pub(super) fn promote(shard: &mut Shard, wanted: Option<&Address>) -> Result<Add
             old.node
         ))),
         Ok(_) => Ok(address),
+        Err(failure) => Err(Failure::failed(format!("{failure}; {}", abort(shard)))),
+    }
+}
+
+/// Ends a failover that hangs with writes paused, and says how that went.
+pub(super) fn abort(shard: &mut Shard) -> String {
+    // If a replica has taken over, aborting would make two primaries.
+    let aborted = shard
+        .ensure_none_promoted()
+        .and_then(|()| shard.old.call(("FAILOVER", "ABORT")))
+        .and_then(|_| shard.ensure_none_promoted());
+    match aborted {
+        Ok(()) => format!(
+            "it was aborted, and {} is the primary again: check its log and masterauth",
+            shard.old.node
+        ),
         Err(failure) => {
-            let outcome = abort(old, &mut new).unwrap_or_else(|failure| {
-                format!(
-                    "check both roles, since writes may be paused until FAILOVER ABORT: {failure}"
-                )
-            });
-            Err(Failure::failed(format!("{failure}; {outcome}")))
+            format!("check the roles, since writes may be paused until FAILOVER ABORT: {failure}")
         }
     }
 }
 
-/// Ends a failover that hangs with writes paused, as it does when the old primary cannot log in to
-/// the new one. If the replica has taken over, aborting would make two primaries.
-fn abort(old: &mut Server, new: &mut Server) -> Result<String> {
-    let mut ensure_replica = || {
-        if new.info()?.is_primary() {
-            return Err(Failure::failed(format!(
-                "{} has become a primary",
-                new.node
-            )));
-        }
-        Ok(())
-    };
-    ensure_replica()?;
-    old.call(("FAILOVER", "ABORT"))?;
-    ensure_replica()?;
-    Ok(format!(
-        "it was aborted, and {} is the primary again: check its log and masterauth",
-        old.node
-    ))
-}
-
-pub(super) fn promote_in_cluster(shard: &mut Shard, wanted: Option<&Address>) -> Result<Address> {
-    let address = shard.choose(wanted)?;
+pub(super) fn promote_in_cluster(shard: &mut Shard, address: Address) -> Result<Address> {
     let mut new = shard.server_at(&address);
     new.call(("CLUSTER", "FAILOVER"))?;
     wait_for("CLUSTER FAILOVER to swap the roles", shard.timeout, || {

@@ -1,8 +1,10 @@
 //! Carries the old primary's proof to the new one.
 
-use super::server::{Server, wait_for};
-use super::shard::{Replica, Shard, announce};
+use super::checks::Checks;
+use super::rights::{self, Probe};
+use super::shard::{Shard, announce};
 use crate::connect::Address;
+use crate::deployment::{Clock, Server, wait_for};
 use crate::failure::{Failure, Result, status};
 use crate::reply::{bytes, error, text_field};
 use crate::text::duration;
@@ -10,34 +12,68 @@ use redis::{ToRedisArgs, Value};
 
 const MAX_TTL: &str = "lock.max-ttl";
 
-/// Fails if a replica that may be promoted would have a quiet time that no proof can end.
-pub(super) fn ensure_supported(
+const GIVE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "PROOF"]);
+const TAKE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "END", "PROOF", "-"]);
+
+/// Refuses if a replica that may be promoted would have a quiet time that no proof can end.
+pub(super) fn check(
     shard: &mut Shard,
-    wanted: Option<&Address>,
-    sentinel_chooses: bool,
+    candidates: &[Address],
+    is_cluster: bool,
+    checks: &mut Checks,
 ) -> Result<()> {
-    let chosen = shard.choose(wanted)?;
-    let primary_knows = shard.old.info()?.knows_proofs();
-    let may_be_promoted = |replica: &&mut Replica| {
-        replica.address == chosen || sentinel_chooses && replica.is_candidate()
-    };
-    for replica in shard.replicas.iter_mut().filter(may_be_promoted) {
-        replica.check()?;
-        let outdated = match (primary_knows, replica.info.knows_proofs()) {
-            (true, true) => continue,
-            (true, false) => replica.address.to_string(),
-            (false, _) => shard.old.node.to_string(),
-        };
-        let settings = replica.server.send(("CONFIG", "GET", MAX_TTL))?;
-        if text_field(&settings, MAX_TTL).as_deref() != Some("0") {
-            return Err(Failure::failed(format!(
-                "{outdated} is too old for proofs, so the new primary would grant no locks during \
-                 its quiet time. Nothing was changed: follow \"Step 2 with redis-cli\" in the \
-                 runbooks, or use --accept-quiet-time"
-            )));
+    for address in candidates {
+        let mut new = shard.server_at(address);
+        if has_no_quiet_time(&mut new)? {
+            continue;
+        }
+        if let Some(obstacle) = obstacle(&mut shard.old, &mut new, is_cluster)? {
+            checks.refuse(Failure::new(
+                obstacle.status,
+                format!(
+                    "{obstacle}. Otherwise {address} would grant no locks during its quiet time, \
+                     which --accept-quiet-time allows"
+                ),
+            ));
         }
     }
     Ok(())
+}
+
+fn has_no_quiet_time(server: &mut Server) -> Result<bool> {
+    let settings = server.send(("CONFIG", "GET", MAX_TTL))?;
+    Ok(text_field(&settings, MAX_TTL).as_deref() == Some("0"))
+}
+
+/// Why the proof would not get from one server to the other, and the remedy.
+fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Option<Failure>> {
+    for (server, probe) in [(&mut *old, GIVE), (&mut *new, TAKE)] {
+        if !server.info()?.knows_proofs() {
+            return Ok(Some(Failure::failed(format!(
+                "{} is too old for proofs: follow \"Step 2 with redis-cli\" in the runbooks",
+                server.node
+            ))));
+        }
+        // In a cluster the servers carry it themselves.
+        if !is_cluster && let Some(lack) = rights::lack(server, &[probe])? {
+            return Ok(Some(lack));
+        }
+    }
+    if has_no_quiet_time(old)? {
+        return Ok(Some(Failure::failed(format!(
+            "{} has no {MAX_TTL}, and so no proof: set it there too",
+            old.node
+        ))));
+    }
+    let clocks = Clock::read(old).zip(Clock::read(new));
+    Ok(clocks.and_then(|(one, other)| one.skew(other)).map(|ms| {
+        Failure::failed(format!(
+            "the clocks of {} and {} are {} apart: synchronise them",
+            old.node,
+            new.node,
+            duration(ms)
+        ))
+    }))
 }
 
 /// Fails with the status `BUSY` if the new primary stays quiet.

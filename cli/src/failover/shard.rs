@@ -1,13 +1,11 @@
-//! A primary and its replicas: the checks before a failover, and the steps after it.
+//! A primary and its replicas: which of them may take over, and the steps after a failover.
 
-use super::server::{Info, Server};
 use crate::connect::{Address, Node};
+use crate::deployment::{Info, Server, is_same};
 use crate::failure::{Failure, Result, report};
 use crate::output::print;
-use crate::reply::text_field;
 use crate::text::duration;
 use std::iter;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 pub(super) struct Replica {
@@ -52,6 +50,9 @@ impl Shard {
         let refuse = |problem: &str| Err(Failure::failed(format!("{} {problem}", old.node)));
         if let Some(primary) = info.primary() {
             return refuse(&format!("is a replica: its primary is {primary}"));
+        }
+        if info.is_failing_over() {
+            return refuse("is in the middle of a failover: let it end, or send FAILOVER ABORT");
         }
         if info.quiet_ms() > 0 {
             let left = duration(info.quiet_ms());
@@ -98,18 +99,30 @@ impl Shard {
         Ok(replica.address.clone())
     }
 
-    /// Fails if the primary has no password for its successor. It would find that out only after stepping down.
-    pub(super) fn ensure_login(&mut self, wanted: Option<&Address>) -> Result<()> {
-        let address = self.choose(wanted)?;
-        if !self.old.node.at(&address).demands_login() {
-            return Ok(());
-        }
-        let settings = self.old.send(("CONFIG", "GET", "masterauth"))?;
-        if text_field(&settings, "masterauth").as_deref() == Some("") {
-            return Err(Failure::failed(format!(
-                "{address} demands a password, but {} has no masterauth. Nothing was changed",
-                self.old.node
-            )));
+    /// Returns the replicas among which Sentinel chooses. Each has to be fit.
+    pub(super) fn candidates(&self) -> Result<Vec<Address>> {
+        self.choose(None)?;
+        let candidates = self
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_candidate());
+        candidates
+            .map(|replica| replica.check().map(|()| replica.address.clone()))
+            .collect()
+    }
+
+    /// The old primary, and then the replicas.
+    pub(super) fn servers(&mut self) -> impl Iterator<Item = &mut Server> {
+        let replicas = self.replicas.iter_mut().map(|replica| &mut replica.server);
+        iter::once(&mut self.old).chain(replicas)
+    }
+
+    pub(super) fn ensure_none_promoted(&mut self) -> Result<()> {
+        for replica in &mut self.replicas {
+            if replica.server.info()?.is_primary() {
+                let message = format!("{} has become a primary", replica.address);
+                return Err(Failure::failed(message));
+            }
         }
         Ok(())
     }
@@ -152,27 +165,6 @@ impl Shard {
         }
     }
 
-    pub(super) fn save_roles(&mut self) {
-        const RISK: &str = "a restart in its old role can make two primaries";
-        let replicas = self.replicas.iter_mut().map(|replica| &mut replica.server);
-        for server in iter::once(&mut self.old).chain(replicas) {
-            if server
-                .info()
-                .is_ok_and(|info| info.field("config_file").is_empty())
-            {
-                report(format!(
-                    "WARNING: {} has no configuration file, so change how it is started: {RISK}",
-                    server.node
-                ));
-            } else if let Err(failure) = server.call_idempotent(("CONFIG", "REWRITE")) {
-                report(format!("CONFIG REWRITE failed: {failure}; {RISK}"));
-                self.has_failed_steps = true;
-            } else {
-                announce(format!("{} has saved its role", server.node));
-            }
-        }
-    }
-
     /// Reports the failure of a step that must not stop the next one.
     pub(super) fn note<T>(&mut self, outcome: Result<T>) {
         if let Err(failure) = outcome {
@@ -185,19 +177,4 @@ impl Shard {
 /// Prints a finished step. A closed output must not interrupt a failover.
 pub(super) fn announce(line: String) {
     let _ = print([line]);
-}
-
-/// Whether two addresses, of which either may be a host name, are those of one server.
-pub(super) fn is_same(one: &Address, other: &Address) -> bool {
-    let resolve = |address: &Address| -> Vec<SocketAddr> {
-        (address.host.as_str(), address.port)
-            .to_socket_addrs()
-            .into_iter()
-            .flatten()
-            .collect()
-    };
-    one == other
-        || resolve(one)
-            .iter()
-            .any(|address| resolve(other).contains(address))
 }

@@ -2,7 +2,8 @@
 
 use crate::support::{Expect, add_documented_user, login, redis_lock};
 use std::fs;
-use testkit::{Flavour, Server, address, on_servers, wait_until};
+use std::process::Command;
+use testkit::{Flavour, Server, SetClock, address, on_servers, wait_until};
 
 /// A primary and two replicas, whose quiet time would outlast the test.
 fn protected(flavour: Flavour) -> [Server; 3] {
@@ -22,6 +23,29 @@ fn protected(flavour: Flavour) -> [Server; 3] {
         add_documented_user(server, "maintainer");
     }
     servers
+}
+
+/// Takes the right from the maintainer that the check of the replication login needs.
+fn hide_logins(servers: &[Server]) {
+    for server in servers {
+        server.call("ACL SETUSER maintainer -config|get");
+    }
+}
+
+/// The roles and the configuration files.
+fn state(servers: &[Server]) -> Vec<(String, String)> {
+    let file = |server: &Server| fs::read_to_string(server.dir().join("server.conf")).unwrap();
+    let role = |server: &Server| server.info("replication")["role"].clone();
+    let both = |server| (role(server), file(server));
+    servers.iter().map(both).collect()
+}
+
+/// As the documented user, from the first server to the second.
+fn fail_over(servers: &[Server], options: &str) -> Command {
+    let arguments = format!("failover --to {} {options}", address(&servers[1]));
+    let mut command = redis_lock(&servers[0], &arguments);
+    command.envs(login("maintainer"));
+    command
 }
 
 /// The `replicaof` line in the configuration file.
@@ -47,7 +71,8 @@ on_servers! {
     fn without_a_proof_the_quiet_time_stays_and_the_roles_are_saved(flavour) needs(replicaof, own_config) {
         let [old, new, _other] = protected(flavour);
         old.call("ACL SETUSER maintainer -lock.quiet");
-        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).fails(75, "stays quiet");
+        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).fails(77, "+lock.quiet");
+        redis_lock(&old, "failover --accept-quiet-time --to").arg(address(&new)).envs(login("maintainer")).fails(75, "stays quiet");
         assert_eq!(saved_primary(&old), Some(new.port()));
         redis_lock(&new, "failover").fails(1, "is quiet for another");
     }
@@ -75,27 +100,86 @@ on_servers! {
         redis_lock(&old, "failover --timeout 30s --accept-quiet-time").fails(75, "stays quiet");
     }
 
-    fn a_primary_that_could_not_log_in_to_its_successor_stays(flavour) needs(replicaof, own_config) {
-        let [old, new, _other] = protected(flavour);
-        let mut admin = new.raw();
-        admin.call("CONFIG SET requirepass secret");
-        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).fails(1, "has no masterauth");
-        assert!(old.call("LOCK.ACQUIRE a alice 600000").as_int() > 0);
-        old.call("CONFIG SET masterauth secret");
-        redis_lock(&old, "failover --to").arg(address(&new)).envs(login("maintainer")).succeeds();
-        assert_eq!(admin.call(("CONFIG", "SET", "requirepass", "")), "OK");
+    fn a_missing_right_is_named_before_anything_changes(flavour) needs(replicaof, own_config) {
+        let servers = protected(flavour);
+        let before = state(&servers);
+        for (index, rule) in [(0, "failover"), (2, "replicaof"), (1, "lock.quiet"), (2, "config|rewrite")] {
+            servers[index].call(format!("ACL SETUSER maintainer +acl|dryrun -{rule}"));
+            let remedy = format!("{}: the user maintainer lacks rights: send ACL SETUSER maintainer +{rule}", address(&servers[index]));
+            for options in ["--dry-run", ""] {
+                fail_over(&servers, options).fails(77, &remedy);
+            }
+            servers[index].call(format!("ACL SETUSER maintainer +{rule}"));
+        }
+        assert!(fail_over(&servers, "--dry-run").succeeds().contains("can take over"));
+        assert_eq!(state(&servers), before);
+        assert_eq!(servers[1].info_number("stats", "sync_full"), 0);
+    }
+
+    fn a_check_that_is_not_allowed_is_a_warning(flavour) needs(replicaof, own_config) {
+        let servers = protected(flavour);
+        for server in &servers {
+            server.call("ACL SETUSER maintainer -lock.doctor -acl|dryrun -client|list");
+        }
+        servers[2].call("ACL SETUSER maintainer -config|rewrite");
+        fail_over(&servers, "--dry-run").fails(0, "WARNING: cannot check the right to CONFIG REWRITE");
+        fail_over(&servers, "").fails(1, "No role was changed");
+        fail_over(&servers, "--no-rewrite").succeeds();
+        assert_eq!(saved_primary(&servers[0]), None);
+
+        servers[2].call("ACL SETUSER maintainer +config|rewrite");
+        wait_until("both replicas", || servers[0].is_linked() && servers[2].is_linked());
+        redis_lock(&servers[1], "failover").envs(login("maintainer")).fails(0, "WARNING: cannot check whether the server starts");
+    }
+
+    fn every_login_for_replication_is_tried(flavour) needs(replicaof, own_config) {
+        let servers = protected(flavour);
+        let [old, new, other] = &servers;
+        let refusal = |from: &Server, to: &Server, cause: &str| {
+            let text = format!("{} could not replicate from {}: {cause}", address(from), address(to));
+            fail_over(&servers, "").fails(1, &text);
+        };
+        new.call("ACL SETUSER default -psync");
+        refusal(old, new, "it has no masterauth");
+        new.call("ACL SETUSER copy on >word +replconf +ping");
+        old.call("CONFIG SET masteruser copy masterauth stale");
+        refusal(old, new, "its masteruser and masterauth are refused");
+        old.call("CONFIG SET masterauth word");
+        refusal(old, new, &format!("{}: the user copy lacks rights: send ACL SETUSER copy +psync", address(new)));
+        new.call("ACL SETUSER copy +psync");
+        refusal(other, new, "it has no masterauth");
+        other.call("CONFIG SET masteruser copy masterauth word");
+        new.call("CONFIG SET masterauth stale");
+        refusal(new, old, "its masteruser and masterauth are refused");
+        new.call(("CONFIG", "SET", "masterauth", ""));
+        fail_over(&servers, "").succeeds();
+        wait_until("both replicas", || old.is_linked() && other.is_linked());
+    }
+
+    fn clocks_that_would_void_the_proof_are_found_first(flavour) needs(replicaof, own_config) {
+        let clock = SetClock::new();
+        let build = || Server::build(flavour).config("lock.max-ttl", "600000").without_follower();
+        let old = build().start();
+        let _new = build().clock(&clock).replica_of(&old).start();
+        old.call("LOCK.QUIET END");
+        clock.set_ahead(30_000);
+        redis_lock(&old, "failover").fails(1, "apart: synchronise them");
+        assert!(redis_lock(&old, "doctor").exits(1).0.contains("Synchronise the clocks"));
     }
 
     fn a_failed_failover_reports_the_quiet_time_that_it_caused(flavour) needs(replicaof, own_config) {
-        let [old, new, _other] = protected(flavour);
-        new.call("ACL SETUSER default -psync");
-        redis_lock(&old, "failover --to").arg(address(&new)).fails(1, "grants no locks for");
+        let servers = protected(flavour);
+        hide_logins(&servers);
+        servers[1].call("ACL SETUSER default -psync");
+        fail_over(&servers, "").fails(1, "grants no locks for");
     }
 
     fn a_failover_that_hangs_does_not_leave_writes_paused(flavour) needs(replicaof, own_config) {
-        let [old, new, _other] = protected(flavour);
+        let servers = protected(flavour);
+        let [old, new, _other] = &servers;
+        hide_logins(&servers);
         old.call("CONFIG SET masteruser maintainer masterauth wrong");
-        redis_lock(&old, "failover --timeout 2s --to").arg(address(&new)).fails(1, "its log");
+        fail_over(&servers, "--timeout 2s").fails(1, "its log");
         wait_until("writes on the old primary", || old.call("SET a 1") == "OK");
         assert_eq!(new.info("replication")["role"], "slave");
     }

@@ -1,4 +1,4 @@
-//! Talks to a server whose role is changing.
+//! Talks to a server whose role may be changing.
 
 use crate::connect::{Address, Connection, Node};
 use crate::failure::{Failure, Result, status};
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Reconnects after a failure, since Sentinel closes the connections of servers that it reconfigures.
-pub(super) struct Server {
-    pub(super) node: Node,
+pub(crate) struct Server {
+    pub(crate) node: Node,
     connection: Option<Connection>,
 }
 
 impl Server {
-    pub(super) fn new(node: Node) -> Self {
+    pub(crate) fn new(node: Node) -> Self {
         Self {
             node,
             connection: None,
@@ -24,7 +24,7 @@ impl Server {
     }
 
     /// Sends a command once, and returns the reply, which may be an error of the server.
-    pub(super) fn send(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+    pub(crate) fn send(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         let mut connection = self
             .connection
             .take()
@@ -35,14 +35,14 @@ impl Server {
     }
 
     /// Sends a command once, and fails for an error of the server too.
-    pub(super) fn call(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+    pub(crate) fn call(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         self.send(command)?
             .extract_error()
             .map_err(|error| self.node.failure(error))
     }
 
     /// Sends a command that may be repeated, over a new connection if the old one was closed.
-    pub(super) fn call_idempotent(&mut self, command: impl ToRedisArgs) -> Result<Value> {
+    pub(crate) fn call_idempotent(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         let was_connected = self.connection.is_some();
         match self.call(&command) {
             Err(_) if was_connected && self.connection.is_none() => self.call(&command),
@@ -50,55 +50,63 @@ impl Server {
         }
     }
 
-    pub(super) fn info(&mut self) -> Result<Info> {
+    pub(crate) fn info(&mut self) -> Result<Info> {
         self.call_idempotent(("INFO", "server", "replication", "lock"))
             .map(Info)
     }
 }
 
-pub(super) struct Info(Value);
+pub(crate) struct Info(pub(crate) Value);
 
 impl Info {
-    pub(super) fn field(&self, name: &str) -> &str {
+    pub(crate) fn field(&self, name: &str) -> &str {
         info_field(&self.0, name).unwrap_or_default()
     }
 
-    pub(super) fn is_primary(&self) -> bool {
+    pub(crate) fn is_primary(&self) -> bool {
         self.field("role") == "master"
     }
 
-    pub(super) fn is_linked(&self) -> bool {
+    pub(crate) fn is_linked(&self) -> bool {
         self.field("master_link_status") == "up"
     }
 
-    pub(super) fn is_failing_over(&self) -> bool {
+    pub(crate) fn is_failing_over(&self) -> bool {
         self.field("master_failover_state") != "no-failover"
     }
 
-    pub(super) fn has_module(&self) -> bool {
+    pub(crate) fn has_module(&self) -> bool {
         info_lines(&self.0).any(|(name, _)| name.starts_with("lock_"))
     }
 
+    /// The version of a module, if it is loaded and the section `modules` was asked for.
+    pub(crate) fn module_version(&self, name: &str) -> Option<&str> {
+        let start = format!("name={name},ver=");
+        let modules = info_lines(&self.0).filter(|(field, _)| *field == "module");
+        let mut versions = modules.filter_map(|(_, line)| line.strip_prefix(&start));
+        versions.next()?.split(',').next()
+    }
+
     /// This field came with the proofs.
-    pub(super) fn knows_proofs(&self) -> bool {
+    pub(crate) fn knows_proofs(&self) -> bool {
         !self.field("lock_quiet_reason").is_empty()
     }
 
-    pub(super) fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.field("master_repl_offset").parse().unwrap_or_default()
     }
 
-    pub(super) fn quiet_ms(&self) -> i64 {
+    pub(crate) fn quiet_ms(&self) -> i64 {
         self.field("lock_quiet_ms").parse().unwrap_or_default()
     }
 
     /// The server that this one replicates.
-    pub(super) fn primary(&self) -> Option<Address> {
+    pub(crate) fn primary(&self) -> Option<Address> {
         Address::new(self.field("master_host"), self.field("master_port"))
     }
 
     /// Reads lines such as `slave0:ip=127.0.0.1,port=6380,state=online`.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = Address> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = Address> {
         let lines = info_lines(&self.0).filter(|(name, _)| name.starts_with("slave"));
         lines.filter_map(|(_, line)| {
             let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
@@ -109,7 +117,7 @@ impl Info {
 }
 
 /// Polls until there is a value. Lost connections and transient errors count as "not yet".
-pub(super) fn wait_for<T>(
+pub(crate) fn wait_for<T>(
     what: &str,
     timeout: Duration,
     mut poll: impl FnMut() -> Result<Option<T>>,

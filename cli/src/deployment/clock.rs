@@ -1,0 +1,53 @@
+//! Compares the clocks of servers, without trusting the wall clock of this machine.
+
+use super::server::Server;
+use crate::reply::info_field;
+use std::sync::LazyLock;
+use std::time::Instant;
+
+/// Beyond this a server refuses another's proof, and ends its leases noticeably early.
+const MAX_SKEW_MS: i64 = 500;
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// The bounds, in milliseconds, of what a server's clock showed at one moment that is the same for all servers.
+#[derive(Clone, Copy)]
+pub(crate) struct Clock {
+    earliest: i64,
+    latest: i64,
+}
+
+impl Clock {
+    /// Uses `INFO`, since the documented users may not send `TIME`.
+    pub(crate) fn read(server: &mut Server) -> Option<Self> {
+        let elapsed = || i64::try_from(START.elapsed().as_millis()).ok();
+        let sent = elapsed()?;
+        let info = server.call_idempotent(("INFO", "server")).ok()?;
+        let received = elapsed()?;
+        let micros: i64 = info_field(&info, "server_time_usec")?.parse().ok()?;
+        Some(Self {
+            earliest: micros / 1_000 - received,
+            latest: micros / 1_000 - sent,
+        })
+    }
+
+    /// How many milliseconds two clocks are apart at least, if that is too much. A slow reply is no skew.
+    pub(crate) fn skew(self, other: Self) -> Option<i64> {
+        let ms = (self.earliest - other.latest).max(other.earliest - self.latest);
+        (ms > MAX_SKEW_MS).then_some(ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_certain_difference_counts() {
+        let clock = |earliest, latest| Clock { earliest, latest };
+        assert_eq!(clock(0, 40).skew(clock(540, 580)), None);
+        assert_eq!(clock(0, 40).skew(clock(541, 580)), Some(501));
+        assert_eq!(clock(541, 580).skew(clock(0, 40)), Some(501));
+        assert_eq!(clock(0, 4_000).skew(clock(3_000, 3_001)), None);
+    }
+}

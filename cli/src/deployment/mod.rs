@@ -1,0 +1,32 @@
+//! What `doctor` and `failover` learn from servers and Sentinels.
+
+mod clock;
+pub(crate) mod sentinels;
+mod server;
+
+pub(crate) use clock::Clock;
+pub(crate) use server::{Info, Server, wait_for};
+
+use crate::connect::Address;
+use std::net::{SocketAddr, ToSocketAddrs};
+
+/// Begins a line of `LOCK.DOCTOR` that is no problem.
+pub(crate) const NOTE: &str = "Note: ";
+
+/// Begins the note for a server that could not start after its next failover.
+pub(crate) const REWRITE_BREAKS_START: &str = "CONFIG REWRITE would keep this server from starting";
+
+/// Whether two addresses, of which either may be a host name, are those of one server.
+pub(crate) fn is_same(one: &Address, other: &Address) -> bool {
+    let resolve = |address: &Address| -> Vec<SocketAddr> {
+        (address.host.as_str(), address.port)
+            .to_socket_addrs()
+            .into_iter()
+            .flatten()
+            .collect()
+    };
+    one == other
+        || resolve(one)
+            .iter()
+            .any(|address| resolve(other).contains(address))
+}

@@ -1,0 +1,154 @@
+//! What a Sentinel knows of a primary, its replicas and the other Sentinels.
+
+use super::server::Server;
+use crate::connect::{Address, Node};
+use crate::failure::{Failure, Result};
+use crate::reply::{items, number_field, text, text_field};
+use redis::{Value, cmd};
+
+/// Every Sentinel subscribes to this on the servers that it monitors, and announces itself there.
+pub(crate) const CHANNEL: &str = "__sentinel__:hello";
+
+/// The replies to one `PING` are timed a moment apart, and those to two a second.
+const SAME_PING_MS: u64 = 300;
+
+pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
+    let subscribers = server.call(("PUBSUB", "NUMSUB", CHANNEL))?;
+    Ok(number_field(&subscribers, CHANNEL) > Some(0))
+}
+
+/// Waits for the next announcement, which takes up to two seconds. Returns the Sentinel, and its name for the primary.
+pub(crate) fn overhear(node: &Node) -> Result<(Address, String)> {
+    let mut connection = node.open()?;
+    connection.call(cmd("SUBSCRIBE").arg(CHANNEL))?;
+    let message = match connection.receive()? {
+        Value::Push { data, .. } => data,
+        other => items(&other).to_vec(),
+    };
+    let message = message.last().and_then(text).unwrap_or_default();
+    match message.split(',').collect::<Vec<_>>().as_slice() {
+        [host, port, _id, _epoch, name, ..] => {
+            Address::new(host, port).map(|address| (address, (*name).to_owned()))
+        }
+        _ => None,
+    }
+    .ok_or_else(|| Failure::failed(format!("{node}: {CHANNEL} has a message of no Sentinel")))
+}
+
+/// A server or a Sentinel, as a Sentinel sees it.
+pub(crate) struct Instance(Value);
+
+impl Instance {
+    fn number(&self, name: &str) -> u64 {
+        let text = text_field(&self.0, name).unwrap_or_default();
+        text.parse().unwrap_or_default()
+    }
+
+    fn has_flag(&self, flag: &str) -> bool {
+        text_field(&self.0, "flags").is_some_and(|flags| flags.split(',').any(|one| one == flag))
+    }
+
+    pub(crate) fn address(&self) -> Address {
+        Address {
+            host: text_field(&self.0, "ip").unwrap_or_default(),
+            port: self.number("port").try_into().unwrap_or_default(),
+        }
+    }
+
+    /// Whether its last reply to `PING` was an error, as for a wrong password. That shows long before it counts as down.
+    fn turns_away(&self) -> bool {
+        self.number("last-ok-ping-reply") > self.number("last-ping-reply") + SAME_PING_MS
+    }
+
+    fn is_down(&self) -> bool {
+        self.has_flag("s_down") || self.turns_away()
+    }
+}
+
+pub(crate) struct View {
+    service: String,
+    pub(crate) primary: Instance,
+    replicas: Vec<Instance>,
+    pub(crate) peers: Vec<Instance>,
+}
+
+impl View {
+    pub(crate) fn read(sentinel: &mut Server, service: &str) -> Result<Self> {
+        let mut ask = |what| sentinel.call_idempotent(("SENTINEL", what, service));
+        let list = |reply: Value| items(&reply).iter().cloned().map(Instance).collect();
+        Ok(Self {
+            service: service.to_owned(),
+            primary: Instance(ask("MASTER")?),
+            replicas: list(ask("REPLICAS")?),
+            peers: list(ask("SENTINELS")?),
+        })
+    }
+
+    pub(crate) fn down_after_ms(&self) -> u64 {
+        self.primary.number("down-after-milliseconds")
+    }
+
+    pub(crate) fn knows_replica(&self) -> bool {
+        let is_fit =
+            |replica: &Instance| !replica.is_down() && replica.number("slave-priority") > 0;
+        self.replicas.iter().any(is_fit)
+    }
+
+    /// Whether it would promote a replica right now. It takes a moment to reconnect to one that was restarted.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.knows_replica()
+            && self
+                .replicas
+                .iter()
+                .all(|replica| replica.is_down() || !replica.has_flag("disconnected"))
+    }
+
+    /// What keeps this Sentinel from replacing the primary, with the remedies.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let service = &self.service;
+        let mut faults = Vec::new();
+        for server in [&self.primary].into_iter().chain(&self.replicas) {
+            if server.turns_away() {
+                faults.push(format!(
+                    "{} turns this Sentinel away. Give it a login that works on every server, with SENTINEL SET \
+                     {service} auth-user and auth-pass.",
+                    server.address()
+                ));
+            }
+        }
+        for peer in self.peers.iter().filter(|peer| peer.turns_away()) {
+            faults.push(format!(
+                "The Sentinel {} turns this one away. Give it a login that works there, with SENTINEL CONFIG SET \
+                 sentinel-user and sentinel-pass.",
+                peer.address()
+            ));
+        }
+        let all = self.peers.len() as u64 + 1;
+        let usable = self.peers.iter().filter(|peer| !peer.is_down()).count() as u64 + 1;
+        let needed = self.primary.number("quorum").max(all / 2 + 1);
+        if usable < needed {
+            faults.push(format!(
+                "This Sentinel can count on {usable} of the {needed} Sentinels that a failover takes. Start the \
+                 others, or send SENTINEL RESET {service} if they are gone for good."
+            ));
+        }
+        faults
+    }
+
+    /// The fault of a Sentinel that does not [know a replica](Self::knows_replica).
+    pub(crate) fn lack_of_replica(&self) -> String {
+        format!(
+            "This Sentinel knows no replica that it could promote. It finds a new one within 10 seconds, if it can \
+             log in to the servers: see SENTINEL REPLICAS {}.",
+            self.service
+        )
+    }
+
+    /// The servers and Sentinels that do not reply to it.
+    pub(crate) fn unreachable(&self) -> impl Iterator<Item = Address> {
+        let all = [&self.primary].into_iter().chain(&self.replicas);
+        all.chain(&self.peers)
+            .filter(|instance| instance.is_down() && !instance.turns_away())
+            .map(Instance::address)
+    }
+}

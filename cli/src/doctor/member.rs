@@ -1,0 +1,177 @@
+//! Reads everything that the doctor needs from one server.
+
+use super::report::{HEALTHY, Report};
+use crate::connect::Node;
+use crate::deployment::{Clock, Info, NOTE, Server};
+use crate::failure::{Result, status};
+use crate::reply::{items, text, text_field};
+use redis::Value;
+
+/// No problem, since the doctor goes on to the primary.
+const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
+
+/// Older modules do not mark this line as a note.
+const OLD_VALKEY: &str = "This version of Valkey";
+
+/// What `LOCK.DOCTOR SETTINGS` has, for a server whose module is too old for that, or only a coordinator.
+const SETTINGS: [&str; 6] = [
+    "lock.*max-ttl",
+    "append*",
+    "no-appendfsync-on-rewrite",
+    "min-replicas-*",
+    "cluster-node-timeout",
+    "quorum.nodes",
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Found {
+    /// The user named it, or its cluster.
+    Named,
+    /// Another server pointed to it, so the user may have no login there.
+    Discovered,
+}
+
+pub(super) struct Member {
+    pub(super) server: Server,
+    pub(super) report: Report,
+    pub(super) info: Option<Info>,
+    pub(super) clock: Option<Clock>,
+    settings: Value,
+    /// Whether its module knows `LOCK.DOCTOR SETTINGS`.
+    is_recent: bool,
+}
+
+impl Member {
+    pub(super) fn examine(node: Node, found: Found) -> Self {
+        let mut member = Self {
+            report: Report::new(&node),
+            server: Server::new(node),
+            info: None,
+            clock: None,
+            settings: Value::Nil,
+            is_recent: false,
+        };
+        match member.read() {
+            Ok(()) => member.report.was_examined = true,
+            Err(failure)
+                if found == Found::Discovered
+                    && failure.status == status::REFUSED
+                    && (member.info.is_none() || member.has_module()) =>
+            {
+                member.report.skip("examine this server", failure);
+            }
+            Err(failure) => member.report.error = Some(failure.to_string()),
+        }
+        member
+    }
+
+    fn read(&mut self) -> Result<()> {
+        let sections = ["server", "replication", "memory", "modules", "lock"];
+        match self
+            .server
+            .send(("INFO", sections.as_slice()))?
+            .extract_error()
+        {
+            Ok(info) => {
+                self.info = Some(Info(info));
+                self.clock = Clock::read(&mut self.server);
+            }
+            Err(error) => {
+                let failure = self.server.node.failure(error);
+                self.report.skip("look for other servers", failure);
+            }
+        }
+        if self.has_module() || !self.is_coordinator() {
+            self.read_advice()?;
+        }
+        let settings = self.server.call(("LOCK.DOCTOR", "SETTINGS"));
+        self.is_recent = settings.is_ok();
+        match settings.or_else(|_| self.server.call(("CONFIG", "GET", SETTINGS.as_slice()))) {
+            Ok(settings) => self.settings = settings,
+            Err(failure) => self.report.skip("compare its settings", failure),
+        }
+        Ok(())
+    }
+
+    fn read_advice(&mut self) -> Result<()> {
+        let reply = self.server.call("LOCK.DOCTOR")?;
+        for line in items(&reply).iter().filter_map(text) {
+            if let Some(note) = line.strip_prefix(NOTE) {
+                self.report.warnings.push(note.to_owned());
+            } else if line.starts_with(OLD_VALKEY) {
+                self.report.warnings.push(line);
+            } else if line != HEALTHY && !line.starts_with(IS_REPLICA) {
+                self.report.problems.push(line);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn field(&self, name: &str) -> &str {
+        self.info.as_ref().map_or("", |info| info.field(name))
+    }
+
+    pub(super) fn setting(&self, name: &str) -> Option<String> {
+        text_field(&self.settings, name)
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.setting(name)?.parse().ok()
+    }
+
+    pub(super) fn has_module(&self) -> bool {
+        self.info.as_ref().is_some_and(Info::has_module)
+    }
+
+    pub(super) fn is_coordinator(&self) -> bool {
+        let info = self.info.as_ref();
+        info.and_then(|info| info.module_version("quorum"))
+            .is_some()
+    }
+
+    pub(super) fn is_same_server(&self, other: &Self) -> bool {
+        !self.field("run_id").is_empty() && self.field("run_id") == other.field("run_id")
+    }
+
+    /// The module's version, and what tells apart the releases that share one.
+    pub(super) fn release(&self) -> Option<(&str, bool, bool)> {
+        let info = self.info.as_ref().filter(|_| self.report.was_examined)?;
+        let version = info.module_version("lock")?;
+        Some((version, info.knows_proofs(), self.is_recent))
+    }
+
+    pub(super) fn may_evict(&self) -> bool {
+        self.info.is_some()
+            && self.field("maxmemory") != "0"
+            && self.field("maxmemory_policy") != "noeviction"
+    }
+
+    /// Whether every write is on disk before its reply.
+    pub(super) fn is_durable(&self) -> Option<bool> {
+        Some(
+            self.setting("appendonly")? == "yes"
+                && self.setting("appendfsync")? == "always"
+                && self.setting("no-appendfsync-on-rewrite")? == "no",
+        )
+    }
+
+    /// Asks for settings. What the module says of the first is dropped: it does not know the other servers' values.
+    pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
+        if let Some((first, _)) = settings.first() {
+            let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));
+            let is_outdated = |line: &String| asks.iter().any(|ask| line.contains(ask));
+            self.report.problems.retain(|line| !is_outdated(line));
+        }
+        let pairs = settings
+            .iter()
+            .map(|(name, value)| format!("{name} {value}"));
+        let pairs: Vec<String> = pairs.collect();
+        let has_config = self.setting("appendonly").is_some();
+        self.report.problems.push(if has_config {
+            format!("{why} Send CONFIG SET {}.", pairs.join(" "))
+        } else {
+            let lines = pairs.join(" and ");
+            format!("{why} Put {lines} into the configuration file, and restart.")
+        });
+    }
+}

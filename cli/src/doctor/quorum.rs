@@ -1,0 +1,137 @@
+//! The nodes of a quorum, as one of its coordinators names them.
+
+use super::compare;
+use super::cost::{Cost, Pause, verdict};
+use super::member::{Found, Member};
+use crate::connect::{Address, in_parallel};
+use crate::reply::{list_field, text_field};
+use std::collections::BTreeSet;
+
+const NODES: &str = "quorum.nodes";
+const MAX_TTL: &str = "lock.quorum-max-ttl";
+
+/// Any key will do, since `LOCK.QINFO` changes nothing.
+const PROBE_KEY: &str = "redis-lock:doctor";
+
+/// A node in the coordinator's list.
+struct Listed {
+    address: Address,
+    /// Why the coordinator gets no vote from it.
+    fault: Option<String>,
+}
+
+/// Returns the nodes and the cost of a crash, if this server is the coordinator of a quorum.
+pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
+    if !coordinator.is_coordinator() || coordinator.setting(NODES).as_deref() == Some("") {
+        return None;
+    }
+    let listed = list(coordinator);
+    if listed.is_empty() {
+        return None;
+    }
+    let mut nodes = in_parallel(&listed, {
+        let node = &coordinator.server.node;
+        move |listed| Member::examine(node.at(&listed.address), Found::Discovered)
+    });
+
+    compare::versions(&mut nodes);
+    // Nodes end leases by their own monotonic clocks, so this concerns only the order of tokens and waiters.
+    compare::clocks(&mut nodes);
+    let why = "This node refuses leases that the other nodes allow.";
+    compare::raise(&mut nodes, MAX_TTL, 0, why);
+    let mut has_fault = nodes.iter().any(Member::may_evict);
+    for node in &mut nodes {
+        has_fault |= !check_node(node, coordinator);
+    }
+
+    let mut voters: Vec<&Member> = Vec::new();
+    for (node, Listed { address, fault }) in nodes.iter().zip(&listed) {
+        let problem = if let Some(fault) = fault {
+            format!("This coordinator gets no vote from {address}: {fault}")
+        } else if let Some(twin) = voters.iter().find(|voter| voter.is_same_server(node)) {
+            let twin = &twin.report.node;
+            format!("{twin} and {address} are one server. Take one of them out of {NODES}.")
+        } else {
+            voters.extend(node.report.error.is_none().then_some(node));
+            continue;
+        };
+        coordinator.report.problems.push(problem);
+    }
+    let pause = pause(voters.len(), nodes.len());
+    let is_complete = nodes.iter().all(|node| node.info.is_some());
+    let cost = Cost::new("a node", &nodes, verdict(has_fault, is_complete), &pause);
+    Some((nodes, cost))
+}
+
+fn list(coordinator: &mut Member) -> Vec<Listed> {
+    match coordinator.server.call(("LOCK.QINFO", PROBE_KEY)) {
+        Ok(reply) => {
+            let listed = |node| {
+                Some(Listed {
+                    address: text_field(node, "node")?.parse().ok()?,
+                    // The coordinator's user may be limited to other keys.
+                    fault: ["error", "vote-error"]
+                        .into_iter()
+                        .filter_map(|name| text_field(node, name))
+                        .find(|error| !error.contains("NOPERM")),
+                })
+            };
+            list_field(&reply, "nodes")
+                .iter()
+                .filter_map(listed)
+                .collect()
+        }
+        Err(failure) => {
+            coordinator
+                .report
+                .skip("ask the coordinator for its nodes", failure);
+            let addresses = addresses(coordinator).into_iter();
+            let listed = |address| Listed {
+                address,
+                fault: None,
+            };
+            addresses.map(listed).collect()
+        }
+    }
+}
+
+fn addresses(coordinator: &Member) -> BTreeSet<Address> {
+    let list = coordinator.setting(NODES).unwrap_or_default();
+    let entries = list.split([',', ' ']);
+    entries.filter_map(|entry| entry.parse().ok()).collect()
+}
+
+/// Returns whether the node keeps the promises that a quorum rests on.
+fn check_node(node: &mut Member, coordinator: &Member) -> bool {
+    let (own, other) = (addresses(node), addresses(coordinator));
+    let is_replicated =
+        node.field("role") == "slave" || !["", "0"].contains(&node.field("connected_slaves"));
+    let problem = if is_replicated {
+        "This node is or has a replica, which may lack votes when it is promoted. Use independent servers.".to_owned()
+    } else if !own.is_empty() && !other.is_empty() && own != other {
+        format!(
+            "Its {NODES} differs from that of {}, so their majorities need not meet. Give all the same list.",
+            coordinator.report.node
+        )
+    } else {
+        return true;
+    };
+    node.report.problems.push(problem);
+    false
+}
+
+fn pause(voters: usize, all: usize) -> Pause {
+    let count = format!("{voters} of {all} nodes vote");
+    match voters.checked_sub(all / 2 + 1) {
+        Some(spare @ 1..) => Pause {
+            ms: Some(0),
+            words: format!("Grants go on without a pause: {count}, and {spare} may fail"),
+        },
+        _ => Pause {
+            ms: None,
+            words: format!(
+                "Nothing is granted until a majority votes again: {count}, and none may fail"
+            ),
+        },
+    }
+}

@@ -1,0 +1,107 @@
+//! Saves the roles with `CONFIG REWRITE`, and makes sure beforehand that the servers will start with the result.
+
+use super::checks::Checks;
+use super::rights::{self, REWRITE};
+use super::shard::{Shard, announce};
+use crate::deployment::{NOTE, REWRITE_BREAKS_START, Server};
+use crate::failure::{Failure, Result, report};
+use crate::reply::{error, items, text};
+
+const RISK: &str = "a restart in its old role can make two primaries";
+const START: &str = "whether the server starts after CONFIG REWRITE";
+
+/// Begin the notes of `LOCK.DOCTOR` on a start that goes wrong whether or not the file is rewritten.
+const DOUBTS: [&str; 4] = [
+    "replicaof is set",
+    "the loadmodule line",
+    "the user",
+    "The module cannot read",
+];
+
+fn has_file(server: &mut Server) -> Result<bool> {
+    Ok(!server.info()?.field("config_file").is_empty())
+}
+
+/// Asks the module, which alone can read the server's files and command line.
+pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> {
+    for server in shard.servers() {
+        if !has_file(server)? {
+            continue;
+        }
+        let node = server.node.clone();
+        // The option came with these notes.
+        match error(&server.send(("LOCK.DOCTOR", "SETTINGS"))?) {
+            None => {}
+            Some(refusal) if refusal.starts_with("ERR") => {
+                checks.skip(START, format!("{node}: its module is missing or too old"));
+                continue;
+            }
+            Some(refusal) => {
+                checks.skip(START, format!("{node}: {refusal}"));
+                continue;
+            }
+        }
+        for line in items(&server.call("LOCK.DOCTOR")?).iter().filter_map(text) {
+            let note = line.strip_prefix(NOTE).unwrap_or_default();
+            if note.starts_with(REWRITE_BREAKS_START) {
+                checks.refuse(Failure::failed(note).context(&node));
+            } else if DOUBTS.iter().any(|start| note.starts_with(start)) {
+                checks.warn(format!("{node}: {note}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A real run needs no answer here, since it [rehearses](rehearse).
+pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Checks) -> Result<()> {
+    for server in shard.servers() {
+        if !has_file(server)? {
+            continue;
+        }
+        let user = server.node.user().to_owned();
+        match rights::denied_to(server, &user, &[REWRITE]) {
+            Ok(denied) => {
+                if let Some(refusal) = rights::refusal(server, &user, &denied) {
+                    checks.refuse(refusal);
+                }
+            }
+            Err(failure) if is_dry_run => checks.skip("the right to CONFIG REWRITE", failure),
+            Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Saves the present roles. Nothing else shows whether a server can replace its file.
+pub(super) fn rehearse(shard: &mut Shard) -> Result<()> {
+    for server in shard.servers() {
+        if has_file(server)? {
+            server.call(("CONFIG", "REWRITE")).map_err(|failure| {
+                Failure::failed(format!(
+                    "CONFIG REWRITE failed: {failure}. No role was changed. Let the server replace its \
+                     configuration file, or use --no-rewrite and save the roles yourself"
+                ))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn save_roles(shard: &mut Shard) {
+    let mut has_failed = false;
+    for server in shard.servers() {
+        if has_file(server).is_ok_and(|has_file| !has_file) {
+            report(format!(
+                "WARNING: {} has no configuration file, so change how it is started: {RISK}",
+                server.node
+            ));
+        } else if let Err(failure) = server.call_idempotent(("CONFIG", "REWRITE")) {
+            report(format!("CONFIG REWRITE failed: {failure}; {RISK}"));
+            has_failed = true;
+        } else {
+            announce(format!("{} has saved its role", server.node));
+        }
+    }
+    shard.has_failed_steps |= has_failed;
+}

@@ -1,0 +1,144 @@
+//! Starts, watches and cancels a Sentinel's failover.
+
+use crate::connect::{Address, Target};
+use crate::deployment::sentinels::View;
+use crate::deployment::{Server, is_same, wait_for};
+use crate::failover::shard::Shard;
+use crate::failure::{Failure, Result, report};
+use crate::reply::text_field;
+use std::time::Duration;
+
+/// A Sentinel asks the primary for its replicas every 10 seconds.
+const DISCOVERY: Duration = Duration::from_secs(25);
+
+/// The Sentinel that leads the failover.
+pub(in crate::failover) struct Sentinel<'a> {
+    pub(super) server: Server,
+    pub(super) service: &'a str,
+    /// The primary that is to be replaced.
+    old: Address,
+    /// The other Sentinels, which a reset makes this one forget.
+    pub(super) peers: Vec<Server>,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    NotAsked,
+    Started,
+    Cancelled,
+}
+
+impl<'a> Sentinel<'a> {
+    pub(in crate::failover) fn connect(target: &Target, service: &'a str) -> Result<Self> {
+        let mut server = Server::new(target.connect_to_sentinel()?.node);
+        let old = primary(&mut server, service)?;
+        let mut sentinel = Self {
+            server,
+            service,
+            old,
+            peers: Vec::new(),
+            progress: Progress::NotAsked,
+        };
+        if sentinel.is_failing_over()? {
+            return Err(Failure::failed(
+                "Sentinel is already carrying out a failover",
+            ));
+        }
+        Ok(sentinel)
+    }
+
+    pub(super) fn view(&mut self) -> Result<View> {
+        View::read(&mut self.server, self.service)
+    }
+
+    /// Sentinel refuses a failover, or gives it up, while its news of the replicas is a little stale.
+    pub(super) fn ensure_started(&mut self, option: Option<&str>) -> Result<()> {
+        // In this order, a failover that ends between the two requests is not repeated.
+        if !self.is_failing_over()? && self.successor()?.is_none() {
+            self.server
+                .call(("SENTINEL", "FAILOVER", self.service, option))?;
+            self.progress = Progress::Started;
+        }
+        Ok(())
+    }
+
+    /// Ends a failover that has promoted nobody. Left alone, Sentinel would stay in it for its `failover-timeout`,
+    /// and replace no crashed primary for twice as long. Only a reset ends both.
+    pub(super) fn cancel(&mut self, shard: &mut Shard) -> Result<()> {
+        if self.progress != Progress::Started {
+            return Ok(());
+        }
+        // A reset now would make it forget the new primary.
+        shard.ensure_none_promoted().map_err(|failure| {
+            failure.context("Sentinel goes on with the failover, and the quiet time will apply")
+        })?;
+        reset(&mut self.server, self.service)?;
+        self.progress = Progress::Cancelled;
+        Ok(())
+    }
+
+    /// After a cancelled failover, waits until the Sentinels could replace a crashed primary again.
+    pub(super) fn recover(&mut self, shard: &mut Shard, have_peers_voted: bool) -> Result<()> {
+        if self.progress != Progress::Cancelled {
+            return Ok(());
+        }
+        await_replica(&mut self.server, self.service)?;
+        // A vote holds a Sentinel back as long. One at a time, so that the others know the replicas meanwhile.
+        for peer in self.peers.iter_mut().filter(|_| have_peers_voted) {
+            shard.note(reset(peer, self.service).and_then(|()| await_replica(peer, self.service)));
+        }
+        shard.ensure_none_promoted()?;
+        report(format!(
+            "the failover was cancelled, and {} is still the primary: the logs of {} and of the servers say why",
+            self.old, self.server.node
+        ));
+        shard.report_quiet_time();
+        Ok(())
+    }
+
+    fn is_failing_over(&mut self) -> Result<bool> {
+        let state = self.server.call(("SENTINEL", "MASTER", self.service))?;
+        Ok(text_field(&state, "flags").is_some_and(|flags| flags.contains("failover_in_progress")))
+    }
+
+    pub(super) fn successor(&mut self) -> Result<Option<Address>> {
+        Ok(Some(primary(&mut self.server, self.service)?).filter(|primary| *primary != self.old))
+    }
+
+    /// Waits until the Sentinel has reconfigured the replicas, and would accept another failover.
+    pub(in crate::failover) fn await_end(
+        &mut self,
+        new: &Address,
+        timeout: Duration,
+    ) -> Result<()> {
+        wait_for("Sentinel to finish the failover", timeout, || {
+            let agrees = self.successor()?.is_some_and(|named| is_same(&named, new));
+            Ok((agrees && !self.is_failing_over()?).then_some(()))
+        })
+    }
+}
+
+fn primary(sentinel: &mut Server, service: &str) -> Result<Address> {
+    let reply = sentinel.call(("SENTINEL", "GET-MASTER-ADDR-BY-NAME", service))?;
+    Address::from_reply(&reply).ok_or_else(|| Failure::failed("the Sentinel names no primary"))
+}
+
+fn reset(sentinel: &mut Server, service: &str) -> Result<()> {
+    // It takes a pattern.
+    let pattern: String = service.chars().flat_map(|char| ['\\', char]).collect();
+    let outcome = sentinel.call(("SENTINEL", "RESET", pattern));
+    outcome.map(drop).map_err(|failure| {
+        failure.context(format!(
+            "send SENTINEL RESET {service}, or this Sentinel replaces no crashed primary for twice its \
+             failover-timeout"
+        ))
+    })
+}
+
+fn await_replica(sentinel: &mut Server, service: &str) -> Result<()> {
+    let what = format!("{} to find the replicas again", sentinel.node);
+    wait_for(&what, DISCOVERY, || {
+        Ok(View::read(sentinel, service)?.knows_replica().then_some(()))
+    })
+}

@@ -1,0 +1,118 @@
+//! Failovers under Sentinel.
+
+mod leader;
+mod plan;
+
+pub(super) use leader::Sentinel;
+pub(super) use plan::{Method, plan};
+
+use super::direct;
+use super::shard::Shard;
+use crate::connect::Address;
+use crate::deployment::wait_for;
+use crate::failure::{Failure, Result, report};
+use crate::reply::text_field;
+
+const PING_PERIOD: &str = "repl-ping-replica-period";
+
+pub(super) fn promote(
+    shard: &mut Shard,
+    sentinel: &mut Sentinel<'_>,
+    method: Method,
+) -> Result<Address> {
+    let outcome = match method {
+        Method::Coordinated => promote_coordinated(shard, sentinel),
+        Method::Paused => promote_while_paused(shard, sentinel),
+    };
+    if outcome.is_err() {
+        let recovered = sentinel.recover(shard, method == Method::Coordinated);
+        shard.note(recovered);
+    }
+    outcome
+}
+
+fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+    let outcome = wait_for("Sentinel to demote the primary", shard.timeout, || {
+        sentinel.ensure_started(Some("COORDINATED"))?;
+        let info = shard.old.info()?;
+        Ok(info.primary().filter(|_| !info.is_failing_over()))
+    });
+    if outcome.is_err() {
+        if shard.old.info().is_ok_and(|info| info.is_failing_over()) {
+            report(direct::abort(shard));
+        }
+        let cancelled = sentinel.cancel(shard);
+        shard.note(cancelled);
+    }
+    outcome
+}
+
+/// A plain `SENTINEL FAILOVER` leaves the old primary granting for seconds. So its writes are
+/// paused until it has been demoted.
+fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+    let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
+    let period = text_field(&settings, PING_PERIOD)
+        .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
+    // This right cannot be tried with wrong arguments, and without it the pause would outlast the failover.
+    shard.old.call(("CLIENT", "UNPAUSE"))?;
+    // A PING would move the old primary's offset past the new one's, and void the proof.
+    shard.old.call(("CONFIG", "SET", PING_PERIOD, 3_600))?;
+
+    let outcome = pause_and_switch(shard, sentinel);
+    if outcome.is_err() {
+        // Before writes go on, which a late promotion would lose.
+        let cancelled = sentinel.cancel(shard);
+        shard.note(cancelled);
+    }
+
+    let restored = shard
+        .old
+        .call_idempotent(("CONFIG", "SET", PING_PERIOD, &period));
+    shard.note(
+        restored.map_err(|failure| failure.context(format!("set {PING_PERIOD} back to {period}"))),
+    );
+    if outcome.is_ok() {
+        // Clients ask Sentinel for the primary when they reconnect.
+        let disconnected = shard
+            .old
+            .call_idempotent(("CLIENT", "KILL", "TYPE", "normal"));
+        shard.note(disconnected);
+    }
+    let resumed = shard.old.call_idempotent(("CLIENT", "UNPAUSE"));
+    shard.note(resumed);
+    outcome
+}
+
+fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+    let Shard {
+        old,
+        replicas,
+        timeout,
+        ..
+    } = shard;
+    // The pause outlasts both waits, and ends by itself if this program is killed.
+    old.call((
+        "CLIENT",
+        "PAUSE",
+        (*timeout * 3).as_millis().to_string(),
+        "WRITE",
+    ))?;
+    wait_for("the replicas to catch up", *timeout, || {
+        let offset = old.info()?.offset();
+        for replica in replicas.iter_mut().filter(|replica| replica.is_candidate()) {
+            if replica.server.info()?.offset() != offset {
+                return Ok(None);
+            }
+        }
+        Ok(Some(()))
+    })?;
+    let new = wait_for("Sentinel to promote a replica", *timeout, || {
+        sentinel.ensure_started(None)?;
+        sentinel.successor()
+    })?;
+    // A second REPLICAOF would discard the proof.
+    if old.info()?.is_primary() {
+        old.call(("REPLICAOF", &new.host, new.port))?;
+    }
+    Ok(new)
+}

@@ -1,0 +1,155 @@
+//! Checks the Sentinels, and chooses a way to fail over that everybody's rights allow.
+
+use super::leader::Sentinel;
+use crate::deployment::sentinels::{CHANNEL, View};
+use crate::deployment::{Server, is_same, wait_for};
+use crate::failover::checks::Checks;
+use crate::failover::rights::{
+    self, CONFIG_GET, CONFIG_SET, FAILOVER, KILL, PAUSE, Probe, REPLICAOF, REWRITE,
+    SENTINEL_FAILOVER, UNPAUSE,
+};
+use crate::failover::shard::Shard;
+use crate::failure::{Failure, Result};
+use crate::reply::{bytes, text_field};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::failover) enum Method {
+    /// Sentinel has the primary hand over. Valkey can do that from 9.0 on.
+    Coordinated,
+    /// This program pauses the primary while Sentinel promotes a replica.
+    Paused,
+}
+
+/// What Sentinel sends to the servers in any failover. It ignores their replies, and waits for minutes.
+const SENTINEL_NEEDS: [Probe; 8] = [
+    Probe::new("multi", &["MULTI"]),
+    Probe::new("exec", &["EXEC"]),
+    Probe::new("slaveof", &["SLAVEOF", "NO", "ONE"]),
+    REWRITE,
+    KILL,
+    Probe::new("info", &["INFO"]),
+    Probe::new("publish &__sentinel__:hello", &["PUBLISH", CHANNEL, "-"]),
+    Probe::new("subscribe &__sentinel__:hello", &["SUBSCRIBE", CHANNEL]),
+];
+const COORDINATION_NEEDS: [Probe; 3] = [FAILOVER, PAUSE, UNPAUSE];
+const PAUSING_NEEDS: [Probe; 5] = [CONFIG_GET, CONFIG_SET, PAUSE, KILL, REPLICAOF];
+
+pub(in crate::failover) fn plan(
+    shard: &mut Shard,
+    sentinel: &mut Sentinel<'_>,
+    checks: &mut Checks,
+) -> Result<Method> {
+    check_views(shard, sentinel, checks);
+    if let Some(lack) = rights::lack(&mut sentinel.server, &[SENTINEL_FAILOVER])? {
+        checks.refuse(lack);
+    }
+
+    let hello = sentinel.server.call("HELLO")?;
+    let is_valkey = text_field(&hello, "server").as_deref() == Some("valkey");
+    let version = text_field(&hello, "version").filter(|_| is_valkey);
+    let version = version.unwrap_or_default();
+    let major = version.split('.').next().and_then(|text| text.parse().ok());
+    let can_coordinate = major >= Some(9_u32);
+
+    let mut needs = SENTINEL_NEEDS.to_vec();
+    // That release sends FAILOVER ABORT in every failover (valkey#2779).
+    needs.extend((version == "9.0.0").then_some(FAILOVER));
+    match sentinels_lack(shard, &needs) {
+        Ok(lacks) => lacks.into_iter().for_each(|lack| checks.refuse(lack)),
+        Err(failure) => checks.skip("the Sentinels' rights", failure),
+    }
+
+    let may_coordinate = if can_coordinate {
+        let lacks = sentinels_lack(shard, &COORDINATION_NEEDS);
+        lacks.map(|lacks| lacks.is_empty()).ok()
+    } else {
+        Some(false)
+    };
+    if may_coordinate == Some(true) {
+        return Ok(Method::Coordinated);
+    }
+    match lack_for_pausing(&mut shard.old)? {
+        Some(_) if may_coordinate.is_none() => return Ok(Method::Coordinated),
+        Some(lack) => checks.refuse(lack),
+        None => {}
+    }
+    Ok(Method::Paused)
+}
+
+fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
+    let user = old.node.user().to_owned();
+    // Without an answer, the failover tries this right before it changes anything.
+    let denied = rights::denied_to(old, &user, &[UNPAUSE]).unwrap_or_default();
+    Ok(rights::lack(old, &PAUSING_NEEDS)?.or(rights::refusal(old, &user, &denied)))
+}
+
+fn check_views(shard: &Shard, sentinel: &mut Sentinel<'_>, checks: &mut Checks) {
+    // Better to wait now than with writes paused. What is still wrong afterwards is reported below.
+    let _ = wait_for("Sentinel", shard.timeout, || {
+        let view = sentinel.view()?;
+        Ok((view.is_ready() || !view.faults().is_empty()).then_some(()))
+    });
+    let view = match sentinel.view() {
+        Ok(view) => view,
+        Err(failure) => return checks.skip("the Sentinels' passwords", failure),
+    };
+    let leader = sentinel.server.node.clone();
+    let mut faults = view.faults();
+    if faults.is_empty() && !view.knows_replica() {
+        faults.push(view.lack_of_replica());
+    }
+    for fault in faults {
+        checks.refuse(Failure::failed(fault).context(&leader));
+    }
+    for peer in &view.peers {
+        let mut peer = Server::new(leader.at(&peer.address()));
+        match View::read(&mut peer, sentinel.service) {
+            Ok(other) => {
+                let mut faults = other.faults();
+                let named = other.primary.address();
+                if !is_same(&named, &view.primary.address()) {
+                    faults.push(format!(
+                        "This Sentinel takes {named} for the primary. Wait until all agree."
+                    ));
+                }
+                for fault in faults {
+                    checks.refuse(Failure::failed(fault).context(&peer.node));
+                }
+                sentinel.peers.push(peer);
+            }
+            Err(failure) => checks.skip("a Sentinel", failure),
+        }
+    }
+}
+
+/// The rights that the Sentinels' users lack on any server. Fails if a server does not tell.
+fn sentinels_lack(shard: &mut Shard, needs: &[Probe]) -> Result<Vec<Failure>> {
+    let mut lacks = Vec::new();
+    for server in shard.servers() {
+        for user in sentinel_users(server)? {
+            let denied = rights::denied_to(server, &user, needs)?;
+            let lack = rights::refusal(server, &user, &denied);
+            lacks.extend(lack.map(|lack| Failure::failed(lack).context("Sentinel would hang")));
+        }
+    }
+    Ok(lacks)
+}
+
+/// No Sentinel shows its login, but it names its connections.
+fn sentinel_users(server: &mut Server) -> Result<BTreeSet<String>> {
+    let clients = server.call(("CLIENT", "LIST"))?;
+    let users: BTreeSet<String> = String::from_utf8_lossy(bytes(&clients).unwrap_or_default())
+        .lines()
+        .filter_map(|line| {
+            let field = |name| line.split(' ').find_map(|field| field.strip_prefix(name));
+            field("name=sentinel-").filter(|name| name.ends_with("-cmd"))?;
+            field("user=").map(str::to_owned)
+        })
+        .collect();
+    if users.is_empty() {
+        let message = "no connection has a Sentinel's name, which takes +client|setname";
+        return Err(Failure::failed(message).context(&server.node));
+    }
+    Ok(users)
+}

@@ -1,0 +1,106 @@
+"""Executes docs/runbooks.md under load: an upgrade, two restarts, and a rollback."""
+
+import contextlib
+import threading
+import time
+from functools import partial
+
+from load import Load, connect
+from support import deployed, is_plain
+
+from testkit import MODULE, Proxy, ReplyError, runbook
+from testkit.deployments import Installed, Quorum, Sharded
+
+# No quiet time ends by itself within a test, and a busy machine does not look like a failure.
+PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
+
+
+def rounds(deployment, before):
+    """Yields the release to install, the page's steps, and how many proofs that takes."""
+    present = MODULE.parent
+    if isinstance(deployment, Quorum):
+        yield from ((release, ["Quorum"], 0) for release in (present, present, before))
+        return
+    first = ["1. Restart the replicas", *runbook.waiting_steps(deployment)]
+    last = ["3. Move the clients"] if is_plain(deployment) else []
+    last.append("4. Restart the old primary")
+    manual = runbook.manual_steps(deployment)
+    yield present, [*first, *manual, "Without a proof", *last], 0
+    yield present, [*first, runbook.program_step(deployment), *last], 1
+    yield present, [*first, *manual, "Carry the proof", *last], 1
+    if isinstance(deployment, Sharded) and "valkey" not in deployment.flavour:
+        # The first primary is replaced again. No command shows when Redis would vote for that.
+        time.sleep(2 * deployment.timeout_s)
+    yield before, [*first, *manual, "Without a proof", *last], 0
+
+
+def serving(deployment):
+    return deployment.servers[0] if isinstance(deployment, Quorum) else deployment.primary()
+
+
+def maintain(deployment, options):
+    """Returns the headings of the blocks that it ran."""
+    executed, expected_proofs = set(), 0
+    with contextlib.ExitStack() as stack:
+        proxy = Proxy(serving(deployment))
+        stack.callback(proxy.stop)
+        load = Load(connect(deployment, proxy))
+        stack.callback(load.close)
+        for release, steps, proofs in rounds(deployment, options.before):
+            runbook.run(
+                deployment,
+                steps,
+                options.program,
+                restart=partial(Installed.restart, release=release),
+                move_clients=partial(setattr, proxy, "server"),
+            )
+            executed.update(steps)
+            load.check(serving(deployment))
+            for server in deployment.servers:
+                assert ("lock_quiet_reason" in server.info("lock")) == (release != options.before)
+            expected_proofs += proofs
+            logs = "".join(server.log() for server in deployment.servers)
+            assert logs.count("accepted the old primary's proof") == expected_proofs
+        load.finish(serving(deployment))
+    return executed
+
+
+def upgrade(options, flavour, layout):
+    """With passwords, and the documented users on servers and Sentinels."""
+    module = options.before / MODULE.name
+    with deployed(layout, flavour, module, is_secured=True, **PATIENT) as deployment:
+        return maintain(deployment, options)
+
+
+def restart_nodes_without_persistence(options, flavour):
+    ttl = 6000
+    with deployed(Quorum, flavour, lines=('save ""', f"lock.quorum-max-ttl {ttl}")) as quorum:
+        nodes = quorum.servers
+        token, _ = nodes[0].call("LOCK.QACQUIRE", "leader", "one", ttl)
+        is_over = threading.Event()
+
+        def renew():
+            while not is_over.wait(ttl / 3000):
+                for node in nodes:
+                    with contextlib.suppress(OSError, ReplyError):
+                        node.call("LOCK.QRENEW", "leader", "one", ttl, "TOKEN", token)
+                        break
+
+        def check():
+            assert [node.call("EXISTS", "leader") for node in nodes] == [1, 1, 1]
+
+        def restart(node):
+            # The third vote may still be on its way before the first restart.
+            if node is not nodes[0]:
+                check()
+            node.shut_down(save=False)
+            node.start_again()
+
+        holder = threading.Thread(target=renew)
+        holder.start()
+        try:
+            runbook.run(quorum, ["Quorum"], options.program, restart=restart)
+            check()
+        finally:
+            is_over.set()
+            holder.join()
