@@ -61,22 +61,25 @@ def try_outlasts_a_stall_if_told_to(trial):
 
 @scenario(reach=Reach.NONE)
 def try_outlasts_a_stall_of_all_coordinators(trial):
-    """An abandoned attempt may hold the lock for a moment, so this one is taken already."""
+    """Its own abandoned attempts are granted first, and must not pass for another holder."""
     quorum = Quorum(trial, nodes=1)
-    quorum.occupy("job")
-    assert try_goes_on(warm_driver(trial, quorum), quorum.coordinators).token() is None
+    assert try_goes_on(warm_driver(trial, quorum), quorum.coordinators).token()
 
 
 @scenario(unless="patient-release", reach=Reach.NONE)
 def release_returns_in_time_and_goes_on(trial):
     server = trial.server()
     proxy = trial.proxy(server)
-    lock = hold(trial.driver(proxy), "k", ttl=FOR_EVER_MS, failover_timeout=1500)
+    driver = trial.driver(proxy)
+    lock = hold(driver, "k", ttl=FOR_EVER_MS, failover_timeout=1500)
+    job = hold(driver, "job", ttl=FOR_EVER_MS, failover_timeout=1500, hold_at_least=60_000)
     proxy.freeze()
-    assert within(1.5, lock.start_release()).error() == "other"
+    for release in [lock.start_release(), job.start_release()]:
+        assert within(1.5, release).error() == "other"
     proxy.cut()
     proxy.thaw()
     wait_until("the release arrives", lambda: is_free(server, "k"))
+    wait_until("only the minimum hold is left", lambda: server.lock("job")["ttl"] <= 60_000)
 
 
 def outages(trial):

@@ -36,6 +36,10 @@ export async function release(
     }
     const request = new Request(holder.renew(token, hold), "release", until, "single");
     const reply = await clock.before(until, session.send(request));
+    if (!reply && until > 0 && until < term.end) {
+      // The caller's time is over. A request that comes late only keeps the lock longer.
+      void session.send(new Request(request.command, "release", term.end));
+    }
     if (!reply?.error || !session.mayRetry(reply.error)) return lossOf(holder, request, reply);
     failures++;
     await clock.sleepUntil(Math.min(clock.now() + session.retryPause(failures), until));
