@@ -1,6 +1,5 @@
 package io.github.redislock;
 
-
 /** A lock was not granted, or not kept. Failures of the Redis client are thrown as they are. */
 @SuppressWarnings("serial")
 public class LockException extends RuntimeException {

@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.lease.ExportedLock;
+import io.github.redislock.internal.lease.Extension;
 import io.github.redislock.internal.lease.Guard;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Protocol;
@@ -55,8 +56,12 @@ public final class LockHandle implements AutoCloseable {
      */
     public void extend(Duration ttl) {
         LockOptions.requireMillisecond("ttl", ttl);
+        extend(new Extension(Protocol.nanos(ttl), false, 0));
+    }
+
+    void extend(Extension extension) {
         session.requireBlockingAllowed();
-        Futures.await(session, caller -> lease.extend(Protocol.nanos(ttl), caller));
+        Futures.await(session, caller -> lease.extend(extension, caller));
     }
 
     /**
@@ -88,12 +93,13 @@ public final class LockHandle implements AutoCloseable {
     }
 
     /**
-     * Releases the lock, and returns whether it was held until then. Further calls send nothing.
+     * Releases the lock, and returns whether it was held until then. Further calls send nothing. An
+     * interrupted thread waits for a second at most, and the release goes on in the background.
      */
     public boolean release() {
         session.requireBlockingAllowed();
         lease.listeners.close();
-        return Futures.await(session, lease::release);
+        return lease.awaitRelease();
     }
 
     /** As {@link #release()}, without blocking. */

@@ -3,11 +3,11 @@ package io.github.redislock;
 import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.api.ThreadHolds;
+import io.github.redislock.internal.lease.Extension;
 import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Settings;
-import io.github.redislock.internal.transport.Futures;
 
 import java.time.Duration;
 import java.util.ArrayList;
@@ -46,11 +46,7 @@ public final class RedisLock implements Lock {
     private final LockOptions options;
 
     RedisLock(RedisLocks locks, String key, LockOptions options) {
-        this(
-                locks,
-                key,
-                options,
-                new Settings(options.ttl(), options.keep(), options.limit(), false, Duration.ZERO));
+        this(locks, key, options, settingsOf(options));
     }
 
     private RedisLock(RedisLocks locks, String key, LockOptions options, Settings settings) {
@@ -76,6 +72,24 @@ public final class RedisLock implements Lock {
      */
     public RedisLock withHoldAtLeast(Duration time) {
         return new RedisLock(locks, key, options, settings.withMinimumHold(time));
+    }
+
+    /**
+     * Returns this lock with a limit on how long a call goes on through a stall of the server, such
+     * as a failover. An acquisition repeats its last request for this long after its wait, instead
+     * of for a second. A release throws after this time, and goes on in the background, instead of
+     * waiting until the lease ends. Less than a second counts as a second.
+     */
+    public RedisLock withFailoverTimeout(Duration timeout) {
+        return new RedisLock(locks, key, options, settings.withFailoverTimeout(timeout));
+    }
+
+    /**
+     * Returns this lock with a lease that is asked for in shorter parts where the server allows no
+     * more.
+     */
+    RedisLock followingMaxTtl() {
+        return new RedisLock(locks, key, options, settings.following(Protocol.FOREVER));
     }
 
     /**
@@ -130,7 +144,8 @@ public final class RedisLock implements Lock {
     }
 
     /**
-     * Unlocks the lock once.
+     * Unlocks the lock once. An interrupted thread waits for a second at most, and keeps its
+     * interrupt. The release then goes on in the background.
      *
      * @throws LockException.Lost if it was lost before, so that somebody else may have worked at
      *     the same time
@@ -145,8 +160,11 @@ public final class RedisLock implements Lock {
         }
         forget(hold);
         try {
-            if (!Futures.await(locks.acquirer.session, hold.lease()::release)) {
+            if (!hold.lease().awaitRelease()) {
                 throw hold.lease().lost();
+            }
+            if (!hold.lease().isSettled()) {
+                thread().changeOwner();
             }
         } catch (RuntimeException failure) {
             thread().changeOwner();
@@ -203,7 +221,13 @@ public final class RedisLock implements Lock {
 
     /** As {@link LockHandle#extend}, for the thread that holds the lock. */
     public void extend(Duration ttl) {
-        handle().extend(ttl);
+        if (settings.followsMaxTtl() && ttl == options.ttl()) {
+            // Spring's registries renew in this way, with a ttl that the application has not
+            // chosen.
+            handle().extend(new Extension(Protocol.nanos(ttl), true, 0));
+        } else {
+            handle().extend(ttl);
+        }
     }
 
     /** As {@link LockHandle#guard}, for the thread that holds the lock. */
@@ -277,6 +301,15 @@ public final class RedisLock implements Lock {
     /** As {@link #acquireAsync()}, but yields nothing if the lock is still busy after the wait. */
     public CompletableFuture<Optional<LockHandle>> tryAcquireAsync(Duration wait) {
         return handles().acquireAsync(nanos(wait), lease -> lease.map(LockHandle::new));
+    }
+
+    private static Settings settingsOf(LockOptions options) {
+        Settings settings = Settings.of(options.ttl(), options.keep(), options.limit());
+        // The record cannot gain a component, so only identity tells its default from 30 seconds
+        // that the application has set.
+        return options.ttl() == LockOptions.DEFAULT.ttl()
+                ? settings.following(Protocol.FOREVER)
+                : settings;
     }
 
     private static long nanos(Duration wait) {
@@ -404,7 +437,10 @@ public final class RedisLock implements Lock {
         if (grant.isPresent()) {
             Lease lease =
                     Lease.start(
-                            locks.acquirer.session, grant.get(), Thread.currentThread()::isAlive);
+                            locks.acquirer.session,
+                            grant.get(),
+                            settings.failoverTimeout(),
+                            Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
             thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), entries));
         }

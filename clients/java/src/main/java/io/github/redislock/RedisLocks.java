@@ -106,7 +106,7 @@ public final class RedisLocks implements AutoCloseable {
      */
     public LockHandle resume(String handle) {
         Grant grant = ExportedLock.resume(session, Objects.requireNonNull(handle, "handle"));
-        return new LockHandle(Lease.start(session, grant, () -> true));
+        return new LockHandle(Lease.start(session, grant, 0, () -> true));
     }
 
     /** Asks the server whether a lock is held, by whom, and for how long. */

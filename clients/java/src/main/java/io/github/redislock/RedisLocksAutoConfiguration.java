@@ -1,11 +1,14 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.spring.BootFactory;
+
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigureOrder;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandidate;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.Ordered;
@@ -15,11 +18,7 @@ import org.springframework.data.redis.connection.RedisConnectionFactory;
  * Gives a Spring Boot application its {@link RedisLocks}. It comes last, so that it also yields to
  * a bean of another auto-configuration.
  */
-@AutoConfiguration(
-        afterName = {
-            "org.springframework.boot.autoconfigure.data.redis.RedisAutoConfiguration",
-            "org.springframework.boot.data.redis.autoconfigure.DataRedisAutoConfiguration"
-        })
+@AutoConfiguration(afterName = {BootFactory.BOOT_3, BootFactory.BOOT_4})
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @ConditionalOnClass(RedisConnectionFactory.class)
 @ConditionalOnSingleCandidate(RedisConnectionFactory.class)
@@ -32,7 +31,17 @@ public class RedisLocksAutoConfiguration {
     @Lazy
     @ConditionalOnMissingBean
     RedisLocks redisLocks(
-            RedisConnectionFactory factory, ObjectProvider<RedisConnector> connector) {
-        return new RedisLocks(connector.getIfAvailable(() -> new SpringConnector(factory)));
+            RedisConnectionFactory factory,
+            ObjectProvider<RedisConnector> connector,
+            BootFactory boot) {
+        return new RedisLocks(
+                connector.getIfAvailable(() -> new SpringConnector(boot.substitute(factory))));
+    }
+
+    /** A bean, so that Spring closes it after the locks. */
+    @Bean("io.github.redislock.bootFactory")
+    @Lazy
+    BootFactory bootFactory(ApplicationContext context) {
+        return new BootFactory(context);
     }
 }

@@ -10,6 +10,7 @@ import org.springframework.scheduling.TaskScheduler;
 import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.Map;
+import java.util.Objects;
 import java.util.WeakHashMap;
 
 /**
@@ -18,18 +19,20 @@ import java.util.WeakHashMap;
  */
 public final class SpringDistributedLockRegistry
         implements RenewableLockRegistry<DistributedLock>, ExpirableLockRegistry<DistributedLock> {
+    private static final Duration DEFAULT_LEASE = Duration.ofMinutes(1);
+
     private final Duration expireAfter;
     private final SpringDistributedLock.Source source = this::lockOf;
 
     private final RedisLocks locks;
     private final String registryKey;
-    private final SpringLockRegistry renewals;
+
     private final Map<DistributedLock, WeakReference<DistributedLock>> inUse = new WeakHashMap<>();
     private volatile boolean renews;
 
     /** Creates a registry whose locks expire after a minute. */
     public SpringDistributedLockRegistry(RedisLocks locks, String registryKey) {
-        this(locks, registryKey, Duration.ofMinutes(1));
+        this(locks, registryKey, DEFAULT_LEASE);
     }
 
     /**
@@ -40,11 +43,9 @@ public final class SpringDistributedLockRegistry
      */
     public SpringDistributedLockRegistry(
             RedisLocks locks, String registryKey, Duration expireAfter) {
-        renewals =
-                new SpringLockRegistry(
-                        locks, registryKey, LockOptions.DEFAULT.withTtl(expireAfter));
-        this.locks = locks;
-        this.registryKey = registryKey;
+        LockOptions.requireMillisecond("ttl", expireAfter);
+        this.locks = Objects.requireNonNull(locks, "locks");
+        this.registryKey = Objects.requireNonNull(registryKey, "registryKey");
         this.expireAfter = expireAfter;
     }
 
@@ -64,12 +65,16 @@ public final class SpringDistributedLockRegistry
 
     @Override
     public void renewLock(Object lockKey) {
-        renewals.renewLock(lockKey);
+        renewLock(lockKey, expireAfter);
     }
 
     @Override
     public void renewLock(Object lockKey, Duration ttl) {
-        renewals.renewLock(lockKey, ttl);
+        try {
+            lockOf(registryKey + ':' + lockKey, ttl).extend(ttl);
+        } catch (IllegalMonitorStateException | LockException.Lost notHeld) {
+            throw new IllegalStateException("cannot renew: " + notHeld.getMessage(), notHeld);
+        }
     }
 
     /** Turns renewal on for locks that are acquired from now on. It runs on the package's timer. */
@@ -83,8 +88,10 @@ public final class SpringDistributedLockRegistry
     public void expireUnusedOlderThan(long age) {}
 
     private RedisLock lockOf(String key, Duration ttl) {
-        return renews
-                ? locks.get(key, LockOptions.DEFAULT.withTtl(ttl))
-                : locks.get(key).withFixedLease(ttl);
+        if (!renews) {
+            return locks.get(key).withFixedLease(ttl);
+        }
+        RedisLock renewed = locks.get(key, LockOptions.DEFAULT.withTtl(ttl));
+        return ttl == DEFAULT_LEASE ? renewed.followingMaxTtl() : renewed;
     }
 }

@@ -7,7 +7,9 @@ import org.springframework.integration.support.locks.RenewableLockRegistry;
 import org.springframework.scheduling.TaskScheduler;
 
 /** The locks of a process for Spring Integration, in place of its {@code RedisLockRegistry}. */
-public final class SpringLockRegistry implements RenewableLockRegistry<RedisLock>, ExpirableLockRegistry<RedisLock> {
+// The interfaces have a type parameter only since version 7. With one here, reflection fails on earlier versions.
+@SuppressWarnings("rawtypes")
+public final class SpringLockRegistry implements RenewableLockRegistry, ExpirableLockRegistry {
     private final RedisLocks locks;
     private final String registryKey;
     private final LockOptions options;

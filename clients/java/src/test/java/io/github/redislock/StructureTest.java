@@ -79,8 +79,7 @@ class StructureTest {
         assertNone(
                 use ->
                         use.used.matches("java\\.lang\\.reflect\\.(Field|Method)|.*ReflectionUtils")
-                                && !use.user.startsWith("internal.adapter.PrivateName")
-                                && !use.user.endsWith("SpringAdapter"));
+                                && !use.user.startsWith("internal.adapter.PrivateName"));
     }
 
     /**

@@ -216,7 +216,8 @@ public final class Driver {
                         request.optString("password", null),
                         !request.isNull("tls_ca"),
                         request.getString("prefix"),
-                        request.optInt("pool"));
+                        request.optInt("pool"),
+                        request.optBoolean("replica_reads"));
         applications.add(Application.open(request.getString("client"), settings));
         application = applications.get(0);
     }
@@ -231,6 +232,9 @@ public final class Driver {
         RedisLock lock =
                 locks.get(request.getString("key"), options)
                         .withHoldAtLeast(Duration.ofMillis(request.optLong("hold_at_least")));
+        if (!request.isNull("failover_timeout")) {
+            lock = lock.withFailoverTimeout(Duration.ofMillis(request.getLong("failover_timeout")));
+        }
         return request.optBoolean("renew", true) ? lock : lock.withFixedLease(options.ttl());
     }
 
@@ -336,8 +340,10 @@ public final class Driver {
     }
 
     private static LockOptions options(JSONObject request) {
-        LockOptions options =
-                LockOptions.DEFAULT.withTtl(Duration.ofMillis(request.getLong("ttl")));
+        LockOptions options = LockOptions.DEFAULT;
+        if (!request.isNull("ttl")) {
+            options = options.withTtl(Duration.ofMillis(request.getLong("ttl")));
+        }
         if (!request.isNull("keep")) {
             options = options.withKeep(Duration.ofMillis(request.getLong("keep")));
         }

@@ -3,6 +3,7 @@ package io.github.redislock.driver;
 import io.github.redislock.LettuceConnector;
 import io.github.redislock.RedisConnector;
 import io.lettuce.core.AbstractRedisClient;
+import io.lettuce.core.ReadFrom;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulConnection;
@@ -11,6 +12,7 @@ import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.cluster.api.StatefulRedisClusterConnection;
 import io.lettuce.core.codec.RedisCodec;
 import io.lettuce.core.codec.StringCodec;
+import io.lettuce.core.masterreplica.MasterReplica;
 import io.lettuce.core.pubsub.RedisPubSubAdapter;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
@@ -37,12 +39,22 @@ final class LettuceApplication implements Application {
         if (settings.kind().equals("cluster")) {
             RedisClusterClient cluster = RedisClusterClient.create(uri.build());
             client = cluster;
-            connection = cluster.connect(codec);
+            var clustered = cluster.connect(codec);
+            if (settings.readsReplicas()) {
+                clustered.setReadFrom(ReadFrom.REPLICA_PREFERRED);
+            }
+            connection = clustered;
             connectPubSub = cluster::connectPubSub;
         } else {
             RedisClient single = RedisClient.create(uri.build());
             client = single;
-            connection = single.connect(codec);
+            if (settings.readsReplicas()) {
+                var replicated = MasterReplica.connect(single, codec, uri.build());
+                replicated.setReadFrom(ReadFrom.REPLICA_PREFERRED);
+                connection = replicated;
+            } else {
+                connection = single.connect(codec);
+            }
             connectPubSub = single::connectPubSub;
         }
     }

@@ -2,6 +2,7 @@ package io.github.redislock.driver;
 
 import io.github.redislock.RedisConnector;
 import io.github.redislock.SpringConnector;
+import io.lettuce.core.ReadFrom;
 
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.data.redis.connection.RedisClusterConfiguration;
@@ -31,7 +32,7 @@ final class SpringApplication implements Application {
         factory =
                 client.equals("spring-jedis")
                         ? jedis(servers, settings.tls())
-                        : lettuce(servers, settings.tls());
+                        : lettuce(servers, settings);
         context.registerBean(RedisConnectionFactory.class, () -> factory);
         context.refresh();
     }
@@ -73,9 +74,12 @@ final class SpringApplication implements Application {
         };
     }
 
-    private static RedisConnectionFactory lettuce(RedisConfiguration servers, boolean tls) {
+    private static RedisConnectionFactory lettuce(RedisConfiguration servers, Settings settings) {
         var config = LettuceClientConfiguration.builder();
-        if (tls) {
+        if (settings.readsReplicas()) {
+            config.readFrom(ReadFrom.REPLICA_PREFERRED);
+        }
+        if (settings.tls()) {
             config.useSsl();
         }
         return new LettuceConnectionFactory(servers, config.build());

@@ -8,7 +8,6 @@ import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Session;
-import io.github.redislock.internal.transport.Transport;
 
 import java.util.ArrayList;
 import java.util.List;
@@ -55,8 +54,6 @@ public final class Acquirer {
         Scheduler.await(
                 CompletableFuture.allOf(cleanUps.toArray(CompletableFuture<?>[]::new)),
                 deadline - scheduler.now());
-        for (Transport transport : session.transports()) {
-            Scheduler.await(transport.close(), deadline - scheduler.now());
-        }
+        Scheduler.await(session.disconnect(), deadline - scheduler.now());
     }
 }

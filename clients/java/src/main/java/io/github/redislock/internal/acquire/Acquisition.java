@@ -6,6 +6,7 @@ import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.Futures;
@@ -13,6 +14,7 @@ import io.github.redislock.internal.transport.Retry;
 import io.github.redislock.internal.transport.Session;
 
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -40,13 +42,16 @@ public abstract class Acquisition {
     public final Caller caller;
 
     public final Key key;
-    public final Settings settings;
-    final long deadline;
+    public final long deadline;
+
+    /** Replaced when the server refuses a lease that may be shorter. */
+    volatile Settings settings;
 
     /** The last real cause, which the caller gets in place of the package's own timeout. */
     volatile Throwable lastFailure;
 
     private final Session session;
+    private boolean isInOutage;
     private volatile CompletableFuture<?> step = CompletableFuture.completedFuture(null);
 
     /** The release of a grant whose caller was interrupted. Only that caller uses this field. */
@@ -56,7 +61,7 @@ public abstract class Acquisition {
         this.session = session;
         scheduler = session.scheduler();
         this.key = key;
-        this.settings = settings;
+        this.settings = session.maxTtl.applyTo(settings);
         caller = session.newCaller();
         deadline = scheduler.now() + Math.max(0, Math.min(wait, Protocol.FOREVER));
     }
@@ -69,9 +74,9 @@ public abstract class Acquisition {
 
     public void start() {
         session.keepConnectedUntil(settled);
-        scheduler.unlessDone(
+        scheduler.timeOut(
                 result,
-                timeLeft() + Protocol.GRACE,
+                timeLeft() + settings.grace(),
                 () -> fail(new TimeoutException("the wait is over")));
         begin();
     }
@@ -85,7 +90,7 @@ public abstract class Acquisition {
 
     /** Gives cleaning up a moment, since the caller may close its client next. */
     private void awaitSettled() {
-        long timeout = Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + Protocol.GRACE);
+        long timeout = Math.min(Protocol.CANCELLATION_GRACE, timeLeft() + settings.grace());
         CompletableFuture<Void> over =
                 scheduler.within(CompletableFuture.allOf(settled, givenBack), timeout);
         caller.serve(over);
@@ -127,7 +132,8 @@ public abstract class Acquisition {
 
     /** Whether the server may still have a place or a grant that the caller did not get. */
     public boolean hasLeftovers() {
-        return !givenBack.isDone() || result.isCompletedExceptionally() && !settled.isDone();
+        boolean isGranted = !result.isCompletedExceptionally() && result.join().isPresent();
+        return !givenBack.isDone() || (!isGranted && !settled.isDone());
     }
 
     private void giveBack(Grant grant) {
@@ -140,6 +146,39 @@ public abstract class Acquisition {
     /** Returns false if the grant came too late for its lease or its caller. */
     boolean offer(Grant grant) {
         return !grant.term().isOver() && result.complete(Optional.of(grant));
+    }
+
+    /** Returns whether the failure is worth another request, for a shorter lease. */
+    boolean lowerTtl(Throwable failure) {
+        if (!settings.followsMaxTtl()) {
+            return false;
+        }
+        OptionalLong lower =
+                session.maxTtl.lower(
+                        failure, settings.ttl(), Protocol.nanos(settings.minimumHold()));
+        lower.ifPresent(limit -> settings = settings.following(limit));
+        return lower.isPresent();
+    }
+
+    /** Notes a reply that says whether the lock is free. */
+    void onAnswer() {
+        lastFailure = null;
+        isInOutage = false;
+        session.outage.end();
+    }
+
+    /** Warns once per outage, unless the caller is about to get the failure itself. */
+    void onOutage(Throwable failure) {
+        if (isInOutage || timeLeft() + settings.grace() <= Protocol.GRACE) {
+            return;
+        }
+        // Other nodes of a cluster may answer meanwhile, which ends the outage of the session.
+        isInOutage = true;
+        if (session.outage.begin()) {
+            Log.warn(
+                    "cannot reach the server, still waiting",
+                    Errors.describe(session.realCause(failure)));
+        }
     }
 
     /** Notes a grant that cannot be used, and fails the caller if there is no time for another. */

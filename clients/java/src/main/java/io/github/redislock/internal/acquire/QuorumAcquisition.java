@@ -14,6 +14,7 @@ import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Retry;
 
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
@@ -93,7 +94,14 @@ final class QuorumAcquisition extends Acquisition {
 
     private void askWithoutBlocking() {
         String owner = ownerPrefix + Protocol.randomId();
-        follow(quorum.send(Request.acquireOverQuorum(key, owner, settings), caller), owner, false);
+        follow(quorum.send(Request.acquireOverQuorum(key, owner, settings), share()), owner, false);
+    }
+
+    /** Leaves each coordinator that has not been tried as much time as this one gets. */
+    private long share() {
+        int count = quorum.transports().size();
+        int untried = count - retries % count;
+        return untried == 1 ? Protocol.ATTEMPT_TIMEOUT : (timeLeft() + settings.grace()) / untried;
     }
 
     private void block(CompletableFuture<BlockingConnection> connection) {
@@ -154,7 +162,8 @@ final class QuorumAcquisition extends Acquisition {
     }
 
     private void onBusy() {
-        lastFailure = null;
+        onAnswer();
+        retries = 0;
         if (queue != null) {
             queue.isContended = true;
         }
@@ -165,6 +174,10 @@ final class QuorumAcquisition extends Acquisition {
     }
 
     private void onFailure(Throwable failure) {
+        if (lowerTtl(failure)) {
+            ask();
+            return;
+        }
         if (queue != null) {
             queue.isContended = false;
             queue.disconnect();
@@ -179,6 +192,8 @@ final class QuorumAcquisition extends Acquisition {
         }
         if (quorum.isClosed()) {
             abort(new LockException.Closed(lastFailure));
+        } else if (retries + 1 >= quorum.transports().size()) {
+            onOutage(Objects.requireNonNullElse(lastFailure, failure));
         }
         after(
                 new CompletableFuture<>(),
@@ -188,11 +203,12 @@ final class QuorumAcquisition extends Acquisition {
 
     /** The previous attempt may hold the lock, which would make it look busy. */
     private void askAfterCleanUp() {
-        after(cleanUps, Protocol.CANCELLATION_GRACE, this::ask);
+        after(cleanUps, Math.min(Protocol.CANCELLATION_GRACE, share() / 4), this::ask);
     }
 
     private void onGranted(Grant grant, boolean isStale) {
-        lastFailure = null;
+        onAnswer();
+        retries = 0;
         if (!isStale) {
             deliver(grant);
             return;
@@ -202,9 +218,7 @@ final class QuorumAcquisition extends Acquisition {
                 Retry.until(scheduler.now() + ttl / 3, quorum, () -> grant.renewal(ttl), caller),
                 (renewal, failure) -> {
                     if (failure == null) {
-                        grant.term()
-                                .restart(
-                                        renewal.sent(), ttl, quorum.validity(renewal.reply(), ttl));
+                        grant.term().restart(renewal.sent(), quorum.validity(renewal.reply(), ttl));
                     }
                     deliver(grant);
                 });

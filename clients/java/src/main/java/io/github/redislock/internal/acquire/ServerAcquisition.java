@@ -4,14 +4,15 @@ import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Term;
+import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.transport.Retry;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Subscriber;
-import io.github.redislock.internal.transport.Transport;
 
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -24,7 +25,7 @@ import java.util.concurrent.atomic.AtomicReference;
  */
 final class ServerAcquisition extends Acquisition {
     private final ServerSession session;
-    private final Transport transport;
+
     private final Subscriber subscriber;
     private final String owner;
 
@@ -35,6 +36,7 @@ final class ServerAcquisition extends Acquisition {
     private AtomicReference<Announcement> announced = new AtomicReference<>();
 
     private boolean joinsQueue;
+    private boolean hasAskedToQueue;
     private boolean hasSentLast;
 
     /** Whether the server may have a place or a grant for the id. */
@@ -47,8 +49,8 @@ final class ServerAcquisition extends Acquisition {
         super(session, key, settings, wait);
         this.session = session;
         this.owner = owner;
-        transport = session.transport();
-        subscriber = session.subscriber();
+
+        subscriber = session.subscriber;
 
         joinsQueue = subscriber.isActive();
     }
@@ -81,12 +83,14 @@ final class ServerAcquisition extends Acquisition {
         Request request = Request.acquire(key, owner, settings, id);
         if (isLast) {
             hasSentLast = true;
-            request = request.last();
+            // QUEUE 0 gets nil also from a quiet server, whereas a plain request gets the reason.
+            request = hasAskedToQueue ? request.last() : request;
         } else if (joinsQueue) {
+            hasAskedToQueue = true;
             listen();
             request = request.queueing(settings.keep(), subscriber.channelToNotify());
         }
-        Attempt attempt = transport.send(request, caller);
+        Attempt attempt = session.send(request, caller);
         then(
                 attempt.reply,
                 (reply, failure) -> {
@@ -94,6 +98,7 @@ final class ServerAcquisition extends Acquisition {
                         needsWithdrawal |= !attempt.dropIfUnsent();
                         withdraw();
                     } else {
+                        noteQuietTime(failure, isLast);
                         onReply(Protocol.decode(reply, failure), attempt.sentAt(), isLast);
                     }
                 });
@@ -122,12 +127,13 @@ final class ServerAcquisition extends Acquisition {
             onFailure(failed.cause());
             return;
         }
-        lastFailure = null;
+        onAnswer();
         if (reply instanceof Protocol.Granted granted) {
             onGranted(grant(granted, sent), sent);
         } else if (isLast) {
-            subscriber.forget(id);
-            settled.complete(null);
+            // Only QUEUE 0 keeps a late copy of an unanswered request from getting the lock.
+            needsWithdrawal &= !hasAskedToQueue;
+            withdraw();
             result.complete(Optional.empty());
         } else if (reply instanceof Protocol.Queued) {
             onQueued();
@@ -138,6 +144,20 @@ final class ServerAcquisition extends Acquisition {
         } else {
             joinsQueue = true;
             ask();
+        }
+    }
+
+    /**
+     * The caller sees "busy", although nobody holds the lock. For a job, each time is a run less.
+     */
+    private void noteQuietTime(Throwable failure, boolean isLast) {
+        if (failure == null) {
+            session.quietTime.end();
+        } else if (isLast && Errors.code(failure).equals("QUIET")) {
+            boolean isJob = settings.hasMinimumHold() || settings.failoverTimeout() > 0;
+            if (session.quietTime.begin() || isJob) {
+                Log.warn(key.name(), "is free but was not granted", Errors.describe(failure));
+            }
         }
     }
 
@@ -158,11 +178,16 @@ final class ServerAcquisition extends Acquisition {
     }
 
     private void onFailure(Throwable failure) {
-        needsWithdrawal |= transport.isUnanswered(failure);
+        if (lowerTtl(failure)) {
+            ask();
+            return;
+        }
+        needsWithdrawal |= session.isUnanswered(failure);
         if (!(failure instanceof TimeoutException)) {
             lastFailure = failure;
         }
-        if (transport.isTransient(failure)) {
+        if (session.isTransient(failure)) {
+            onOutage(failure);
             backOff();
         } else {
             fail(failure);
@@ -178,7 +203,7 @@ final class ServerAcquisition extends Acquisition {
         }
         // Little of the lease is left. Restart it only once, since a slow link makes every reply
         // this late.
-        Attempt renewal = transport.send(grant.renewal(settings.ttl()), caller);
+        Attempt renewal = session.send(grant.renewal(settings.ttl()), caller);
         then(
                 renewal.reply,
                 (reply, failure) -> {
@@ -186,7 +211,7 @@ final class ServerAcquisition extends Acquisition {
                         grant.term().capAt(settings.ttl());
                         deliver(grant);
                     } else if (Protocol.wasHeld(reply)) {
-                        grant.term().restart(renewal.sentAt(), settings.ttl(), settings.ttl());
+                        grant.term().restart(renewal.sentAt(), settings.ttl());
                         deliver(grant);
                     } else {
                         discard(grant);

@@ -73,7 +73,7 @@ public final class Attempt {
     }
 
     public void failAfter(long timeout) {
-        scheduler.unlessDone(
+        scheduler.timeOut(
                 outcome, timeout, () -> fail(new TimeoutException("the request timed out")));
     }
 
@@ -89,6 +89,10 @@ public final class Attempt {
         } else {
             scheduler.after(WATCH_INTERVAL, () -> failWhen(isDisconnected));
         }
+    }
+
+    public synchronized boolean isSent() {
+        return state == State.SENT;
     }
 
     public synchronized long sentAt() {

@@ -17,6 +17,11 @@ public interface BlockingConnection {
     /** Returns at once, and completes the attempt later. */
     void send(Attempt attempt);
 
+    /** Returns false if the connection is known to be broken. */
+    default boolean isOpen() {
+        return true;
+    }
+
     /** Makes the server drop a pending request. May block. */
-    void close();
+    default void close() {}
 }

@@ -1,5 +1,6 @@
 package io.github.redislock.internal.adapter;
 
+import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.runtime.Scheduler;
 
 import java.util.concurrent.CompletableFuture;
@@ -18,6 +19,9 @@ public final class Subscription {
     private volatile CompletableFuture<Void> disconnected = closed;
     private volatile BooleanSupplier isUsable = () -> true;
     private volatile boolean isConfirmed;
+    private volatile Runnable ping;
+    private volatile long lastHeard;
+    private volatile long lastPing;
 
     public Subscription(
             Scheduler scheduler,
@@ -26,9 +30,15 @@ public final class Subscription {
             Consumer<String> onMessage) {
         this.scheduler = scheduler;
         startedAt = scheduler.now();
+        lastHeard = startedAt;
+        lastPing = startedAt;
         this.channel = channel;
         this.onSubscribed = onSubscribed;
-        this.onMessage = onMessage;
+        this.onMessage =
+                message -> {
+                    heard();
+                    onMessage.accept(message);
+                };
     }
 
     /**
@@ -40,8 +50,32 @@ public final class Subscription {
         disconnected = closed.thenRunAsync(disconnect, scheduler);
     }
 
+    /** Hands over a way to make the server send something, which may block. */
+    public void pingWith(Runnable send) {
+        ping = send;
+    }
+
+    /** Reports a sign of life. */
+    public void heard() {
+        lastHeard = scheduler.now();
+    }
+
+    /** Pings a quiet connection, and returns whether an earlier ping has had no reply in time. */
+    public boolean checkSilence() {
+        if (lastPing - lastHeard > 0) {
+            return scheduler.isPast(lastPing + Protocol.ATTEMPT_TIMEOUT);
+        }
+        if (ping != null && scheduler.isPast(lastHeard + Protocol.PING_INTERVAL)) {
+            lastPing = scheduler.now();
+            // A failure shows as silence.
+            CompletableFuture.runAsync(ping, scheduler);
+        }
+        return false;
+    }
+
     /** Reports the server's confirmation. */
     public void confirm() {
+        heard();
         isConfirmed = true;
         onSubscribed.run();
     }

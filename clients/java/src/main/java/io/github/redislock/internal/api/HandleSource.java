@@ -61,6 +61,6 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
     }
 
     private Lease hold(Grant grant) {
-        return Lease.start(acquirer.session, grant, () -> true);
+        return Lease.start(acquirer.session, grant, settings.failoverTimeout(), () -> true);
     }
 }

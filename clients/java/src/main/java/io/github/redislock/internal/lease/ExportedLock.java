@@ -84,12 +84,12 @@ public final class ExportedLock {
 
     private static Settings settings(Matcher fields) {
         long ttl = number(fields, "ttl", 1, MAX_NUMBER);
-        return new Settings(
-                Duration.ofMillis(ttl),
-                Duration.ZERO,
-                1,
-                fields.group("lease").equals("f"),
-                Duration.ofMillis(number(fields, "hold", 0, ttl)));
+        Settings renewed =
+                Settings.of(Duration.ofMillis(ttl), Duration.ZERO, 1)
+                        .withMinimumHold(Duration.ofMillis(number(fields, "hold", 0, ttl)));
+        return fields.group("lease").equals("f")
+                ? renewed.withFixedLease(renewed.lease())
+                : renewed;
     }
 
     private static String millis(long nanos) {

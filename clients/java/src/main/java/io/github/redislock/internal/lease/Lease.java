@@ -5,17 +5,21 @@ import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
-import io.github.redislock.internal.runtime.Callbacks;
 import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Futures;
 import io.github.redislock.internal.transport.Retry;
 import io.github.redislock.internal.transport.Session;
 
+import java.util.Objects;
+import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
@@ -38,24 +42,36 @@ public final class Lease {
 
     private final AtomicBoolean isEnding = new AtomicBoolean();
     private final AtomicBoolean isRenewing = new AtomicBoolean();
+
+    /** Extensions that are being tried. Each attempt stands in for a renewal that is due. */
+    private final AtomicInteger extensions = new AtomicInteger();
+
+    private final long failoverTimeout;
     private final BooleanSupplier isWanted;
     private volatile boolean isAbandoned;
     private volatile String expiryCause = "no reply from the server";
     private Future<?> timer = CompletableFuture.completedFuture(null);
     private volatile Attempt renewal;
+    private volatile Throwable releaseFailure;
     private int failedRenewals;
 
-    private Lease(Session session, Grant grant, BooleanSupplier isWanted) {
+    private interface Confirmation {
+        void apply(long sent, long validity);
+    }
+
+    private Lease(Session session, Grant grant, long failoverTimeout, BooleanSupplier isWanted) {
         this.session = session;
         scheduler = session.scheduler();
         this.grant = grant;
+        this.failoverTimeout = failoverTimeout;
         this.isWanted = isWanted;
         term = grant.term();
     }
 
     /** Puts a grant on the scheduler, which renews it while it is wanted and notices its end. */
-    public static Lease start(Session session, Grant grant, BooleanSupplier isWanted) {
-        Lease lease = new Lease(session, grant, isWanted);
+    public static Lease start(
+            Session session, Grant grant, long failoverTimeout, BooleanSupplier isWanted) {
+        Lease lease = new Lease(session, grant, failoverTimeout, isWanted);
         session.keepConnectedUntil(lease.outcome);
         lease.outcome.whenComplete((wasHeld, failure) -> lease.stop());
         lease.schedule();
@@ -84,8 +100,14 @@ public final class Lease {
     }
 
     /** Makes the lease end some nanoseconds from now, but not within the minimum hold. */
-    public CompletableFuture<Void> extend(long length, Caller caller) {
-        return retry(() -> renew(Math.max(length, term.minimumHoldLeft()), true, caller), 0);
+    public CompletableFuture<Void> extend(Extension extension, Caller caller) {
+        extensions.incrementAndGet();
+        return retry(() -> sendExtension(extension, caller), 0)
+                .whenComplete(
+                        (done, failure) -> {
+                            extensions.decrementAndGet();
+                            schedule();
+                        });
     }
 
     /** Claims the grant if necessary, and ends this process's hold without a release. */
@@ -93,11 +115,70 @@ public final class Lease {
         return retry(() -> renewIf(!term.isClaimed(), caller).thenRun(this::detach), 0);
     }
 
-    /** Releases the lock once, and tells by the end of the lease whether it was held until then. */
+    /** Returns whether the server has confirmed a release, or there is nothing left to release. */
+    public boolean isSettled() {
+        return outcome.isDone();
+    }
+
+    /**
+     * Releases the lock once, and tells whether it was held until then. This takes until the
+     * failover timeout if one is set, else until the end of the lease at most.
+     */
     public CompletableFuture<Boolean> release(Caller caller) {
+        return release(caller, failoverTimeout);
+    }
+
+    /** As {@link #release(Caller)}, but blocks. */
+    public boolean awaitRelease() {
+        return awaitRelease(failoverTimeout);
+    }
+
+    /**
+     * Blocks for some nanoseconds at most, unless these are 0. An interrupted thread waits for the
+     * grace, and keeps its interrupt. The release goes on in the background.
+     */
+    public boolean awaitRelease(long timeout) {
+        return Futures.await(
+                session,
+                caller -> release(caller, timeout),
+                () -> {
+                    warnIfReleaseFails();
+                    return true;
+                });
+    }
+
+    private CompletableFuture<Boolean> release(Caller caller, long timeout) {
+        startRelease(caller);
+        if (timeout == 0 || outcome.isDone()) {
+            return outcome;
+        }
+        CompletableFuture<Boolean> bounded = outcome.copy();
+        scheduler.timeOut(
+                bounded,
+                timeout,
+                () -> {
+                    warnIfReleaseFails();
+                    bounded.completeExceptionally(
+                            Objects.requireNonNullElseGet(
+                                    releaseFailure,
+                                    () -> new TimeoutException("the release timed out")));
+                });
+        return bounded;
+    }
+
+    /** Reports what a caller that has left would have been told. A loss is logged anyway. */
+    private void warnIfReleaseFails() {
+        outcome.exceptionally(
+                failure -> {
+                    Log.warn(grant.key().name(), "was not released", Errors.describe(failure));
+                    return null;
+                });
+    }
+
+    private void startRelease(Caller caller) {
         isHeld();
         if (isEnding.getAndSet(true)) {
-            return outcome;
+            return;
         }
         long holdLeft = term.minimumHoldLeft();
         if (holdLeft == 0) {
@@ -110,7 +191,6 @@ public final class Lease {
         } else {
             inTurn(() -> sendRelease(caller, true));
         }
-        return outcome;
     }
 
     void lose(String cause) {
@@ -121,7 +201,7 @@ public final class Lease {
             }
             listeners.fire();
         }
-        Callbacks.run(() -> Log.lost(grant.key().name(), cause));
+        Log.warn(grant.key().name(), "was lost", cause);
     }
 
     private void detach() {
@@ -131,17 +211,24 @@ public final class Lease {
     }
 
     private CompletableFuture<Retry.Result> sendRelease(Caller caller, boolean isEarly) {
-        return Retry.until(term.end(), session, this::releaseRequest, caller)
+        return Retry.until(
+                        term.end(), session, this::releaseRequest, caller, this::onReleaseFailure)
                 .whenComplete(
                         (result, failure) -> {
                             if (failure == null) {
                                 onReleaseReply(result, isEarly);
                             } else if (session.isTransient(failure)) {
-                                lose("its lease expired: " + failure);
+                                lose("its lease expired: " + Errors.describe(failure));
                             } else {
                                 outcome.completeExceptionally(failure);
                             }
                         });
+    }
+
+    private void onReleaseFailure(Throwable failure) {
+        if (!(failure instanceof TimeoutException)) {
+            releaseFailure = failure;
+        }
     }
 
     private Request releaseRequest() {
@@ -169,7 +256,7 @@ public final class Lease {
     }
 
     private boolean wantsRenewal() {
-        return term.needsRenewals() && !isEnding.get() && !isAbandoned;
+        return term.needsRenewals() && !isEnding.get() && !isAbandoned && extensions.get() == 0;
     }
 
     private boolean isRenewalDue() {
@@ -178,9 +265,13 @@ public final class Lease {
 
     private void onTimer() {
         // A fixed lease still has to be claimed, or it could outlast its time.
-        if (!term.isFixed && !isWanted.getAsBoolean()) {
+        if (!term.isFixed && wantsRenewal() && !isWanted.getAsBoolean()) {
             isAbandoned = true;
             expiryCause = "its holder ended without releasing it";
+            Log.warn(
+                    grant.key().name(),
+                    "is no longer renewed",
+                    "its thread ended without unlocking it");
         }
         if (isHeld() && isRenewalDue() && !isRenewing.getAndSet(true)) {
             // An extension that is in flight may make the renewal unnecessary.
@@ -203,13 +294,44 @@ public final class Lease {
     }
 
     private CompletableFuture<Void> renewIf(boolean isNeeded, Caller caller) {
-        return isNeeded
-                ? renew(term.renewalLength(), false, caller)
-                : CompletableFuture.completedFuture(null);
+        return isNeeded ? sendRenewal(caller) : CompletableFuture.completedFuture(null);
     }
 
-    /** Sends one renewal. The caller must have its turn. */
-    private CompletableFuture<Void> renew(long length, boolean isExtension, Caller caller) {
+    private CompletableFuture<Void> sendRenewal(Caller caller) {
+        long length = term.renewalLength();
+        return renew(length, caller, (sent, validity) -> term.renewed(sent, length, validity))
+                .exceptionallyCompose(
+                        failure ->
+                                term.followsMaxTtl() && lowerMaxTtl(failure, length, 0)
+                                        ? sendRenewal(caller)
+                                        : CompletableFuture.failedFuture(failure));
+    }
+
+    private CompletableFuture<Void> sendExtension(Extension extension, Caller caller) {
+        boolean follows = extension.followsMaxTtl();
+        long shortest = Math.max(extension.shortest(), term.minimumHoldLeft());
+        long ttl = Math.max(extension.length(), shortest);
+        long length = follows ? Math.max(Math.min(ttl, term.maxTtl()), shortest) : ttl;
+        return renew(
+                        length,
+                        caller,
+                        (sent, validity) -> term.extended(sent, ttl, follows, validity))
+                .exceptionallyCompose(
+                        failure ->
+                                follows && lowerMaxTtl(failure, length, shortest)
+                                        ? sendExtension(extension, caller)
+                                        : CompletableFuture.failedFuture(failure));
+    }
+
+    /** Returns whether the failure is worth another request for a shorter lease. */
+    private boolean lowerMaxTtl(Throwable failure, long asked, long shortest) {
+        OptionalLong lower = session.maxTtl.lower(failure, asked, shortest);
+        lower.ifPresent(term::limitTo);
+        return lower.isPresent();
+    }
+
+    /** Sends one {@code LOCK.RENEW}. The caller must have its turn. */
+    private CompletableFuture<Void> renew(long length, Caller caller, Confirmation confirmation) {
         if (!isHeld()) {
             return CompletableFuture.failedFuture(lost());
         }
@@ -228,27 +350,24 @@ public final class Lease {
                         onRenewalFailure(failure, length);
                         throw new CompletionException(failure);
                     }
-                    onRenewalReply(
-                            attempt.sentAt(), length, session.validity(reply, length), isExtension);
+                    onRenewalReply(attempt.sentAt(), session.validity(reply, length), confirmation);
                     requireHeld();
                     return null;
                 });
     }
 
     private void onRenewalFailure(Throwable failure, long length) {
-        expiryCause = session.realCause(failure).toString();
+        expiryCause = Errors.describe(session.realCause(failure));
         if (!session.isQuorum() && session.isUnanswered(failure)) {
             term.capAt(length);
         }
     }
 
-    private void onRenewalReply(long sent, long length, long validity, boolean isExtension) {
+    private void onRenewalReply(long sent, long validity, Confirmation confirmation) {
         if (validity == 0) {
             lose("the server no longer had it at its renewal");
-        } else if (isExtension || session.isQuorum()) {
-            term.restart(sent, isExtension ? length : term.ttl(), validity);
         } else {
-            term.confirm(sent, validity);
+            confirmation.apply(sent, validity);
         }
         schedule();
     }

@@ -24,6 +24,11 @@ public final class LossListeners {
         }
     }
 
+    /** Returns whether the listeners were told of a loss. */
+    public synchronized boolean hasFired() {
+        return isLost && !isClosed;
+    }
+
     synchronized void fire() {
         isLost = true;
         waiting.forEach(this::start);

@@ -20,6 +20,11 @@ public final class Term {
     private final Scheduler scheduler;
     private long ttl;
 
+    /** Whether the lease is asked for in shorter parts where the server allows no more. */
+    private boolean followsMaxTtl;
+
+    private long maxTtl;
+
     /** Until when the lock is certainly held. */
     private long end;
 
@@ -36,27 +41,46 @@ public final class Term {
     private Term(Scheduler scheduler, Settings settings) {
         this.scheduler = scheduler;
         isFixed = settings.isFixed();
-        ttl = settings.ttl();
+        ttl = Protocol.nanos(settings.lease());
+        followsMaxTtl = settings.followsMaxTtl();
+        maxTtl = settings.maxTtl();
         holdAtLeast(settings.minimumHold());
     }
 
     public static Term ofReply(Scheduler scheduler, Settings settings, long sent, long validity) {
         Term term = new Term(scheduler, settings);
-        term.restart(sent, settings.ttl(), validity);
+        term.restart(sent, validity);
         return term;
     }
 
     public static Term ofNotification(
             Scheduler scheduler, Settings settings, long received, long end) {
         Term term = new Term(scheduler, settings);
-        term.target = received + settings.ttl();
+        term.target = received + term.ttl;
         term.end = end;
         term.renewIn(Math.min(CLAIM_DELAY, (end - scheduler.now()) / 3));
         return term;
     }
 
     public synchronized long ttl() {
-        return ttl;
+        return Math.min(ttl, maxTtl);
+    }
+
+    /** Returns whether the server's limit keeps requests below the lease that is wanted. */
+    public synchronized boolean isLimited() {
+        return maxTtl < ttl;
+    }
+
+    synchronized boolean followsMaxTtl() {
+        return followsMaxTtl;
+    }
+
+    synchronized long maxTtl() {
+        return maxTtl;
+    }
+
+    synchronized void limitTo(long limit) {
+        maxTtl = limit;
     }
 
     public synchronized long end() {
@@ -85,7 +109,7 @@ public final class Term {
 
     /** Returns what a renewal has to ask for now. */
     public synchronized long renewalLength() {
-        return isFixed ? Math.max(1, target - scheduler.now()) : ttl;
+        return Math.min(isFixed ? Math.max(1, target - scheduler.now()) : ttl, maxTtl);
     }
 
     synchronized long minimumHoldLeft() {
@@ -111,7 +135,24 @@ public final class Term {
     }
 
     /** Notes a successful renewal. */
-    public synchronized void confirm(long sent, long validity) {
+    synchronized void renewed(long sent, long asked, long validity) {
+        if (sent + asked - target >= 0) {
+            // A quorum confirms less than it is asked for, so renewals would never reach the
+            // target.
+            target = earlier(target, sent + validity);
+        }
+        confirm(sent, validity);
+    }
+
+    /** Notes a successful extension. */
+    synchronized void extended(long sent, long newTtl, boolean follows, long validity) {
+        ttl = newTtl;
+        followsMaxTtl = follows;
+        maxTtl = follows ? maxTtl : Protocol.FOREVER;
+        restart(sent, validity);
+    }
+
+    private void confirm(long sent, long validity) {
         long length = Math.min(validity, cap);
         isClaimed = true;
         end = isFixed ? earlier(sent + length, target) : sent + length;
@@ -122,9 +163,8 @@ public final class Term {
     }
 
     /** Notes a successful request that starts the lease anew, a fixed one too. */
-    public synchronized void restart(long sent, long newTtl, long validity) {
-        ttl = newTtl;
-        target = sent + validity;
+    public synchronized void restart(long sent, long validity) {
+        target = sent + (isLimited() ? ttl : validity);
         confirm(sent, validity);
     }
 

@@ -3,9 +3,14 @@ package io.github.redislock.internal.protocol;
 import io.github.redislock.LockException;
 
 import java.util.Objects;
+import java.util.OptionalLong;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** Sorts failures by their code, and converts them into what the caller sees. */
@@ -16,6 +21,10 @@ public final class Errors {
             Set.of("LOADING", "BUSY", "TRYAGAIN", "UNBLOCKED", "QUIET");
     private static final Set<String> REFUSALS = Set.of("ERR", "NOPERM", "NOAUTH", "WRONGPASS");
     private static final int MAX_CAUSES = 16;
+
+    /** The server keeps these words stable. Released modules name no number. */
+    private static final Pattern TTL_REFUSAL =
+            Pattern.compile("lock\\.(?:quorum-)?max-ttl allows(?:: (\\d{1,16}) ms)?");
 
     private Errors() {}
 
@@ -76,6 +85,34 @@ public final class Errors {
         return failure instanceof CompletionException && failure.getCause() != null
                 ? failure.getCause()
                 : failure;
+    }
+
+    /** Returns whether the server, or a node of a quorum, has refused a lease as too long. */
+    public static boolean isTtlRefusal(Throwable failure) {
+        return ttlRefusals(failure).findAny().isPresent();
+    }
+
+    /** Returns the lowest limit that such a refusal names, in nanoseconds. */
+    public static OptionalLong namedMaxTtl(Throwable failure) {
+        return ttlRefusals(failure)
+                .map(match -> match.group(1))
+                .filter(Objects::nonNull)
+                .mapToLong(millis -> TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)))
+                .min();
+    }
+
+    /** Puts a failure and its causes into words. */
+    public static String describe(Throwable failure) {
+        return causes(failure)
+                .map(cause -> Objects.requireNonNullElse(cause.getMessage(), cause.toString()))
+                .distinct()
+                .collect(Collectors.joining(": "));
+    }
+
+    private static Stream<MatchResult> ttlRefusals(Throwable failure) {
+        return causes(failure)
+                .filter(cause -> Set.of("ERR", "NOQUORUM").contains(code(cause)))
+                .flatMap(cause -> TTL_REFUSAL.matcher(cause.getMessage()).results());
     }
 
     private static boolean hasCode(Throwable failure, Set<String> codes) {

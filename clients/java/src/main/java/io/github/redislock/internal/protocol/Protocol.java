@@ -14,6 +14,7 @@ public final class Protocol {
     public static final long FIRST_BACKOFF = TimeUnit.MILLISECONDS.toNanos(50);
     public static final long LONGEST_BACKOFF = TimeUnit.SECONDS.toNanos(1);
     public static final long LOOKUP_INTERVAL = TimeUnit.SECONDS.toNanos(1);
+    public static final long PING_INTERVAL = TimeUnit.SECONDS.toNanos(3);
     public static final long IDLE_TIME = TimeUnit.SECONDS.toNanos(10);
     public static final long REFUSED_SUBSCRIPTION_PAUSE = TimeUnit.SECONDS.toNanos(30);
     public static final int MAX_IN_FLIGHT = 256;

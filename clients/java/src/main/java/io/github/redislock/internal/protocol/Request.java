@@ -28,8 +28,7 @@ public record Request(Priority priority, String command, Key key, List<Object> a
 
     /** Asks for the lock without joining the queue. */
     public static Request acquire(Key key, String owner, Settings settings, String id) {
-        List<Object> arguments =
-                new ArrayList<>(List.of(owner, settings.lease().toMillis(), "REQID", id));
+        List<Object> arguments = new ArrayList<>(List.of(owner, settings.ttlMillis(), "REQID", id));
         if (settings.limit() == Integer.MAX_VALUE) {
             arguments.add("SHARED");
         } else if (settings.limit() > 1) {
@@ -44,7 +43,7 @@ public record Request(Priority priority, String command, Key key, List<Object> a
                         Priority.ACQUISITION,
                         "LOCK.QACQUIRE",
                         key,
-                        List.of(owner, settings.lease().toMillis()));
+                        List.of(owner, settings.ttlMillis()));
         return settings.limit() == 1 ? request : request.with(Priority.ACQUISITION, "SHARED");
     }
 

@@ -2,14 +2,26 @@ package io.github.redislock.internal.protocol;
 
 import java.time.Duration;
 import java.util.Objects;
+import java.util.concurrent.TimeUnit;
 
 /**
  * The settings of one lock.
  *
  * @param limit how many may hold the lock; {@link Integer#MAX_VALUE} stands for any number
+ * @param failoverTimeout how long a try or a release goes on through a stall, or 0 if it is not set
+ * @param followsMaxTtl whether the package may ask for less than the lease, and renew it, where the
+ *     server allows no more
+ * @param maxTtl the most that the package asks for, as far as it knows the server's limit
  */
 public record Settings(
-        Duration lease, Duration keep, int limit, boolean isFixed, Duration minimumHold) {
+        Duration lease,
+        Duration keep,
+        int limit,
+        boolean isFixed,
+        Duration minimumHold,
+        long failoverTimeout,
+        boolean followsMaxTtl,
+        long maxTtl) {
     public Settings {
         Objects.requireNonNull(minimumHold, "holdAtLeast must be a Duration, not null");
         if (minimumHold.isNegative() || minimumHold.compareTo(lease) > 0) {
@@ -19,9 +31,24 @@ public record Settings(
         }
     }
 
-    /** Returns the lease in nanoseconds. */
+    /** Returns the settings of a renewed lock. */
+    public static Settings of(Duration lease, Duration keep, int limit) {
+        return new Settings(lease, keep, limit, false, Duration.ZERO, 0, false, Protocol.FOREVER);
+    }
+
+    /** Returns the nanoseconds that a request asks for. */
     public long ttl() {
-        return Protocol.nanos(lease);
+        return Math.min(Protocol.nanos(lease), maxTtl);
+    }
+
+    /** As {@link #ttl()}, without a cap that would hide an absurd lease from the server. */
+    long ttlMillis() {
+        return maxTtl < Protocol.nanos(lease) ? Protocol.millis(maxTtl) : lease.toMillis();
+    }
+
+    /** Returns how long the last request of an acquisition is repeated. */
+    public long grace() {
+        return Math.max(failoverTimeout, Protocol.GRACE);
     }
 
     public boolean hasMinimumHold() {
@@ -29,10 +56,29 @@ public record Settings(
     }
 
     public Settings withFixedLease(Duration ttl) {
-        return new Settings(ttl, keep, limit, true, minimumHold);
+        return new Settings(ttl, keep, limit, true, minimumHold, failoverTimeout, false, maxTtl);
     }
 
     public Settings withMinimumHold(Duration time) {
-        return new Settings(lease, keep, limit, isFixed, time);
+        return new Settings(
+                lease, keep, limit, isFixed, time, failoverTimeout, followsMaxTtl, maxTtl);
+    }
+
+    public Settings withFailoverTimeout(Duration timeout) {
+        if (Objects.requireNonNull(timeout, "failoverTimeout must be a Duration, not null")
+                .isNegative()) {
+            throw new IllegalArgumentException("failoverTimeout must not be negative: " + timeout);
+        }
+        long nanos =
+                Math.max(
+                        Protocol.GRACE,
+                        Math.min(TimeUnit.NANOSECONDS.convert(timeout), Protocol.FOREVER));
+        return new Settings(lease, keep, limit, isFixed, minimumHold, nanos, followsMaxTtl, maxTtl);
+    }
+
+    /** Lets the lock follow the server's limit, which is known to be no more than the given one. */
+    public Settings following(long newMaxTtl) {
+        return new Settings(
+                lease, keep, limit, isFixed, minimumHold, failoverTimeout, true, newMaxTtl);
     }
 }

@@ -1,21 +1,19 @@
 package io.github.redislock.internal.runtime;
 
-/** The package's warnings. Log handlers may block, so call these through {@link Callbacks}. */
+/** The package's warnings. Log handlers may block, so they run among the {@link Callbacks}. */
 public final class Log {
     private static final System.Logger LOGGER = System.getLogger("io.github.redislock");
 
     private Log() {}
 
-    public static void lost(String key, String cause) {
-        LOGGER.log(
-                System.Logger.Level.WARNING,
-                "lock \"" + escape(key) + "\" was lost: " + escape(cause));
+    /** Warns of {@code lock "key" event: cause}. */
+    public static void warn(String key, String event, String cause) {
+        warn("lock \"" + escape(key) + "\" " + event, cause);
     }
 
-    public static void polling(Throwable cause) {
-        LOGGER.log(
-                System.Logger.Level.WARNING,
-                "cannot subscribe, falling back to polling: " + escape(cause.toString()));
+    /** Warns of {@code event: cause}. */
+    public static void warn(String event, String cause) {
+        Callbacks.run(() -> LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause)));
     }
 
     public static void listenerFailed(Throwable failure) {

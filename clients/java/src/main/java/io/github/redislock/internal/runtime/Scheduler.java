@@ -32,6 +32,29 @@ public interface Scheduler extends Executor {
         future.whenComplete((value, failure) -> timer.cancel(false));
     }
 
+    /**
+     * As {@link #unlessDone}, for a time limit on a reply. A timer that fires late shows that the
+     * process stood still, as in a garbage collection, so a reply that has arrived meanwhile gets a
+     * moment to be read.
+     */
+    default void timeOut(CompletableFuture<?> future, long delay, Runnable task) {
+        timeOut(future, delay, task, 4);
+    }
+
+    private void timeOut(CompletableFuture<?> future, long delay, Runnable task, int reprieves) {
+        long late = now() + delay + TICK / 2;
+        unlessDone(
+                future,
+                delay,
+                () -> {
+                    if (reprieves > 0 && isPast(late)) {
+                        timeOut(future, TICK, task, reprieves - 1);
+                    } else {
+                        task.run();
+                    }
+                });
+    }
+
     /** Blocks until the future is done or some nanoseconds are over. An interrupt stays pending. */
     static void await(CompletableFuture<?> future, long timeout) {
         if (!future.isDone()) {

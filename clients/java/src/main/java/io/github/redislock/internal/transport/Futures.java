@@ -2,11 +2,14 @@ package io.github.redislock.internal.transport;
 
 import io.github.redislock.LockException;
 import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.protocol.Protocol;
 
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /** Carries the results of the package's futures to the application. */
 public final class Futures {
@@ -18,6 +21,34 @@ public final class Futures {
         CompletableFuture<T> result = operation.apply(caller);
         caller.serve(result);
         caller.leave();
+        return join(session, result);
+    }
+
+    /**
+     * As above, but an interrupted thread waits only for the grace, and then gets the other result.
+     */
+    public static <T> T await(
+            Session session,
+            Function<Caller, CompletableFuture<T>> operation,
+            Supplier<T> ifUnfinished) {
+        Caller caller = session.newCaller();
+        CompletableFuture<T> result = operation.apply(caller);
+        try {
+            caller.serveInterruptibly(result);
+            result.get();
+        } catch (ExecutionException | CancellationException failed) {
+            // Reported by join().
+        } catch (InterruptedException interrupted) {
+            CompletableFuture<Void> over = session.scheduler().within(result, Protocol.GRACE);
+            caller.serve(over);
+            over.join();
+            Thread.currentThread().interrupt();
+        }
+        caller.leave();
+        return result.isDone() ? join(session, result) : ifUnfinished.get();
+    }
+
+    private static <T> T join(Session session, CompletableFuture<T> result) {
         try {
             return result.join();
         } catch (CompletionException | CancellationException failed) {

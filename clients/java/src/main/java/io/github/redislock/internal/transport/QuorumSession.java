@@ -8,40 +8,33 @@ import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
 
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** Locks over a quorum. Requests go to one coordinator until it fails, and then to the next. */
-public final class QuorumSession implements Session {
+public final class QuorumSession extends Session {
     private static final long SHORTEST_RENEWAL_TIMEOUT = TimeUnit.MILLISECONDS.toNanos(100);
 
     private final List<Transport> coordinators;
     private final AtomicReference<Transport> current;
 
+    private final Map<Transport, CoordinatorPool> pools = new HashMap<>();
     private volatile boolean isClosed;
 
     public QuorumSession(List<Transport> transports) {
-        if (transports.isEmpty()) {
-            throw new IllegalArgumentException("a quorum needs at least one coordinator");
-        }
-        if (!transports.stream()
-                .allMatch(each -> each.adapter instanceof BlockingConnection.Source)) {
-            throw BlockingConnection.unsupported();
-        }
-        coordinators = transports.stream().distinct().toList();
+        super(checked(transports));
+        coordinators = transports();
         current = new AtomicReference<>(coordinators.get(0));
+        coordinators.forEach(each -> pools.put(each, new CoordinatorPool(each)));
     }
 
     @Override
     public boolean isQuorum() {
         return true;
-    }
-
-    @Override
-    public List<Transport> transports() {
-        return coordinators;
     }
 
     @Override
@@ -58,16 +51,22 @@ public final class QuorumSession implements Session {
 
     @Override
     public Attempt send(Request request, Caller caller) {
+        boolean isRenewal = request.priority() == Request.Priority.RENEWAL;
+        // A renewal leaves time to try another coordinator.
+        return send(
+                request,
+                isRenewal
+                        ? Math.max(request.renewalLength() / 4, SHORTEST_RENEWAL_TIMEOUT)
+                        : Protocol.ATTEMPT_TIMEOUT);
+    }
+
+    /**
+     * Sends a request once, and gives it some nanoseconds, or the attempt timeout if that is less.
+     */
+    public Attempt send(Request request, long timeout) {
         Transport coordinator = current();
         Attempt attempt = prepare(coordinator, request);
-        attempt.failWhen(coordinator.adapter::isReconnecting);
-        if (request.priority() == Request.Priority.RENEWAL) {
-            // Leave time to try another coordinator.
-            attempt.failAfter(Math.max(request.renewalLength() / 4, SHORTEST_RENEWAL_TIMEOUT));
-        }
-        if (!attempt.outcome.isDone()) {
-            coordinator.submit(attempt, Caller.NONE);
-        }
+        pools.get(coordinator).submit(attempt, Math.min(timeout, Protocol.ATTEMPT_TIMEOUT));
         return attempt;
     }
 
@@ -88,20 +87,29 @@ public final class QuorumSession implements Session {
     @Override
     public boolean isTransient(Throwable failure) {
         if (Errors.code(failure).equals("NOQUORUM")) {
-            return !failure.getMessage().contains("lock.quorum-max-ttl allows");
+            return !Errors.isTtlRefusal(failure);
         }
         return isUnanswered(failure) || Errors.isTransientError(failure);
     }
 
     @Override
     public Throwable realCause(Throwable failure) {
-        return current().realCause(failure);
+        return failure;
     }
 
     @Override
     public CompletableFuture<Void> stopWaiting() {
         isClosed = true;
         return CompletableFuture.completedFuture(null);
+    }
+
+    @Override
+    public CompletableFuture<Void> disconnect() {
+        return CompletableFuture.allOf(
+                        pools.values().stream()
+                                .map(CoordinatorPool::close)
+                                .toArray(CompletableFuture<?>[]::new))
+                .thenCompose(closed -> super.disconnect());
     }
 
     public boolean isClosed() {
@@ -113,8 +121,18 @@ public final class QuorumSession implements Session {
     }
 
     public Attempt prepare(Transport coordinator, Request request) {
-        return coordinator.prepare(
-                request.forCoordinator(), failure -> onFailure(coordinator, failure));
+        Attempt attempt = new Attempt(request.forCoordinator(), scheduler());
+        attempt.outcome.whenComplete(
+                (reply, failure) -> {
+                    if (failure == null) {
+                        attempt.reply.complete(reply);
+                    } else {
+                        // First, so that the retry goes to the next coordinator.
+                        onFailure(coordinator, failure);
+                        attempt.reply.completeExceptionally(failure);
+                    }
+                });
+        return attempt;
     }
 
     public void onFailure(Transport coordinator, Throwable failure) {
@@ -122,5 +140,16 @@ public final class QuorumSession implements Session {
             int next = (coordinators.indexOf(coordinator) + 1) % coordinators.size();
             current.compareAndSet(coordinator, coordinators.get(next));
         }
+    }
+
+    private static List<Transport> checked(List<Transport> coordinators) {
+        if (coordinators.isEmpty()) {
+            throw new IllegalArgumentException("a quorum needs at least one coordinator");
+        }
+        if (!coordinators.stream()
+                .allMatch(each -> each.adapter instanceof BlockingConnection.Source)) {
+            throw BlockingConnection.unsupported();
+        }
+        return coordinators.stream().distinct().toList();
     }
 }

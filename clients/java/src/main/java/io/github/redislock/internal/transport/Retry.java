@@ -8,6 +8,7 @@ import io.github.redislock.internal.runtime.Scheduler;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** Sends a request, and again after transient failures. */
@@ -21,11 +22,18 @@ public final class Retry {
     private final Supplier<Request> request;
     private final Caller caller;
     private final long end;
+    private final Consumer<Throwable> onRetry;
     private boolean mayBeRepeated;
     private volatile Attempt current;
     private volatile Throwable lastFailure;
 
-    private Retry(Session session, Supplier<Request> request, Caller caller, long end) {
+    private Retry(
+            Session session,
+            Supplier<Request> request,
+            Caller caller,
+            long end,
+            Consumer<Throwable> onRetry) {
+        this.onRetry = onRetry;
         this.session = session;
         scheduler = session.scheduler();
         this.request = request;
@@ -37,7 +45,17 @@ public final class Retry {
     /** Retries until a time by {@link Scheduler#now()}. The last attempt may outlast it. */
     public static CompletableFuture<Result> until(
             long end, Session session, Supplier<Request> request, Caller caller) {
-        Retry retry = new Retry(session, request, caller, end);
+        return until(end, session, request, caller, failure -> {});
+    }
+
+    /** The listener learns of each failure that is retried. */
+    public static CompletableFuture<Result> until(
+            long end,
+            Session session,
+            Supplier<Request> request,
+            Caller caller,
+            Consumer<Throwable> onRetry) {
+        Retry retry = new Retry(session, request, caller, end, onRetry);
         retry.send(0);
         return retry.result;
     }
@@ -54,9 +72,10 @@ public final class Retry {
                                     session,
                                     () -> request,
                                     caller,
-                                    scheduler.now() + Protocol.CALL_TIMEOUT);
+                                    scheduler.now() + Protocol.CALL_TIMEOUT,
+                                    failure -> {});
                     retry.send(0);
-                    scheduler.unlessDone(retry.result, Protocol.CALL_TIMEOUT, retry::giveUp);
+                    scheduler.timeOut(retry.result, Protocol.CALL_TIMEOUT, retry::giveUp);
                     return retry.result;
                 });
     }
@@ -73,6 +92,7 @@ public final class Retry {
                         result.complete(new Result(reply, attempt.sentAt(), mayBeRepeated));
                     } else if (session.isTransient(failure) && !scheduler.isPast(end)) {
                         lastFailure = failure;
+                        onRetry.accept(failure);
                         mayBeRepeated |= attempt.mayHaveRun(failure);
                         scheduler.after(session.backoff(retries), () -> send(retries + 1));
                     } else {

@@ -9,19 +9,20 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /** Locks on one server or cluster. */
-public record ServerSession(Transport transport, Subscriber subscriber) implements Session {
+public final class ServerSession extends Session {
+    public final Subscriber subscriber;
+
+    private final Transport transport;
+
     public ServerSession(Transport transport) {
-        this(transport, new Subscriber(transport));
+        super(List.of(transport));
+        this.transport = transport;
+        subscriber = new Subscriber(transport);
     }
 
     @Override
     public boolean isQuorum() {
         return false;
-    }
-
-    @Override
-    public List<Transport> transports() {
-        return List.of(transport);
     }
 
     @Override

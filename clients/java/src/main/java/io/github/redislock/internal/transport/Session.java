@@ -5,67 +5,94 @@ import io.github.redislock.internal.adapter.CustomAdapter;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Request;
+import io.github.redislock.internal.runtime.Episode;
 import io.github.redislock.internal.runtime.Scheduler;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /** What the locks of one server, cluster or quorum share. No method blocks. */
-public interface Session {
-    boolean isQuorum();
+public abstract class Session {
+    /** Waiters cannot reach the server. */
+    public final Episode outage = new Episode();
+
+    /** The server turns tries away although nobody holds their locks. */
+    public final Episode quietTime = new Episode();
+
+    public final MaxTtl maxTtl;
+
+    private final List<Transport> transports;
+
+    Session(List<Transport> transports) {
+        this.transports = transports;
+        maxTtl = new MaxTtl(transports.get(0).scheduler);
+    }
+
+    public abstract boolean isQuorum();
 
     /** Returns the transport of each Redis client. */
-    List<Transport> transports();
+    public List<Transport> transports() {
+        return transports;
+    }
 
-    Key encode(String name);
+    public abstract Key encode(String name);
 
     /** Sends a request once. */
-    Attempt send(Request request, Caller caller);
+    public abstract Attempt send(Request request, Caller caller);
 
     /** Returns the nanoseconds that the reply to a renewal confirms, or 0 if the lock is lost. */
-    long validity(Object reply, long requested);
+    public abstract long validity(Object reply, long requested);
 
     /** Returns the pause before a retry, given the number of earlier retries. */
-    long backoff(int retries);
+    public abstract long backoff(int retries);
 
-    boolean isTransient(Throwable failure);
+    public abstract boolean isTransient(Throwable failure);
 
     /** See {@link Transport#realCause}. */
-    Throwable realCause(Throwable failure);
+    public abstract Throwable realCause(Throwable failure);
+
+    /**
+     * Closes the connections as soon as no lock is in use. The future covers the case that none is
+     * now.
+     */
+    public CompletableFuture<Void> disconnect() {
+        return CompletableFuture.allOf(
+                transports.stream().map(Transport::close).toArray(CompletableFuture<?>[]::new));
+    }
 
     /** Lets no acquisition begin to wait any more. */
-    CompletableFuture<Void> stopWaiting();
+    public abstract CompletableFuture<Void> stopWaiting();
 
-    default Scheduler scheduler() {
+    public Scheduler scheduler() {
         return transports().get(0).scheduler;
     }
 
-    default Caller newCaller() {
+    public Caller newCaller() {
         return transports().get(0).newCaller();
     }
 
-    default boolean isUnanswered(Throwable failure) {
+    public boolean isUnanswered(Throwable failure) {
         return transports().stream().anyMatch(transport -> transport.isUnanswered(failure));
     }
 
-    default void keepConnectedUntil(CompletableFuture<?> done) {
+    public void keepConnectedUntil(CompletableFuture<?> done) {
         transports().forEach(transport -> transport.keepConnectedUntil(done));
     }
 
-    default boolean isClientClosed() {
+    public boolean isClientClosed() {
         return transports().stream().allMatch(transport -> transport.adapter.isClosed());
     }
 
-    default boolean isEventLoop() {
+    public boolean isEventLoop() {
         return transports().stream().anyMatch(transport -> transport.adapter.isEventLoop());
     }
 
     /** Returns what the caller is to see of a failed request. */
-    default RuntimeException explain(Throwable failure) {
+    public RuntimeException explain(Throwable failure) {
         return Errors.explain(realCause(failure));
     }
 
-    default void requireBlockingAllowed() {
+    public void requireBlockingAllowed() {
         if (isEventLoop()) {
             throw new IllegalStateException(
                     "a RedisLock would block Lettuce's event loop: lock it on another thread");
@@ -73,7 +100,7 @@ public interface Session {
     }
 
     /** An application's connector carries only integers, and may need the caller's thread. */
-    default void requireBuiltInConnector(String feature) {
+    public void requireBuiltInConnector(String feature) {
         if (transports().get(0).adapter instanceof CustomAdapter) {
             throw new UnsupportedOperationException(
                     feature + " needs a LettuceConnector, JedisConnector or SpringConnector");

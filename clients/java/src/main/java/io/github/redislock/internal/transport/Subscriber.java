@@ -3,7 +3,6 @@ package io.github.redislock.internal.transport;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Protocol;
-import io.github.redislock.internal.runtime.Callbacks;
 import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 
@@ -90,7 +89,7 @@ public final class Subscriber {
 
     /**
      * Forgets a request that got its lock. A wait that ends without any message hints at a dead
-     * subscription.
+     * subscription, where the adapter cannot ping.
      */
     public void granted(String id) {
         if (forget(id) && scheduler.isPast(lastMessage + Protocol.IDLE_TIME)) {
@@ -164,7 +163,7 @@ public final class Subscriber {
         if (!subscription.isConfirmed() && !isRefused) {
             isRefused = true;
             scheduler.after(0, this::wakeAll);
-            Callbacks.run(() -> Log.polling(failure));
+            Log.warn("cannot subscribe, falling back to polling", Errors.describe(failure));
         }
         // A connection that is cut right after each confirmation keeps backing off.
         if (subscription.isConfirmed()
@@ -208,7 +207,9 @@ public final class Subscriber {
             if (scheduler.isPast(subscription.startedAt + SUBSCRIBE_TIMEOUT)) {
                 onFailure(subscription, new TimeoutException("no reply to SUBSCRIBE"));
             }
-        } else if (!subscription.isUsable() || recoveries != transport.lookup.recoveries()) {
+        } else if (!subscription.isUsable()
+                || recoveries != transport.lookup.recoveries()
+                || (!waiters.isEmpty() && subscription.checkSilence())) {
             unsubscribe();
         }
     }

@@ -14,7 +14,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
-import java.util.function.Consumer;
 
 /**
  * Sends requests through an adapter without blocking, follows the primary, and closes connections
@@ -47,13 +46,6 @@ public final class Transport {
 
     /** Sends a request once. */
     public Attempt send(Request request, Caller caller) {
-        Attempt attempt = prepare(request, failure -> {});
-        submit(attempt, caller);
-        return attempt;
-    }
-
-    /** Creates an attempt. The listener learns of a failure before the sender does. */
-    public Attempt prepare(Request request, Consumer<Throwable> onFailure) {
         Attempt attempt = new Attempt(request, scheduler);
         attempt.outcome.whenComplete(
                 (reply, failure) -> {
@@ -62,20 +54,18 @@ public final class Transport {
                         attempt.reply.complete(reply);
                         return;
                     }
-                    onFailure.accept(failure);
+
                     attempt.reply.completeExceptionally(failure);
                     if (isUnanswered(failure) || Errors.isNotPrimary(failure)) {
                         lookup.request();
                     }
                 });
-        return attempt;
-    }
 
-    void submit(Attempt attempt, Caller caller) {
         if (adapter.isReconnecting()) {
             lookup.request();
         }
         caller.submit(() -> sendHere(attempt), () -> enqueue(attempt));
+        return attempt;
     }
 
     public boolean isUnanswered(Throwable failure) {

@@ -12,7 +12,6 @@ import redis.clients.jedis.UnifiedJedis;
 import redis.clients.jedis.providers.ClusterConnectionProvider;
 import redis.clients.jedis.providers.ConnectionProvider;
 import redis.clients.jedis.providers.PooledConnectionProvider;
-import redis.clients.jedis.providers.SentineledConnectionProvider;
 import redis.clients.jedis.util.Pool;
 
 import java.util.ArrayList;
@@ -38,22 +37,26 @@ public abstract class JedisAdapter implements Adapter {
 
     public static Adapter of(UnifiedJedis jedis) {
         JedisCommands commands = JedisCommands.withKeysOf(jedis);
-        return PrivateName.read(jedis, ConnectionProvider.class, "provider")
+        return PrivateName.read(jedis, ConnectionProvider.class, PrivateName.JEDIS_PROVIDER)
                 .flatMap(provider -> of(provider, commands))
+                .or(
+                        () ->
+                                JedisSingleConnection.poolLike(jedis)
+                                        .map(pool -> new JedisServerAdapter(() -> pool, commands)))
                 .orElseGet(() -> new JedisBorrowingAdapter(jedis, commands));
     }
 
     /** Returns nothing for a provider whose pools are out of reach. */
     public static Optional<Adapter> of(ConnectionProvider provider, JedisCommands commands) {
         if (provider instanceof ClusterConnectionProvider) {
-            return PrivateName.read(provider, JedisClusterInfoCache.class, "cache")
+            return PrivateName.read(provider, JedisClusterInfoCache.class, PrivateName.JEDIS_SLOTS)
                     .map(slots -> new JedisClusterAdapter(slots, commands));
         }
         if (provider instanceof PooledConnectionProvider pooled) {
             return Optional.of(new JedisServerAdapter(pooled::getPool, commands));
         }
-        Supplier<Object> pool = PrivateName.reader(provider, "pool");
-        if (provider instanceof SentineledConnectionProvider && pool.get() instanceof Pool) {
+        Supplier<Object> pool = PrivateName.JEDIS_PRIMARY_POOL.reader(provider);
+        if (pool.get() instanceof Pool) {
             return Optional.of(new JedisServerAdapter(() -> (Pool<?>) pool.get(), commands));
         }
         return Optional.empty();

@@ -40,6 +40,8 @@ public record JedisCommands(Function<String, byte[]> keyEncoder) {
                 // Jedis reopens a connection that was closed just before it subscribed.
                 if (subscription.isClosed()) {
                     unsubscribe();
+                } else if (subscription.isConfirmed()) {
+                    subscription.heard();
                 } else {
                     subscription.confirm();
                 }

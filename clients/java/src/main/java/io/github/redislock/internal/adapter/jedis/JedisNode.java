@@ -5,6 +5,7 @@ import io.github.redislock.internal.protocol.Protocol;
 
 import redis.clients.jedis.CommandArguments;
 import redis.clients.jedis.Connection;
+import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.exceptions.JedisConnectionException;
 import redis.clients.jedis.exceptions.JedisException;
 import redis.clients.jedis.util.Pool;
@@ -77,11 +78,28 @@ final class JedisNode {
     /** Blocks for as long as the subscription lasts. */
     void subscribe(Subscription subscription) {
         Connection connection = open();
-        subscription.attach(() -> close(connection), () -> !isRetired());
+        JedisPubSub listener = JedisCommands.listener(subscription);
+        Runnable close =
+                () -> {
+                    synchronized (listener) {
+                        close(connection);
+                    }
+                };
+        subscription.attach(close, () -> !isRetired());
+        // Not PING: Jedis ends a subscription at any error reply, such as a missing right.
+        subscription.pingWith(
+                () -> {
+                    synchronized (listener) {
+                        // Jedis would reopen the socket.
+                        if (connection.isConnected()) {
+                            listener.subscribe(subscription.channel);
+                        }
+                    }
+                });
         try {
-            JedisCommands.listener(subscription).proceed(connection, subscription.channel);
+            listener.proceed(connection, subscription.channel);
         } finally {
-            close(connection);
+            close.run();
         }
     }
 

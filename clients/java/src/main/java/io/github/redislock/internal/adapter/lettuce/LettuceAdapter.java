@@ -12,6 +12,7 @@ import io.lettuce.core.pubsub.RedisPubSubAdapter;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
 /** What single servers and clusters have in common with Lettuce. */
@@ -59,8 +60,28 @@ public abstract class LettuceAdapter implements Adapter {
 
     @Override
     public void subscribe(Subscription subscription) {
-        StatefulRedisPubSubConnection<String, String> connection = connectPubSub.get();
-        subscription.attach(() -> closeAndWait(connection), connection::isOpen);
+        subscribe(subscription, connectPubSub.get(), () -> true);
+    }
+
+    static void subscribe(
+            Subscription subscription,
+            StatefulRedisPubSubConnection<String, String> connection,
+            BooleanSupplier isRightServer) {
+        subscription.attach(
+                () -> closeAndWait(connection),
+                () -> connection.isOpen() && isRightServer.getAsBoolean());
+        subscription.pingWith(
+                () ->
+                        connection
+                                .async()
+                                .ping()
+                                .whenComplete(
+                                        (reply, failure) -> {
+                                            if (failure == null
+                                                    || !LettuceCommands.isUnanswered(failure)) {
+                                                subscription.heard();
+                                            }
+                                        }));
         connection.addListener(
                 new RedisPubSubAdapter<>() {
                     @Override

@@ -16,6 +16,7 @@ import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -32,6 +33,7 @@ final class LettuceClusterAdapter extends LettuceAdapter {
     private static final int NODES_ASKED = 3;
 
     private final StatefulRedisClusterConnection<String, ?> cluster;
+    private final Optional<RedisClusterClient> client;
     private final AtomicBoolean isRefreshing = new AtomicBoolean();
     private volatile Partitions reported = new Partitions();
 
@@ -40,6 +42,7 @@ final class LettuceClusterAdapter extends LettuceAdapter {
             Supplier<StatefulRedisPubSubConnection<String, String>> connectPubSub) {
         super(cluster, connectPubSub);
         this.cluster = cluster;
+        client = LettuceInternals.clusterClient(cluster);
     }
 
     @Override
@@ -72,7 +75,7 @@ final class LettuceClusterAdapter extends LettuceAdapter {
                     view.getPartitionBySlot(slot),
                     cluster.getPartitions().getPartitionBySlot(slot))) {
                 reported = view;
-                LettuceInternals.clusterClient(cluster).ifPresent(this::refresh);
+                client.ifPresent(this::refresh);
                 return;
             }
         }

@@ -87,7 +87,10 @@ public final class LettuceCommands {
         } catch (NoSuchMethodError olderLettuce) {
             // Guessing the codec could drop a key prefix, and so lock another key than other
             // processes do.
-            return PrivateName.read(LettuceInternals.unwrap(connection), RedisCodec.class, "codec")
+            return PrivateName.read(
+                            LettuceInternals.unwrap(connection),
+                            RedisCodec.class,
+                            PrivateName.LETTUCE_CODEC)
                     .orElseThrow(
                             () ->
                                     new IllegalArgumentException(

@@ -3,11 +3,16 @@ package io.github.redislock.internal.adapter.lettuce;
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
+import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.lettuce.core.RedisChannelHandler;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisException;
+import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulConnection;
+import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
 import java.time.Duration;
@@ -26,6 +31,11 @@ import java.util.function.Supplier;
 final class LettuceServerAdapter extends LettuceAdapter
         implements Adapter.Server, BlockingConnection.Source {
     private final StatefulConnection<String, ?> shared;
+    private final Optional<String> uri;
+
+    /** Only a master/replica connection has it. */
+    private final Optional<RedisClient> masterReplicaClient;
+
     private final AtomicLong lookups = new AtomicLong();
     private volatile StatefulConnection<String, ?> current;
     private long currentLookup;
@@ -36,6 +46,11 @@ final class LettuceServerAdapter extends LettuceAdapter
         super(shared, connectPubSub);
         this.shared = shared;
         current = shared;
+        // A connection that does not reconnect forgets its URI when it breaks.
+        uri = LettuceInternals.uri(shared);
+        masterReplicaClient = LettuceInternals.masterReplicaClient(shared);
+        // An unsupported version is to fail now, and not at the first failover.
+        LettuceInternals.database(shared);
     }
 
     @Override
@@ -51,8 +66,26 @@ final class LettuceServerAdapter extends LettuceAdapter
     @Override
     public void send(List<Attempt> attempts) {
         StatefulConnection<String, ?> connection = isClosed() ? shared : current;
+        if (connection instanceof StatefulRedisConnection<String, ?> plain && plain.isMulti()) {
+            // The reply would end up in the result of the application's EXEC.
+            throw new RedisException("the application has begun a transaction on the connection");
+        }
         attempts.forEach(
                 attempt -> commands.dispatch(connection, attempt).whenComplete(attempt::complete));
+    }
+
+    /** Only the primary notifies, and {@code connectPubSub} may lead to any of the servers. */
+    @Override
+    public void subscribe(Subscription subscription) {
+        Optional<RedisURI> primary = LettuceInternals.primary(shared);
+        if (primary.isEmpty() || masterReplicaClient.isEmpty()) {
+            super.subscribe(subscription);
+            return;
+        }
+        subscribe(
+                subscription,
+                masterReplicaClient.get().connectPubSub(primary.get()),
+                () -> primary.equals(LettuceInternals.primary(shared)));
     }
 
     @Override
@@ -65,7 +98,7 @@ final class LettuceServerAdapter extends LettuceAdapter
 
     @Override
     public void findPrimary() {
-        Optional<String> uri = LettuceInternals.uri(shared);
+
         Optional<Integer> database = LettuceInternals.database(shared);
         if (uri.isEmpty() || database.isEmpty()) {
             // A master/replica connection has no single URI, and follows the primary by itself.
@@ -93,8 +126,8 @@ final class LettuceServerAdapter extends LettuceAdapter
     public BlockingConnection openBlocking() {
         StatefulConnection<String, String> connection = connectPubSub.get();
         // Another server might coordinate another quorum.
-        Optional<String> uri = LettuceInternals.uri(connection);
-        if (uri.isPresent() && !uri.equals(LettuceInternals.uri(shared).or(() -> uri))) {
+        Optional<String> opened = LettuceInternals.uri(connection);
+        if (uri.isPresent() && opened.isPresent() && !uri.equals(opened)) {
             close(connection);
             throw BlockingConnection.unsupported();
         }
@@ -144,8 +177,13 @@ final class LettuceServerAdapter extends LettuceAdapter
         }
 
         @Override
+        public boolean isOpen() {
+            return connection.isOpen();
+        }
+
+        @Override
         public void close() {
-            LettuceAdapter.close(connection);
+            closeAndWait(connection);
         }
     }
 }

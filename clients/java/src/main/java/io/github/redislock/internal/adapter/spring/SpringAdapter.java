@@ -4,7 +4,6 @@ import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
-import io.github.redislock.internal.adapter.PrivateName;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Key;
 
@@ -12,9 +11,7 @@ import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
-import org.springframework.util.ReflectionUtils;
 
-import java.lang.reflect.Method;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
@@ -37,12 +34,17 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
     private final AtomicInteger disconnects = new AtomicInteger();
     private final Supplier<Object> state;
 
-    /** Spring Data Redis 2 has this flag in place of a state. */
-    private final Supplier<Object> destroyed;
+    SpringAdapter(Supplier<Object> state) {
+        this.state = state;
+    }
 
-    SpringAdapter(RedisConnectionFactory factory) {
-        state = PrivateName.reader(factory, "state");
-        destroyed = PrivateName.reader(factory, "destroyed");
+    /** Returns whether the factory is one of Spring's own, whose settings can be read. */
+    public static boolean supports(RedisConnectionFactory factory) {
+        Object target = AopProxyUtils.getSingletonTarget(factory);
+        return target instanceof RedisConnectionFactory proxied
+                ? supports(proxied)
+                : factory instanceof LettuceConnectionFactory
+                        || factory instanceof JedisConnectionFactory;
     }
 
     public static Adapter of(RedisConnectionFactory factory) {
@@ -63,31 +65,6 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
 
     /** Connects, and may block. */
     abstract Opened open();
-
-    /**
-     * Calls one of the methods by which a factory turns its settings into a client. They are not
-     * public.
-     */
-    public static Object call(
-            RedisConnectionFactory factory,
-            String name,
-            List<Class<?>> types,
-            Object... arguments) {
-        Method method =
-                ReflectionUtils.findMethod(
-                        factory.getClass(), name, types.toArray(Class<?>[]::new));
-        if (method == null) {
-            throw unsupported(name);
-        }
-        ReflectionUtils.makeAccessible(method);
-        return ReflectionUtils.invokeMethod(method, factory, arguments);
-    }
-
-    public static LockException unsupported(String missing) {
-        return new LockException(
-                "this version of Spring Data Redis is not supported: its factory has no " + missing,
-                null);
-    }
 
     boolean isInState(String name) {
         return String.valueOf(state.get()).equals(name);
@@ -148,7 +125,7 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
 
     @Override
     public boolean isClosed() {
-        return isInState("DESTROYED") || Boolean.TRUE.equals(destroyed.get());
+        return isInState("DESTROYED") || Boolean.TRUE.equals(state.get());
     }
 
     @Override

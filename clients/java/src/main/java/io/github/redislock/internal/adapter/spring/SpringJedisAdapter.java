@@ -4,7 +4,6 @@ import io.github.redislock.internal.adapter.PrivateName;
 import io.github.redislock.internal.adapter.jedis.JedisAdapter;
 import io.github.redislock.internal.adapter.jedis.JedisCommands;
 
-import org.springframework.data.redis.connection.RedisConfiguration;
 import org.springframework.data.redis.connection.RedisNode;
 import org.springframework.data.redis.connection.RedisSentinelConfiguration;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
@@ -18,7 +17,6 @@ import redis.clients.jedis.providers.PooledConnectionProvider;
 import redis.clients.jedis.providers.SentineledConnectionProvider;
 
 import java.nio.charset.StandardCharsets;
-import java.util.List;
 import java.util.Set;
 import java.util.stream.Collectors;
 
@@ -30,7 +28,7 @@ final class SpringJedisAdapter extends SpringAdapter {
     private final JedisConnectionFactory factory;
 
     SpringJedisAdapter(JedisConnectionFactory factory) {
-        super(factory);
+        super(PrivateName.SPRING_JEDIS_STATE.reader(factory));
         this.factory = factory;
     }
 
@@ -41,8 +39,8 @@ final class SpringJedisAdapter extends SpringAdapter {
             throw new IllegalStateException("the JedisConnectionFactory has not been started");
         }
         JedisClientConfig config =
-                PrivateName.read(factory, JedisClientConfig.class, "clientConfig")
-                        .orElseThrow(() -> unsupported("clientConfig"));
+                PrivateName.read(factory, JedisClientConfig.class, PrivateName.SPRING_JEDIS_CONFIG)
+                        .orElseThrow(PrivateName.SPRING_JEDIS_CONFIG::missing);
         if (factory.isRedisClusterAware()) {
             var provider =
                     new ClusterConnectionProvider(
@@ -51,10 +49,10 @@ final class SpringJedisAdapter extends SpringAdapter {
         }
         if (factory.isRedisSentinelAware()) {
             RedisSentinelConfiguration sentinel = factory.getSentinelConfiguration();
-            List<Class<?>> types = List.of(RedisConfiguration.SentinelConfiguration.class);
+
             var sentinelConfig =
                     (JedisClientConfig)
-                            call(factory, "createSentinelClientConfig", types, sentinel);
+                            PrivateName.SPRING_JEDIS_SENTINEL_CONFIG.call(factory, sentinel);
             var provider =
                     new SentineledConnectionProvider(
                             sentinel.getMaster().getName(),
@@ -84,7 +82,12 @@ final class SpringJedisAdapter extends SpringAdapter {
 
     private static Opened opened(ConnectionProvider provider, Runnable close) {
         return new Opened(
-                JedisAdapter.of(provider, COMMANDS).orElseThrow(() -> unsupported("known pool")),
+                JedisAdapter.of(provider, COMMANDS)
+                        .orElseThrow(
+                                (provider instanceof ClusterConnectionProvider
+                                                ? PrivateName.JEDIS_SLOTS
+                                                : PrivateName.JEDIS_PRIMARY_POOL)
+                                        ::missing),
                 close);
     }
 

@@ -1,0 +1,31 @@
+package io.github.redislock.internal.adapter;
+
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.LockException;
+
+import org.junit.jupiter.api.Test;
+
+/** Runs with every version of the table. */
+class PrivateNameTest {
+    @Test
+    void theLibrariesHaveEveryNameThatIsRequired() throws Exception {
+        String clients = System.getenv().getOrDefault("SPRING_CLIENTS", "lettuce jedis");
+        for (PrivateName name : PrivateName.values()) {
+            if (name.need == PrivateName.Need.REQUIRED
+                    && (clients.contains("jedis") || !name.name().contains("JEDIS"))) {
+                assertTrue(name.existsIn(Class.forName(name.owner)), name::toString);
+            }
+        }
+    }
+
+    @Test
+    void aMissingNameIsNamed() {
+        LockException failure =
+                assertThrows(
+                        LockException.class,
+                        () -> PrivateName.SPRING_LETTUCE_CLIENT.call(new Object()));
+        assertTrue(failure.getMessage().contains("createClient()"), failure::toString);
+    }
+}
