@@ -59,13 +59,14 @@ impl Facts {
         self.is_replica || self.replicas > 0
     }
 
-    /// How to change settings on this server. It never says `CONFIG REWRITE`, which can keep a server from starting.
+    /// How to change settings on this server. It never asks for `CONFIG REWRITE`, which can keep a server from
+    /// starting, nor for a restart, which can lose data.
     fn remedy(&self, settings: &[&str]) -> String {
         if self.settings.is_some() {
             format!("Send CONFIG SET {}.", settings.join(" "))
         } else {
             format!(
-                "Put {} into the configuration file, and restart.",
+                "Put {} into the configuration file, for the next start.",
                 settings.join(" and ")
             )
         }

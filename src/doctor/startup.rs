@@ -57,6 +57,9 @@ impl Startup {
         if arguments.is_empty() {
             startup.unreadable.push("its command line".to_owned());
         }
+        if arguments.iter().any(|word| word == "-") {
+            startup.unreadable.push("its standard input".to_owned());
+        }
         for option in arguments.chunk_by(|_, next| !next.starts_with("--")) {
             if let [first, values @ ..] = option
                 && let Some(first) = first.strip_prefix("--")

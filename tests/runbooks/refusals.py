@@ -4,7 +4,7 @@ import contextlib
 
 from support import deployed, is_primary, redis_lock
 
-from testkit import wait_until
+from testkit import runbook, wait_until
 from testkit.deployments import Monitored, Replicated
 
 
@@ -89,8 +89,9 @@ def hanging_sentinel(options, flavour):
     """No check is allowed to find the missing right, so the failover has to be cancelled."""
     with deployed(Monitored, flavour, is_secured=True) as deployment:
         old, *replicas = deployment.servers
+        is_coordinated = "Sentinel of Valkey 9" in runbook.manual_steps(deployment)
         # Only a coordinated failover is left to a maintainer who may not pause.
-        for rules in ["-acl|dryrun", *["-client|pause"] * flavour.startswith("valkey-9")]:
+        for rules in ["-acl|dryrun", *["-client|pause"] * is_coordinated]:
             set_rules(deployment, "maintainer", rules)
             set_rules(deployment, "sentinel", "-slaveof -failover")
             status, output = fail_over(options, deployment, "--timeout", "5")
@@ -100,12 +101,13 @@ def hanging_sentinel(options, flavour):
 
         set_rules(deployment, "sentinel", "+slaveof +failover")
         old.crash()
-        # An earlier attempt would hold a Sentinel back for twice its failover-timeout, and so for
-        # longer than this test waits. They ask for votes at different times, or might split them.
-        for number, sentinel in enumerate(deployment.sentinels):
-            times = ("down-after-milliseconds", 3000 + 3000 * number, "failover-timeout", 180000)
-            sentinel.call("SENTINEL", "SET", "main", *times)
-            sentinel.call("SENTINEL", "SET", "main", "quorum", 1)
+        # Only one notices the crash. An attempt or a vote that it remembered would hold it back for
+        # twice its failover-timeout, which is longer than this test waits.
+        watchful = deployment.sentinels[1 if is_coordinated else 0]
+        for sentinel in deployment.sentinels:
+            down_after = 3000 if sentinel is watchful else 600000
+            settings = ("down-after-milliseconds", down_after, "failover-timeout", 180000)
+            sentinel.call("SENTINEL", "SET", "main", *settings, "quorum", 1)
 
         def has_successor():
             with contextlib.suppress(ConnectionError):

@@ -6,9 +6,9 @@ import time
 from functools import partial
 
 from load import Load, connect
-from support import deployed, is_plain
+from support import deployed, is_plain, redis_lock
 
-from testkit import MODULE, Proxy, ReplyError, runbook
+from testkit import MODULE, Proxy, ReplyError, runbook, wait_until
 from testkit.deployments import Installed, Quorum, Sharded
 
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
@@ -65,10 +65,22 @@ def maintain(deployment, options):
     return executed
 
 
+def examine_mixed_releases(deployment, options):
+    """What an older module cannot tell is only a warning."""
+    primary, replica, _ = deployment.servers
+    replica.restart(MODULE.parent)
+    deployment.wait_for_replicas()
+    wait_until("a clean bill", lambda: redis_lock(options, deployment, primary, "doctor")[0] == 0)
+    _, output = redis_lock(options, deployment, primary, "doctor")
+    assert f"{replica}: WARNING: Its module is newer" in output, output
+
+
 def upgrade(options, flavour, layout):
     """With passwords, and the documented users on servers and Sentinels."""
     module = options.before / MODULE.name
     with deployed(layout, flavour, module, is_secured=True, **PATIENT) as deployment:
+        if is_plain(deployment):
+            examine_mixed_releases(deployment, options)
         return maintain(deployment, options)
 
 

@@ -53,7 +53,7 @@ impl Cost {
         Self {
             two_holders: verdict(
                 verdicts().any(|verdict| verdict == Some(true)),
-                verdicts().all(|verdict| verdict.is_some()),
+                !costs.is_empty() && verdicts().all(|verdict| verdict.is_some()),
             ),
             no_grants_ms: pauses.and_then(|pauses| pauses.into_iter().max()),
             summary: costs.into_iter().flat_map(|cost| cost.summary).collect(),

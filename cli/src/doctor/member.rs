@@ -134,9 +134,9 @@ impl Member {
     }
 
     /// The module's version, and what tells apart the releases that share one.
-    pub(super) fn release(&self) -> Option<(&str, bool, bool)> {
+    pub(super) fn release(&self) -> Option<(u64, bool, bool)> {
         let info = self.info.as_ref().filter(|_| self.report.was_examined)?;
-        let version = info.module_version("lock")?;
+        let version = info.module_version("lock")?.parse().ok()?;
         Some((version, info.knows_proofs(), self.is_recent))
     }
 
@@ -171,7 +171,7 @@ impl Member {
             format!("{why} Send CONFIG SET {}.", pairs.join(" "))
         } else {
             let lines = pairs.join(" and ");
-            format!("{why} Put {lines} into the configuration file, and restart.")
+            format!("{why} Put {lines} into the configuration file, for the next start.")
         });
     }
 }

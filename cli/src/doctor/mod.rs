@@ -102,6 +102,13 @@ fn examine(target: &Target, mut server: Connection, findings: &mut Findings) -> 
             return Ok(());
         }
     }
+    if first.is_coordinator() && !first.has_module() {
+        let problem = "This server grants no locks: it has only the coordinator module, and names no nodes. Set \
+                       quorum.nodes.";
+        first.report.problems.push(problem.to_owned());
+        findings.reports.push(first.report);
+        return Ok(());
+    }
     let mut members = shard::discover(first);
     let mut watchers = watchers::examine(target, &mut members);
     let cost = shard::judge(&mut members, watchers.replacement);

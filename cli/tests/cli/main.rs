@@ -10,6 +10,7 @@
 
 mod certificates;
 mod connecting;
+mod doctor;
 mod failover;
 mod habits;
 mod inspecting;

@@ -1,0 +1,52 @@
+//! `redis-lock doctor` on several servers. The tests of the runbooks follow its advice in every layout.
+
+use crate::support::{Expect, add_documented_user, has_line, login, redis_lock};
+use testkit::{Quorum, Server, address, free_port, on_servers};
+
+on_servers! {
+    [redis_7_0, valkey_9_1]
+
+    fn a_replica_without_the_module_or_out_of_reach_is_a_problem(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let bare = Server::build(flavour).without_module().replica_of(&primary).start();
+        let closed = free_port().to_string();
+        let hidden = Server::build(flavour).config("replica-announce-port", &closed).replica_of(&primary).start();
+        let (text, _) = redis_lock(&hidden, "doctor").exits(1);
+        assert!(has_line(&text, &[&address(&bare), "module is not loaded"]), "{text}");
+        assert!(has_line(&text, &[&format!("127.0.0.1:{closed}: "), "refused"]), "{text}");
+        assert!(has_line(&text, &[&address(&primary), "two holders are possible"]), "{text}");
+    }
+
+    fn the_documented_user_compares_settings_without_config(flavour) needs(replicaof, own_config) {
+        let build = |max_ttl| {
+            let server = Server::build(flavour).without_follower().config("rename-command CONFIG", "");
+            server.config("lock.max-ttl", max_ttl).config("min-replicas-to-write", "1")
+        };
+        let primary = build("60000").start();
+        let replica = build("1000").replica_of(&primary).start();
+        for server in [&primary, &replica] {
+            add_documented_user(server, "operator");
+        }
+        let (text, _) = redis_lock(&primary, "doctor").envs(login("operator")).exits(1);
+        assert!(has_line(&text, &[&address(&replica), "Put lock.max-ttl 60000 into"]), "{text}");
+        assert!(has_line(&text, &[&address(&primary), "WARNING: CONFIG is disabled"]), "{text}");
+    }
+
+    fn a_coordinator_leads_to_its_nodes(flavour) needs(replicaof, own_config) {
+        let coordinator = Server::build(flavour).coordinator_only().config("quorum.node-timeout", "4000").start();
+        assert!(redis_lock(&coordinator, "doctor").exits(1).0.contains("Set quorum.nodes"));
+
+        let quorum = Quorum::start_all([(); 3].map(|()| Server::build(flavour).aof().without_follower()));
+        coordinator.call(("CONFIG", "SET", "quorum.nodes", quorum.addresses()));
+        let report = redis_lock(&coordinator, "doctor --json").json(0);
+        assert_eq!(report["nodes"].as_array().unwrap().len(), 4);
+        assert_eq!(report["crash"]["no_grants_ms"], 0);
+
+        quorum[1].call(("CONFIG", "SET", "quorum.nodes", address(&quorum[1])));
+        let _replica = Server::build(flavour).replica_of(&quorum[2]).start();
+        let (text, _) = redis_lock(&coordinator, "doctor").exits(1);
+        assert!(has_line(&text, &[&address(&quorum[1]), "quorum.nodes differs"]), "{text}");
+        assert!(has_line(&text, &[&address(&quorum[2]), "is or has a replica"]), "{text}");
+        assert!(text.contains("two holders are possible"), "{text}");
+    }
+}
