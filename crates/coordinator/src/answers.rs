@@ -6,6 +6,7 @@ use super::error::Error;
 use lock::fence::Token;
 use lock::rules;
 use module_api::Reply;
+use quorum::health::spare;
 use quorum::info::{NodeInfo, State, state};
 use quorum::reasons;
 use quorum::round::{Nodes, Outcome};
@@ -15,7 +16,12 @@ pub(crate) fn answer_to(message: &Message) -> Result<Reply, Error> {
     let done = &message.done;
     let (outcome, failures) = match &done.result {
         Finished::Round(outcome, failures) => (outcome, failures),
-        Finished::Info(nodes, quorum) => return Ok(describe(nodes, *quorum)),
+        Finished::Info {
+            infos,
+            faults,
+            nodes,
+        } => return Ok(describe(infos, faults, *nodes)),
+        Finished::NoNodes => return Err(Error::NoNodes),
     };
     let ended = |done: rules::Done| Ok(Reply::Integer((done as i8).into()));
     match *outcome {
@@ -38,7 +44,7 @@ fn token_reply(token: Token) -> Reply {
 }
 
 /// What a majority holds, and what each node says. `ttl` follows `PTTL`.
-fn describe(nodes: &[NodeInfo], quorum: Nodes) -> Reply {
+fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Reply {
     let (state, held) = match state(nodes, quorum) {
         State::Held(lock) => ("held", Some(lock)),
         State::Free => ("free", None),
@@ -55,6 +61,9 @@ fn describe(nodes: &[NodeInfo], quorum: Nodes) -> Reply {
     let ttl = held.as_ref().map_or(-2, |held| held.ttl);
     let owners = held.map_or_else(Vec::new, |held| held.owners);
     let reachable = nodes.iter().filter(|node| node.lock.is_ok()).count();
+    let voting = faults.iter().filter(|fault| fault.is_none()).count();
+    let each = nodes.iter().zip(faults);
+    let each = each.map(|(node, fault)| describe_node(node, fault.as_ref()));
     Reply::fields([
         ("state", Reply::Word(state)),
         ("mode", mode.map_or(Reply::Nil, Reply::Word)),
@@ -66,27 +75,21 @@ fn describe(nodes: &[NodeInfo], quorum: Nodes) -> Reply {
         ("ttl", Reply::Integer(ttl)),
         ("reachable", Reply::count(reachable)),
         ("majority", Reply::count(quorum.majority())),
-        (
-            "nodes",
-            Reply::Array(nodes.iter().map(describe_node).collect()),
-        ),
+        ("nodes", Reply::Array(each.collect())),
+        ("voting", Reply::count(voting)),
+        ("spare", Reply::count(spare(voting, quorum))),
     ])
 }
 
-/// What one node says.
-fn describe_node(node: &NodeInfo) -> Reply {
+/// What one node says, and why it does not vote.
+fn describe_node(node: &NodeInfo, fault: Option<&String>) -> Reply {
+    let text = |text: &String| Reply::Bulk(text.clone().into_bytes());
     let lock = node.lock.as_ref().ok();
     let token = lock.and_then(|lock| lock.token);
     let owners = lock.map_or_else(Vec::new, |lock| lock.owners.clone());
     Reply::fields([
         ("node", Reply::Bulk(node.address.clone().into_bytes())),
-        (
-            "error",
-            node.lock
-                .as_ref()
-                .err()
-                .map_or(Reply::Nil, |error| Reply::Bulk(error.clone().into_bytes())),
-        ),
+        ("error", node.lock.as_ref().err().map_or(Reply::Nil, text)),
         (
             "latency-us",
             Reply::unsigned(u64::try_from(node.latency.as_micros()).unwrap_or(u64::MAX)),
@@ -100,5 +103,6 @@ fn describe_node(node: &NodeInfo) -> Reply {
             "ttl",
             lock.map_or(Reply::Nil, |lock| Reply::Integer(lock.ttl)),
         ),
+        ("vote-error", fault.map_or(Reply::Nil, text)),
     ])
 }

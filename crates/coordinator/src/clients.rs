@@ -3,13 +3,14 @@
 //! All of it happens on the main thread. The connections to the nodes are in the server's event loop and never block.
 //! Messages go out together, before the loop sleeps.
 
-use super::coordinator::{Done, Finished, Job, Number};
+use super::coordinator::{Done, Finished, Job, Note, Number};
 use super::error::Error;
 use super::link::Host;
 use super::network::Network;
 use super::places::Places;
 use lock::time::{SteadyMicros, UnixMicros};
 use module_api::{Blocked, Context, EventLoop, Handle, Reply, monotonic_clock, wall_clock};
+use quorum::health::Health;
 use quorum::round::Outcome;
 use quorum::settings::Settings;
 use std::cell::Cell;
@@ -23,7 +24,7 @@ use std::rc::Rc;
 #[derive(Default)]
 pub(crate) struct Clients {
     pub(crate) settings: Settings,
-    /// The connections, from the first request on.
+    /// The connections of the present settings, if these name nodes.
     network: Option<Network>,
     /// The connections of earlier settings that still have something to do.
     former: Vec<Network>,
@@ -96,6 +97,15 @@ fn now() -> SteadyMicros {
     SteadyMicros(monotonic_clock())
 }
 
+fn log(ctx: Context<'_>, notes: Vec<Note>) {
+    for note in notes {
+        match note {
+            Note::Warning(text) => ctx.warn(&format!("redis-quorum: {text}")),
+            Note::Notice(text) => ctx.log(&format!("redis-quorum: {text}")),
+        }
+    }
+}
+
 impl Clients {
     /// How many clients wait for an answer.
     pub(crate) fn len(&self) -> usize {
@@ -107,7 +117,10 @@ impl Clients {
         if !ctx.may_block() {
             return Err(Error::WithoutConnection);
         }
-        self.network(ctx)?;
+        self.follow_settings(ctx);
+        if self.network.is_none() {
+            return Err(Error::NoNodes);
+        }
         let patient = job
             .task
             .is_patient()
@@ -127,26 +140,71 @@ impl Clients {
         if let Some(user) = patient {
             self.patient.take(number, user);
         }
-        let network = self.network(ctx)?;
-        network.ask(number, job, now(), UnixMicros(wall_clock()));
+        if let Some(network) = &mut self.network {
+            network.ask(number, job, now(), UnixMicros(wall_clock()));
+        }
         self.needs_flush = true;
         Ok(Reply::Later)
     }
 
-    /// The network of the present settings. Requests that are under way keep the old ones.
-    fn network(&mut self, ctx: Context<'_>) -> Result<&mut Network, Error> {
-        let is_former = |network: &mut Network| network.settings != self.settings;
-        self.former.extend(self.network.take_if(is_former));
-        if self.network.is_none() {
-            let host: Rc<dyn Host> = Rc::new(ctx.event_loop());
-            let former = self
-                .former
-                .iter()
-                .map(|network| network.coordinator.proposed())
-                .max();
-            self.network = Network::new(&self.settings, &host, former.unwrap_or(0));
+    /// Replaces the network if the settings have changed. Only rounds that are under way end on the old one.
+    pub(crate) fn follow_settings(&mut self, ctx: Context<'_>) {
+        let is_present = |network: &Network| network.settings == self.settings;
+        if (self.network.as_ref()).map_or(self.settings.nodes.is_empty(), is_present) {
+            return;
         }
-        self.network.as_mut().ok_or(Error::NoNodes)
+        let host: Rc<dyn Host> = Rc::new(ctx.event_loop());
+        let former = self.network.take();
+        self.network = Network::new(&self.settings, &host, former.as_ref());
+        if let Some(mut former) = former {
+            former.retire(now());
+            log(ctx, former.coordinator.take_notes());
+            self.former.push(former);
+        }
+        let Settings {
+            tls_cert, tls_key, ..
+        } = &self.settings;
+        if self.settings.tls && tls_cert.is_empty() != tls_key.is_empty() {
+            let text = "no certificate is shown to the nodes until both quorum.tls-cert-file and \
+                        quorum.tls-key-file are set";
+            log(ctx, vec![Note::Warning(text.to_owned())]);
+        }
+        self.watch(ctx);
+        self.needs_flush = true;
+    }
+
+    /// Keeps an eye on the nodes, and logs what has changed. The server's cron calls this, because a timer that is
+    /// always set would keep the module from being unloaded.
+    pub(crate) fn watch(&mut self, ctx: Context<'_>) {
+        if let Some(network) = &mut self.network {
+            log(ctx, network.watch(now(), UnixMicros(wall_clock())));
+            self.needs_flush = true;
+        }
+    }
+
+    /// Which nodes vote, if there are any.
+    pub(crate) fn health(&self) -> Option<&Health> {
+        Some(self.network.as_ref()?.coordinator.health())
+    }
+
+    /// Passes the requests of earlier settings on to the present network. Returns the answers to them if there is none.
+    fn move_requests(&mut self) -> Vec<Done> {
+        let mut ended = Vec::new();
+        for former in &mut self.former {
+            for (number, moved) in former.coordinator.take_moved() {
+                match &mut self.network {
+                    _ if !self.blocked.contains_key(&number) => {}
+                    Some(network) => network.adopt(number, moved, now()),
+                    None => ended.push(Done {
+                        number,
+                        owner: None,
+                        result: Finished::NoNodes,
+                    }),
+                }
+                self.needs_flush = true;
+            }
+        }
+        ended
     }
 
     /// The network of the present settings and those of earlier ones.
@@ -160,7 +218,7 @@ impl Clients {
         self.patient.max_blocked = max - max / 10;
     }
 
-    /// Whether names of nodes are being looked up.
+    /// Whether look-ups are under way.
     pub(crate) fn has_threads(&self) -> bool {
         let mut networks = self.network.iter().chain(&self.former);
         networks.any(Network::has_threads)
@@ -195,21 +253,28 @@ impl Clients {
         if !mem::take(&mut self.needs_flush) {
             return false;
         }
-        let now = now();
-        for network in self.networks() {
-            network.flush(now);
+        // Requests that move to the present network have more to send.
+        loop {
+            let now = now();
+            for network in self.networks() {
+                network.flush(now);
+            }
+            self.deliver();
+            if !mem::take(&mut self.needs_flush) {
+                break;
+            }
         }
-        self.deliver();
         self.former.retain(|network| !network.is_idle());
         true
     }
 
     /// Passes answers on to their clients.
     fn deliver(&mut self) {
-        let all: Vec<Done> = self
-            .networks()
-            .flat_map(|network| network.coordinator.take_done())
-            .collect();
+        let mut all = self.move_requests();
+        all.extend(
+            self.networks()
+                .flat_map(|network| network.coordinator.take_done()),
+        );
         for done in all {
             self.stats.count(&done.result);
             self.patient.leave(done.number);

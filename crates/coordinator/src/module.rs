@@ -6,6 +6,7 @@ use super::commands::COMMANDS;
 use super::config::SETTINGS;
 use super::error::Error;
 use module_api::{Context, Entry, Event, Handle, Module, Reply, Setting, Topic, Wakeup};
+use quorum::health::{Health, spare};
 use std::ffi::CStr;
 use std::os::fd::RawFd;
 
@@ -46,7 +47,8 @@ impl Module for Clients {
         }
     }
 
-    fn on_timer(&mut self, _ctx: Context<'_>) -> bool {
+    fn on_timer(&mut self, ctx: Context<'_>) -> bool {
+        self.follow_settings(ctx);
         self.run_timers();
         true
     }
@@ -56,6 +58,13 @@ impl Module for Clients {
             Event::BeforeSleep => self.flush(),
             Event::SettingsChanged => {
                 self.note_max_clients(ctx);
+                self.follow_settings(ctx);
+                false
+            }
+            Event::Cron => {
+                // No event tells of the configuration file, or of what the lock module sets under a deprecated name.
+                self.follow_settings(ctx);
+                self.watch(ctx);
                 false
             }
             _ => false,
@@ -83,6 +92,7 @@ impl Module for Clients {
 
     fn info(&self) -> Vec<(&'static CStr, u64)> {
         let stats = &self.stats;
+        let count = |count: fn(&Health) -> usize| self.health().map_or(0, count) as u64;
         vec![
             (c"grants", stats.grants),
             (c"refusals", stats.refusals),
@@ -92,6 +102,12 @@ impl Module for Clients {
             (c"unavailable", stats.unavailable),
             (c"queue_full", stats.queue_full),
             (c"waiting", self.len() as u64),
+            (c"nodes", count(|health| health.nodes().count())),
+            (c"voting_nodes", count(Health::voting)),
+            (
+                c"spare_nodes",
+                count(|health| spare(health.voting(), health.nodes())),
+            ),
         ]
     }
 }

@@ -1,6 +1,6 @@
 //! The coordinator and its connections to the nodes, for one version of the settings.
 
-use super::coordinator::{Coordinator, Job, Number, Tag};
+use super::coordinator::{Coordinator, Job, Note, Number, Pending, Tag};
 use super::link::{Host, Link, Login};
 use super::requests::call_of;
 use lock::time::{SteadyMicros, UnixMicros};
@@ -16,10 +16,15 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// `None` when there are no nodes. `proposed` is that of the network that this one replaces.
-    pub(super) fn new(settings: &Settings, host: &Rc<dyn Host>, proposed: u64) -> Option<Self> {
+    /// `None` when there are no nodes. This one replaces the `former`.
+    pub(super) fn new(
+        settings: &Settings,
+        host: &Rc<dyn Host>,
+        former: Option<&Self>,
+    ) -> Option<Self> {
         let nodes = parse_nodes(&settings.nodes).ok()?;
-        let coordinator = Coordinator::new(settings, &nodes, proposed)?;
+        let former = former.map(|former| &former.coordinator);
+        let coordinator = Coordinator::new(settings, &nodes, former)?;
         let login = Rc::new(Login::new(settings, &coordinator.channel()));
         let links = nodes
             .into_iter()
@@ -37,7 +42,7 @@ impl Network {
         self.coordinator.is_idle() && !self.has_threads()
     }
 
-    /// Whether the name of a node is being looked up. Nobody can stop the thread that does that.
+    /// Whether a look-up is under way. Nobody can stop the thread that does that.
     pub(super) fn has_threads(&self) -> bool {
         !self.links.iter().all(Link::can_be_dropped)
     }
@@ -46,6 +51,32 @@ impl Network {
     pub(super) fn ask(&mut self, number: Number, job: Job, now: SteadyMicros, wall: UnixMicros) {
         self.coordinator.ask(number, job, now, wall);
         self.exchange(now);
+    }
+
+    /// Goes on with a request of earlier settings.
+    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
+        self.coordinator.adopt(number, moved, now);
+        self.exchange(now);
+    }
+
+    /// Notes that the settings have changed.
+    pub(super) fn retire(&mut self, now: SteadyMicros) {
+        self.coordinator.retire(now);
+        self.exchange(now);
+    }
+
+    /// Keeps an eye on the nodes and their names. To be called several times a second. Returns what to log.
+    pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<Note> {
+        self.coordinator.read_clocks(now, wall);
+        self.coordinator.hears_calls = !self.links.iter().any(Link::misses_calls);
+        self.coordinator.watch(now);
+        self.exchange(now);
+        let mut notes = self.coordinator.take_notes();
+        for link in &mut self.links {
+            link.check_name(now);
+            notes.extend(link.take_move().map(Note::Warning));
+        }
+        notes
     }
 
     /// Notes that a client has gone before it was told the outcome of its request.
@@ -57,7 +88,7 @@ impl Network {
     /// Reads from a descriptor that is ready. False when it belongs to none of these connections.
     pub(super) fn ready(&mut self, fd: RawFd, now: SteadyMicros) -> bool {
         let mut links = self.links.iter_mut();
-        let Some(link) = links.find(|link| link.fd() == Some(fd)) else {
+        let Some(link) = links.find(|link| link.owns(fd)) else {
             return false;
         };
         link.ready(now);

@@ -4,8 +4,10 @@ use super::coordinator::Job;
 use super::link::Sent;
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::SteadyMillis;
+use lock::time::{SteadyMicros, SteadyMillis, UnixMicros};
 use quorum::attempt::Attempt;
+use quorum::clock::Reading;
+use quorum::health::Status;
 use quorum::info::LockInfo;
 use quorum::node::{Place, Waiter};
 use quorum::round::{Answer, Message};
@@ -157,6 +159,47 @@ fn number(value: &Value) -> Option<u64> {
         Value::BulkString(text) => std::str::from_utf8(text).ok()?.parse().ok(),
         _ => None,
     }
+}
+
+/// Whether an error is about the request itself, such as its ttl or its key, so that it would come again.
+pub(super) fn rejects_request(error: &str) -> bool {
+    error.starts_with("ERR ") || error.starts_with("WRONGTYPE ") || denies_key(error)
+}
+
+/// The command that asks a node whether it votes.
+pub(super) fn status_command() -> Cmd {
+    let mut command = cmd("LOCK.NODE");
+    command.arg("STATUS");
+    command
+}
+
+/// Reads the answer to that, which came between these moments.
+pub(super) fn status_of(sent: Sent, asked: SteadyMicros, answered: SteadyMicros) -> Status {
+    let votes = |value: &Value| match value.as_sequence()? {
+        [time, Value::BulkString(id), ..] => Some(Status::Votes {
+            id: id.clone(),
+            clock: Reading::new(UnixMicros(number(time)?), asked, answered),
+        }),
+        _ => None,
+    };
+    match sent {
+        Sent::Answered(value) => votes(&value)
+            .unwrap_or_else(|| Status::Fails("not an answer to LOCK.NODE STATUS".to_owned())),
+        Sent::Failed(error) if knows_only_votes(&error) => Status::Answers,
+        Sent::Failed(reason) | Sent::Unknown(reason) => Status::Fails(reason),
+    }
+}
+
+/// Whether the answer to `STATUS` is that of an earlier release, whose messages all have a key, or that to its stand-in
+/// among the deprecated commands, which is rejected for its ttl or its key.
+fn knows_only_votes(error: &str) -> bool {
+    error.starts_with("ERR wrong number of arguments")
+        || error.starts_with("ERR ttl ")
+        || denies_key(error)
+}
+
+fn denies_key(error: &str) -> bool {
+    error.starts_with("NOPERM ") && error.contains("permissions to access")
 }
 
 /// The command that asks a node what it says of a lock.

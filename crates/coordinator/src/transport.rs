@@ -9,14 +9,22 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
+/// The paths of the files of TLS, in PEM format. Each may be empty.
+#[derive(Clone, Debug)]
+pub(super) struct TlsFiles {
+    pub(super) ca: String,
+    pub(super) cert: String,
+    pub(super) key: String,
+}
+
 /// The certificates of TLS.
 #[derive(Clone, Debug)]
 pub(super) struct Tls(Arc<ClientConfig>);
 
 impl Tls {
-    /// Reads the files, in PEM format. Without a file of authorities, those of the system count. Without a certificate
+    /// Reads the files, which can block. Without a file of authorities, those of the system count. Without a certificate
     /// and its key, the client shows none. The error says what is wrong.
-    pub(super) fn new(ca: &str, cert: &str, key: &str) -> Result<Self, String> {
+    pub(super) fn read(TlsFiles { ca, cert, key }: &TlsFiles) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         if ca.is_empty() {
             for certificate in rustls_native_certs::load_native_certs().certs {
@@ -105,6 +113,11 @@ impl Transport {
     /// Whether a read that does not fill its buffer has read everything that has arrived. TLS may keep more of it.
     pub(super) fn tells_all(&self) -> bool {
         matches!(self, Self::Plain(_))
+    }
+
+    /// Whether nothing can be written before the node has answered the handshake of TLS.
+    pub(super) fn is_handshaking(&self) -> bool {
+        matches!(self, Self::Tls(stream) if stream.conn.is_handshaking())
     }
 
     /// Whether TLS has something of its own to write.

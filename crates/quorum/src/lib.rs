@@ -4,6 +4,9 @@
 //! * `round/`: one round of messages to all nodes, and what follows from their answers.
 //! * `node/`: what a node does with the messages of a coordinator, and what it remembers.
 //! * `turn.rs`: whether the turn of a request that waits has come.
+//! * `tie.rs`: when a request that does not wait asks again.
+//! * `health.rs`: which nodes vote.
+//! * `clock.rs`: the time that a coordinator proposes as a token.
 //! * `attempt.rs`: how a node remembers which round brought a hold about.
 //! * `info.rs`: what a majority says of a lock.
 //! * `settings.rs`: the list of nodes, and how to reach them.
@@ -16,11 +19,14 @@
 )]
 
 pub mod attempt;
+pub mod clock;
+pub mod health;
 pub mod info;
 pub mod node;
 pub mod reasons;
 pub mod round;
 pub mod settings;
+pub mod tie;
 pub mod turn;
 
 #[cfg(test)]

@@ -42,10 +42,15 @@ pub fn describe(counts: Counts, failures: &[NodeFailure]) -> String {
             .map(|other| other.address.as_str());
         text.push_str(&addresses.collect::<Vec<_>>().join(", "));
         text.push(' ');
-        text.push_str(&printable(&failure.reason, LONGEST.0));
+        text.push_str(&printable_reason(&failure.reason));
         separator = "; ";
     }
     printable(&text, LONGEST.1)
+}
+
+/// What a node has said, fit for one line of a reply or a log.
+pub(crate) fn printable_reason(reason: &str) -> String {
+    printable(reason, LONGEST.0)
 }
 
 /// The first characters of a text, with control characters escaped. Dots replace the rest.

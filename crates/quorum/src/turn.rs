@@ -4,13 +4,12 @@
 //! again, because the others may not have heard of the release yet. The coordinator waits until the lock is free on a
 //! majority.
 
-use crate::round::{Answer, Nodes};
+use crate::round::{Answer, NodeSet, Nodes};
 
 /// The nodes on which the lock is free for a request. See the [module](self).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
-    /// A bit for each node.
-    pub(super) free: u16,
+    pub(super) free: NodeSet,
     /// Whether a node has called since the last round began. If none has, another round would have the same outcome.
     pub(super) is_called: bool,
 }
@@ -24,24 +23,24 @@ impl Turn {
     /// Notes the answer to a vote. A node that granted the lock is free again when the round has failed.
     pub fn answered(&mut self, node: usize, answer: Answer) {
         match answer {
-            Answer::Granted(_) => self.free |= bit(node),
-            _ => self.free &= !bit(node),
+            Answer::Granted(_) => self.free.insert(node),
+            _ => self.free.remove(node),
         }
     }
 
     /// Notes that a node has called.
     pub fn called(&mut self, node: usize) {
-        self.free |= bit(node);
+        self.free.insert(node);
         self.is_called = true;
     }
 
     /// Whether the next round should begin at once.
     pub fn has_come(&self, nodes: Nodes) -> bool {
-        let free = usize::try_from(self.free.count_ones()).unwrap_or(0);
-        self.is_called && free >= nodes.majority()
+        self.is_called && self.free.count() >= nodes.majority()
     }
-}
 
-fn bit(node: usize) -> u16 {
-    u32::try_from(node).map_or(0, |node| 1_u16.checked_shl(node).unwrap_or(0))
+    /// Whether no node is known on which the lock is free.
+    pub fn is_held_everywhere(&self) -> bool {
+        self.free.count() == 0
+    }
 }

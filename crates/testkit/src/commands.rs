@@ -198,7 +198,7 @@ pub const COMMANDS: &[Described] = &[
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "message key owner [arg [arg ...]]",
         args: &[MESSAGE, KEY, OWNER, ("arg", "string", "...")],
-        arity: -4,
+        arity: -2,
         flags: "write module fast",
         categories: "@write @fast @lock",
         tips: "",

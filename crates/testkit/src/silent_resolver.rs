@@ -1,6 +1,6 @@
-//! Name servers that do not answer until a test lets them.
+//! Name servers that do not answer until a test lets them, and a name that a test can move.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -29,9 +29,23 @@ impl SilentResolver {
         File::create(self.0.path().join("answer")).expect("a file");
     }
 
+    /// Lets the host `moving` stand for this address. With an empty one, it cannot be looked up.
+    pub fn point_at(&self, address: &str) {
+        fs::write(self.0.path().join("address"), address).expect("a file");
+        // There is none before the first look-up.
+        let _ = fs::remove_file(self.0.path().join("asked"));
+    }
+
+    /// Whether that host was looked up since then.
+    pub fn was_asked(&self) -> bool {
+        self.0.path().join("asked").exists()
+    }
+
     /// Lets a process that is about to start ask this resolver.
     pub(super) fn give_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", self.0.path().join("silent_resolver.so"));
         command.env("SILENT_UNTIL", self.0.path().join("answer"));
+        command.env("MOVING_TO", self.0.path().join("address"));
+        command.env("MOVING_ASKED", self.0.path().join("asked"));
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod extend;
 mod part;
 pub(crate) mod relock;
 pub(crate) mod settle;
+mod status;
 pub(crate) mod unvote;
 pub(crate) mod vote;
 
@@ -27,13 +28,14 @@ pub(crate) struct Node;
 type Handler = fn(Context<'_>, Args<'_>, &mut Locks) -> Result<Reply, Error>;
 
 /// All messages.
-const MESSAGES: [(&str, Handler); 6] = [
+const MESSAGES: [(&str, Handler); 7] = [
     ("VOTE", vote::run),
     ("SETTLE", settle::run),
     ("UNVOTE", unvote::run),
     ("EXTEND", extend::run),
     ("RELOCK", relock::run),
     ("END", end::run),
+    ("STATUS", status::run),
 ];
 
 impl Command<Locks> for Node {
@@ -42,7 +44,8 @@ impl Command<Locks> for Node {
         name: c"LOCK.NODE",
         summary: c"Carries out a message of a quorum's coordinator",
         complexity: c"O(1), or O(log N) for a share, N being the number of holders",
-        arity: -4,
+        // `STATUS` has no key and no owner.
+        arity: -2,
         flags: c"write fast",
         tips: None,
         keys: KeySpec::Second(KeyUse::Insert),

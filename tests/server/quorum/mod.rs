@@ -1,8 +1,14 @@
 //! Locks over several servers.
 
+mod bad_coordinator;
+mod changes;
 mod clocks;
 mod failures;
+mod health;
 mod locking;
 mod nodes;
+mod relay;
 mod settings;
+mod setup;
 mod sidecar;
+mod ties;

@@ -1,15 +1,9 @@
 //! The settings of a quorum: which texts are none, when they take effect, passwords and TLS.
 
-use testkit::quorum_locking::{
-    ask, held, take, token, wait_asking, wait_free, wait_held, wait_held_by_most,
-};
+use super::setup::set;
+use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{Quorum, Reply, Server, address, coordinator_path, on_every_server, wait_until};
-
-/// Sets something on a node.
-fn set(node: &Server, name: &str, value: &str) {
-    assert_eq!(node.call(("CONFIG", "SET", name, value)), "OK", "{name}");
-}
 
 /// What a setting is.
 fn get(node: &Server, name: &str) -> String {
@@ -82,20 +76,12 @@ on_every_server! {
         let node = &quorum[0];
         let token = take(&quorum[1], "a");
         wait_held(&quorum, "a", token);
-        let mut client = node.raw();
-        client.send(("LOCK.QACQUIRE", "k", "b", LONG, "BLOCK", 0));
-        wait_asking(node, 1);
         let alone = Server::build(flavour).aof().start().into_new_node();
         set(&alone, "lock.quorum-max-ttl", "1000000");
         set(node, "quorum.nodes", &address(&alone));
         let other = take(node, "o");
         assert_eq!(held(&alone, "o"), Some(other));
         wait_held(&quorum, "a", token);
-        // Who has asked before has asked the nodes that there were.
-        assert_eq!(quorum[1].call("LOCK.QRELEASE k a"), 1);
-        let granted = testkit::quorum_locking::token(&client.read());
-        wait_held_by_most(&quorum, "b", granted);
-        assert_eq!(held(&alone, "o"), Some(other));
         // A host can have a name.
         set(node, "quorum.nodes", &format!("localhost:{}", alone.port()));
         assert_eq!(node.call("LOCK.QRELEASE k o"), 1);
@@ -132,7 +118,10 @@ on_every_server! {
     fn a_password_is_needed_and_kept_secret(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 3);
         let node = &quorum[0];
+        // A connection that is open needs no password.
+        set(node, "quorum.nodes", "");
         quorum.set("requirepass", "open-sesame");
+        set(node, "quorum.nodes", &quorum.addresses());
         let mut shown = vec![ask(node, "o")];
         quorum.set("quorum.password", "open-barley");
         shown.push(ask(node, "o"));
@@ -250,7 +239,10 @@ on_every_server! {
             let clients = other.call("CLIENT LIST").as_text().to_lowercase();
             clients.lines().filter(|client| client.contains(" cmd=lock.node")).count()
         };
-        assert!(others.iter().all(|other| links(other) == 0));
+        for other in others {
+            set(other, "quorum.nodes", "");
+        }
+        wait_until("one connection each", || others.iter().all(|other| links(other) == 1));
         let token = take(node, "o");
         wait_held(&quorum, "o", token);
         let mut clients: Vec<_> = (0..10).map(|_| node.raw()).collect();

@@ -76,20 +76,12 @@ impl Task {
         )
     }
 
-    /// How long to wait before the next round after this outcome; `None` if there is none. `elapsed` is the time since
-    /// the request came, and `delay` the usual time between two rounds.
-    pub(super) fn pause_after(
-        &self,
-        outcome: &Outcome,
-        elapsed: Duration,
-        delay: Duration,
-    ) -> Option<Duration> {
+    /// How long a client that waits pauses before the next round; `None` if there is none. `elapsed` is the time since
+    /// the request came, and `delay` the pause if there is time for it.
+    pub(super) fn pause(&self, elapsed: Duration, delay: Duration) -> Option<Duration> {
         let Self::Acquire { timeout, .. } = self else {
             return None;
         };
-        if !matches!(outcome, Outcome::NotAcquired | Outcome::NoQuorum(_)) {
-            return None;
-        }
         match (*timeout)? {
             Timeout::Forever => Some(delay),
             // The last round begins when the time is over, if not before.
@@ -115,6 +107,12 @@ pub(crate) struct Done {
 pub(crate) enum Finished {
     /// The outcome of the last round, and the nodes that failed in it.
     Round(Outcome, Vec<NodeFailure>),
-    /// What each node says of a lock, and how many nodes there are.
-    Info(Vec<NodeInfo>, Nodes),
+    /// What each node says of a lock, and why it does not vote.
+    Info {
+        infos: Vec<NodeInfo>,
+        faults: Vec<Option<String>>,
+        nodes: Nodes,
+    },
+    /// The list of nodes was emptied while the request waited.
+    NoNodes,
 }

@@ -5,24 +5,33 @@
 //!
 //! * `job.rs`: what a client wants, and what becomes of it.
 //! * `running.rs`: a round that is under way.
+//! * `retry.rs`: when a request has another round.
 //! * `waiting.rs`: clients that wait for a lock.
+//! * `watch.rs`: which nodes vote, and what their clocks say.
 //! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
 
 mod job;
+mod retry;
 mod running;
 mod survey;
 mod waiting;
+mod watch;
 
 pub(crate) use job::{Done, Finished, Job, Number, Task};
+pub(crate) use watch::Note;
 
 use super::link::{Outbound, Sent};
-use super::requests::{command_of, info_command, may_repeat};
+use super::requests::{command_of, may_repeat};
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
 use quorum::attempt::Attempt;
+use quorum::clock::Clock;
+use quorum::health::Health;
 use quorum::node::{CHANNEL, Waiter};
+use quorum::reasons::NodeFailure;
 use quorum::round::{Counts, Message, Nodes, Outcome, Request, Step};
 use quorum::settings::{Address, Settings};
+use quorum::tie::Tie;
 use quorum::turn::Turn;
 use redis::Cmd;
 use running::Running;
@@ -32,6 +41,10 @@ use std::rc::Rc;
 use std::time::Duration;
 use survey::Survey;
 use uuid::Uuid;
+use watch::{Probe, status_request};
+
+/// The longest time for which the first acquires wait for the clocks of the nodes.
+const FOR_CLOCKS: Duration = Duration::from_millis(500);
 
 /// Names a message to a node when its answer comes.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +58,13 @@ pub(super) struct Tag {
 #[derive(Clone, Copy, Debug)]
 enum What {
     Round(Message),
+    /// The status of a node that was too slow. It gets this vote only if it answers in time.
+    BeforeVote(Message),
+    /// The status of a node, asked for at this moment.
+    Probe(SteadyMicros),
+    /// The two questions of a survey.
     Info,
+    Status,
     /// A request no longer waits. The answer to that does not matter.
     Leave,
 }
@@ -53,6 +72,10 @@ enum What {
 /// A round or a survey, by a number that is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct RoundId(u64);
+
+impl RoundId {
+    const NONE: Self = Self(0);
+}
 
 /// See the [module](self).
 pub(super) struct Coordinator {
@@ -67,36 +90,66 @@ pub(super) struct Coordinator {
     retry_jitter: Duration,
     /// A generator of its own: that of the thread would leave something behind when the module is unloaded.
     random: fastrand::Rng,
-    /// The highest token that was proposed.
-    proposed: u64,
-    /// By how many microseconds the wall clock was ahead of the monotonic clock when both were last read.
-    wall_ahead: u64,
+    clock: Clock,
+    /// Whether the log last said that this server's own clock is wrong.
+    is_clock_wrong: bool,
+    health: Health,
+    probes: Vec<Probe>,
+    /// Whether the nodes can call the requests that wait here.
+    pub(super) hears_calls: bool,
+    /// Whether the settings have changed. Rounds that are under way end here, and no other begins.
+    is_retired: bool,
     last_round: u64,
     requests: HashMap<Number, Pending>,
     /// Requests that wait for a lock, by the token that they proposed first.
     waiting: HashMap<Token, Number>,
+    /// Requests that came before the nodes told their time.
+    early: Vec<Number>,
+    /// Requests whose next round is for the coordinator of the present settings.
+    moved: Vec<(Number, Pending)>,
     rounds: HashMap<RoundId, Running>,
     surveys: HashMap<RoundId, Survey>,
     due: BTreeSet<(SteadyMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
     done: Vec<Done>,
+    notes: Vec<Note>,
 }
 
 /// A request whose client has not been told the outcome, as far as is known.
-struct Pending {
+pub(super) struct Pending {
     job: Rc<Job>,
     start: SteadyMicros,
+    /// The token that it proposed first, which is its rank in the queues.
+    since: Option<Token>,
     stage: Stage,
-    /// Its place in the queues of the nodes, if it waits.
+    /// Its last round.
+    round: RoundId,
+    /// Its place in the queues of the nodes, if it has one.
     waiter: Option<Rc<Waiter>>,
     turn: Turn,
+    tie: Tie,
+}
+
+impl Pending {
+    fn new(job: Rc<Job>, start: SteadyMicros, since: Option<Token>) -> Self {
+        Self {
+            job,
+            start,
+            since,
+            stage: Stage::Asking,
+            round: RoundId::NONE,
+            waiter: None,
+            turn: Turn::default(),
+            tie: Tie::default(),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// This round is under way, or its outcome is on its way to the client.
-    Asking(RoundId),
-    /// The next round begins at this moment.
+    /// Its round is under way, or the outcome is on its way to the client.
+    Asking,
+    /// It goes on at this moment.
     Pausing(SteadyMicros),
 }
 
@@ -108,32 +161,54 @@ enum Due {
 }
 
 impl Coordinator {
-    /// `None` when there are no nodes, or too many. Every token that is proposed is above `proposed`.
-    pub(super) fn new(settings: &Settings, nodes: &[Address], proposed: u64) -> Option<Self> {
+    /// `None` when there are no nodes, or too many. What the `former` one knows of nodes and clocks still counts.
+    pub(super) fn new(
+        settings: &Settings,
+        nodes: &[Address],
+        former: Option<&Self>,
+    ) -> Option<Self> {
+        let addresses: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        let health = Health::new(addresses.clone(), former.map(|former| &former.health))?;
         Some(Self {
-            nodes: Nodes::new(nodes.len())?,
-            addresses: nodes.iter().map(ToString::to_string).collect(),
+            nodes: health.nodes(),
+            addresses,
             retry_delay: Duration::from_millis(settings.retry_delay_ms),
             retry_jitter: Duration::from_millis(settings.retry_jitter_ms),
             node_timeout_ms: settings.node_timeout_ms,
-            channel: Uuid::new_v4().simple().to_string().into_bytes().into(),
+            // With the same channel, requests keep their places on the nodes that stay.
+            channel: former.map_or_else(
+                || Uuid::new_v4().simple().to_string().into_bytes().into(),
+                |former| Rc::clone(&former.channel),
+            ),
             random: fastrand::Rng::with_seed(Uuid::new_v4().as_u64_pair().0),
-            proposed,
-            wall_ahead: 0,
+            clock: former.map(|former| former.clock).unwrap_or_default(),
+            is_clock_wrong: former.is_some_and(|former| former.is_clock_wrong),
+            health,
+            probes: vec![Probe::DUE; nodes.len()],
+            hears_calls: false,
+            is_retired: false,
             last_round: 0,
             requests: HashMap::new(),
             waiting: HashMap::new(),
+            early: Vec::new(),
+            moved: Vec::new(),
             rounds: HashMap::new(),
             surveys: HashMap::new(),
             due: BTreeSet::new(),
             outgoing: Vec::new(),
             done: Vec::new(),
+            notes: Vec::new(),
         })
     }
 
-    /// The highest token that was proposed.
-    pub(super) fn proposed(&self) -> u64 {
-        self.proposed
+    /// Which nodes vote.
+    pub(super) fn health(&self) -> &Health {
+        &self.health
+    }
+
+    /// Notes what the clocks of this server say.
+    pub(super) fn read_clocks(&mut self, now: SteadyMicros, wall: UnixMicros) {
+        self.clock.read(now, wall);
     }
 
     /// The channel in which nodes call the requests that wait here.
@@ -143,7 +218,10 @@ impl Coordinator {
 
     /// Whether nothing is under way.
     pub(super) fn is_idle(&self) -> bool {
-        self.requests.is_empty() && self.rounds.is_empty() && self.surveys.is_empty()
+        self.requests.is_empty()
+            && self.moved.is_empty()
+            && self.rounds.is_empty()
+            && self.surveys.is_empty()
     }
 
     /// The messages to send since the last call.
@@ -167,12 +245,36 @@ impl Coordinator {
         if matches!(job.task, Task::Info) {
             return self.survey(number, &job, now);
         }
+        let is_early = matches!(job.task, Task::Acquire { .. }) && self.awaits_clocks();
+        let pending = Pending::new(Rc::new(job), now, None);
+        self.requests.insert(number, pending);
+        if is_early {
+            self.early.push(number);
+            self.pause(number, FOR_CLOCKS, now);
+        } else {
+            self.begin_round(number, now);
+        }
+    }
+
+    /// Notes that the settings have changed. Requests go to [`take_moved`](Self::take_moved) in place of their next
+    /// round: a majority of an old list of nodes need not meet one of the present list.
+    pub(super) fn retire(&mut self, now: SteadyMicros) {
+        self.is_retired = true;
+        for number in self.requests.keys().copied().collect::<Vec<_>>() {
+            self.go_on(number, now);
+        }
+    }
+
+    /// The requests that another coordinator has to [`adopt`](Self::adopt).
+    pub(super) fn take_moved(&mut self) -> Vec<(Number, Pending)> {
+        mem::take(&mut self.moved)
+    }
+
+    /// Goes on with a request of earlier settings. It keeps its rank and its timeout.
+    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
         let pending = Pending {
-            job: Rc::new(job),
-            start: now,
-            stage: Stage::Pausing(now),
-            waiter: None,
-            turn: Turn::default(),
+            tie: moved.tie,
+            ..Pending::new(moved.job, moved.start, moved.since)
         };
         self.requests.insert(number, pending);
         self.begin_round(number, now);
@@ -187,7 +289,8 @@ impl Coordinator {
             Stage::Pausing(until) => {
                 self.due.remove(&(until, Due::Retry(number)));
             }
-            Stage::Asking(round) => {
+            Stage::Asking => {
+                let round = pending.round;
                 if let Some(running) = self.rounds.get_mut(&round) {
                     running.is_settled = true;
                     running.waiter = None;
@@ -201,9 +304,7 @@ impl Coordinator {
 
     /// Notes that a client was told what became of its request.
     pub(super) fn client_told(&mut self, number: Number) {
-        if let Some(Stage::Asking(round)) =
-            self.requests.remove(&number).map(|pending| pending.stage)
-        {
+        if let Some(Pending { round, .. }) = self.requests.remove(&number) {
             if let Some(running) = self.rounds.get_mut(&round) {
                 running.is_settled = true;
             }
@@ -215,21 +316,57 @@ impl Coordinator {
     pub(super) fn answered(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
         match tag.what {
             What::Round(message) => {
-                let Some(running) = self.rounds.get_mut(&tag.round) else {
-                    return;
-                };
-                let number = running.number;
-                let (answer, steps) = running.answered((tag.node, message), sent, now);
-                if matches!(message, Message::Vote { .. })
-                    && let Some(pending) = self.requests.get_mut(&number)
-                {
-                    pending.turn.answered(tag.node, answer);
-                }
-                self.follow(tag.round, steps, now);
-                self.take_turn(number, now);
+                self.note_contact(tag.node, &sent);
+                self.round_answered(tag, message, sent, now);
             }
-            What::Info => self.surveyed(tag, sent, now),
+            What::BeforeVote(vote) => self.before_vote(tag, vote, sent, now),
+            What::Probe(asked) => self.probed(tag.node, sent, asked, now),
+            What::Info | What::Status => self.surveyed(tag, sent, now),
             What::Leave => {}
+        }
+    }
+
+    /// Notes what came of a message of a round.
+    fn round_answered(&mut self, tag: Tag, message: Message, sent: Sent, now: SteadyMicros) {
+        let Some(running) = self.rounds.get_mut(&tag.round) else {
+            return;
+        };
+        let number = running.number;
+        let (answer, steps) = running.answered((tag.node, message), sent, now);
+        let is_vote = matches!(message, Message::Vote { .. });
+        if is_vote && let Some(pending) = self.requests.get_mut(&number) {
+            pending.turn.answered(tag.node, answer);
+            if pending.round == tag.round {
+                pending.tie.answered(tag.node, answer);
+            }
+        }
+        self.end_if_hopeless(tag.round);
+        self.follow(tag.round, steps, now);
+        if is_vote {
+            self.skip_nodes_that_are_down(number, now);
+        }
+        self.go_on(number, now);
+    }
+
+    /// Sends a vote that was held back, if its node is in time again and its round still open.
+    fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: SteadyMicros) {
+        self.note_contact(tag.node, &sent);
+        let open = self.rounds.get_mut(&tag.round);
+        match (
+            open.filter(|running| running.round.deadline().is_some()),
+            sent,
+        ) {
+            (Some(running), Sent::Answered(_) | Sent::Failed(_)) => {
+                running.unanswered = running.unanswered.saturating_sub(1);
+                let (node, message) = (tag.node, vote);
+                self.follow(tag.round, vec![Step::Send { node, message }], now);
+            }
+            (_, Sent::Failed(reason) | Sent::Unknown(reason)) => {
+                self.round_answered(tag, vote, Sent::Failed(reason), now);
+            }
+            (None, Sent::Answered(_)) => {
+                self.round_answered(tag, vote, Sent::Failed("timed out".to_owned()), now);
+            }
         }
     }
 
@@ -241,14 +378,15 @@ impl Coordinator {
         {
             self.due.pop_first();
             match due {
-                Due::Retry(number) => self.begin_round(number, now),
+                Due::Retry(number) => self.wake(number, now),
                 Due::EndRound(round) => {
                     let Some(running) = self.rounds.get_mut(&round) else {
                         continue;
                     };
                     running.deadline = None;
-                    let steps = running.round.time_passed(now);
+                    let (number, steps) = (running.number, running.round.time_passed(now));
                     self.follow(round, steps, now);
+                    self.go_on(number, now);
                 }
             }
         }
@@ -256,12 +394,17 @@ impl Coordinator {
 
     /// Begins a round of a request.
     fn begin_round(&mut self, number: Number, now: SteadyMicros) {
-        let Some(pending) = self.requests.get(&number) else {
+        if self.is_retired {
+            let pending = self.requests.remove(&number);
+            self.moved.extend(pending.map(|pending| (number, pending)));
+            return;
+        }
+        let round = self.next_round();
+        let Some(pending) = self.requests.get_mut(&number) else {
             return;
         };
         let job = Rc::clone(&pending.job);
-        let has_place = pending.waiter.is_some();
-        let proposal = self.propose(now);
+        let proposal = self.clock.propose(now);
         let request = match (job.task, proposal) {
             (Task::Acquire { ttl, .. }, Some(token)) => Request::Acquire {
                 ttl,
@@ -272,26 +415,16 @@ impl Coordinator {
             (Task::Release { token }, _) => Request::Release { token },
             // The clock stands beyond the last token, so nobody can be asked.
             (Task::Acquire { .. } | Task::Info, _) => {
-                self.requests.remove(&number);
-                let nobody = Outcome::NoQuorum(Counts::default());
-                return self.done.push(Done {
-                    number,
-                    owner: None,
-                    result: Finished::Round(nobody, Vec::new()),
-                });
+                return self.finish(number, Outcome::NoQuorum(Counts::default()), Vec::new());
             }
         };
-        let place = proposal
-            .filter(|_| !has_place && job.task.is_patient())
-            .map(|since| self.queue(number, since));
-        let round = self.next_round();
-        let Some(pending) = self.requests.get_mut(&number) else {
-            return;
-        };
-        pending.waiter = pending.waiter.take().or(place);
+        pending.since = pending.since.or(proposal);
         pending.turn.begin();
-        pending.stage = Stage::Asking(round);
-        let of = (number, job, pending.waiter.clone());
+        pending.tie.begin(self.nodes);
+        pending.stage = Stage::Asking;
+        pending.round = round;
+        let has_place = job.task.is_patient() || pending.tie.is_repeated();
+        let of = (number, job, has_place.then(|| self.queue(number)).flatten());
         let (running, steps) = Running::begin(of, request, self.nodes, now);
         self.rounds.insert(round, running);
         self.follow(round, steps, now);
@@ -313,12 +446,17 @@ impl Coordinator {
                 let Step::Send { node, message } = step else {
                     continue;
                 };
+                running.unanswered += 1;
+                if matches!(message, Message::Vote { .. }) && self.health.is_vote_futile(node) {
+                    let what = What::BeforeVote(message);
+                    self.outgoing.push(status_request(round, node, what));
+                    continue;
+                }
                 // Most messages are the same for all nodes.
                 let command = match &last {
                     Some((same, command)) if *same == message => Rc::clone(command),
                     _ => Rc::new(command_of(&running.job, message, running.waiter.as_deref())),
                 };
-                running.unanswered += 1;
                 last = Some((message, Rc::clone(&command)));
                 self.outgoing.push(Outbound {
                     tag: Tag {
@@ -336,22 +474,12 @@ impl Coordinator {
 
     /// Tells the client the outcome of a round, or schedules the next round.
     fn conclude(&mut self, round: RoundId, outcome: Outcome, now: SteadyMicros) {
-        let delay = self.retry_delay + self.retry_jitter.mul_f64(self.random.f64());
+        let goes_on = self.pause_after(round, outcome, now);
         let Some(running) = self.rounds.get_mut(&round) else {
             return;
         };
-        let number = running.number;
-        let Some(pending) = self.requests.get_mut(&number) else {
-            return;
-        };
-        let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
-        let pause = running.job.task.pause_after(&outcome, elapsed, delay);
-        if let Some(pause) = pause.filter(|_| !running.is_hopeless()) {
-            running.is_settled = true;
-            let pause = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-            let until = SteadyMicros(now.0.saturating_add(pause));
-            pending.stage = Stage::Pausing(until);
-            self.due.insert((until, Due::Retry(number)));
+        running.outcome = Some(outcome);
+        if goes_on {
             return;
         }
         running.waiter = None;
@@ -359,17 +487,32 @@ impl Coordinator {
             Outcome::NoQuorum(_) => running.failures(&self.addresses),
             _ => Vec::new(),
         };
+        let number = running.number;
+        self.finish(number, outcome, failures);
+    }
+
+    /// Tells the client the outcome of its request, and gives up its places.
+    fn finish(&mut self, number: Number, outcome: Outcome, failures: Vec<NodeFailure>) {
+        let Some(pending) = self.requests.get_mut(&number) else {
+            return;
+        };
+        pending.stage = Stage::Asking;
+        let (job, waiter, tie) = (Rc::clone(&pending.job), pending.waiter.take(), pending.tie);
         self.done.push(Done {
             number,
-            owner: (running.job.tells_owner).then(|| running.job.owner.clone()),
+            owner: job.tells_owner.then(|| job.owner.clone()),
             result: Finished::Round(outcome, failures),
         });
+        if waiter.is_none() {
+            return;
+        }
         // A node that has granted the lock knows that the request no longer waits.
         let is_acquired = matches!(outcome, Outcome::Acquired { .. });
+        let winner = self.rounds.get(&pending.round).filter(|_| is_acquired);
         let nodes: Vec<usize> = (0..self.nodes.count())
-            .filter(|node| !is_acquired || !running.round.has_granted(*node))
+            .filter(|node| !winner.is_some_and(|running| running.round.has_granted(*node)))
+            .filter(|node| job.task.is_patient() || tie.may_have_place(*node))
             .collect();
-        let (job, waiter) = (Rc::clone(&running.job), pending.waiter.take());
         self.leave(&job, waiter, nodes.into_iter());
     }
 
@@ -394,52 +537,8 @@ impl Coordinator {
         }
     }
 
-    /// Asks all nodes at once what they say of a lock.
-    fn survey(&mut self, number: Number, job: &Job, now: SteadyMicros) {
-        let round = self.next_round();
-        let command = Rc::new(info_command(job));
-        for node in 0..self.nodes.count() {
-            self.outgoing.push(Outbound {
-                tag: Tag {
-                    round,
-                    node,
-                    what: What::Info,
-                },
-                command: Rc::clone(&command),
-                may_repeat: true,
-            });
-        }
-        let survey = Survey::begin(number, self.nodes, now);
-        self.surveys.insert(round, survey);
-    }
-
-    /// Notes what a node says of a lock.
-    fn surveyed(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
-        let Some(survey) = self.surveys.get_mut(&tag.round) else {
-            return;
-        };
-        let address = self.addresses.get(tag.node).cloned().unwrap_or_default();
-        survey.answered(tag.node, address, sent, now);
-        if survey.is_over()
-            && let Some(survey) = self.surveys.remove(&tag.round)
-        {
-            self.done.push(survey.done(self.nodes));
-        }
-    }
-
     fn next_round(&mut self) -> RoundId {
         self.last_round += 1;
         RoundId(self.last_round)
-    }
-
-    /// A token as this server would mint it.
-    fn propose(&mut self, now: SteadyMicros) -> Option<Token> {
-        let wall = now.0.saturating_add(self.wall_ahead);
-        self.proposed = wall.max(self.proposed.saturating_add(1));
-        Token::new(self.proposed)
-    }
-
-    fn read_clocks(&mut self, now: SteadyMicros, wall: UnixMicros) {
-        self.wall_ahead = wall.0.saturating_sub(now.0);
     }
 }

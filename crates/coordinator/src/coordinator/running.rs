@@ -2,11 +2,11 @@
 
 use super::job::{Job, Number};
 use crate::link::Sent;
-use crate::requests::answer_to;
+use crate::requests::{answer_to, rejects_request};
 use lock::time::SteadyMicros;
 use quorum::node::Waiter;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Answer, Message, Nodes, Request, Round, Step};
+use quorum::round::{Answer, Message, Nodes, Outcome, Request, Round, Step};
 use std::rc::Rc;
 
 /// What the client is told about a node that did not answer before the ttl was over, or whose answer does not fit.
@@ -19,6 +19,7 @@ pub(super) struct Running {
     /// The place of the request in the queues of the nodes, as long as it waits.
     pub(super) waiter: Option<Rc<Waiter>>,
     pub(super) round: Round,
+    pub(super) outcome: Option<Outcome>,
     /// The deadline of the round, as the list of timers has it.
     pub(super) deadline: Option<SteadyMicros>,
     pub(super) unanswered: usize,
@@ -42,6 +43,7 @@ impl Running {
             job,
             waiter,
             round,
+            outcome: None,
             deadline: None,
             unanswered: 0,
             reasons: vec![None; nodes.count()],
@@ -72,13 +74,10 @@ impl Running {
         self.is_settled && self.unanswered == 0
     }
 
-    /// Whether a majority says that the request itself is wrong, such as its ttl, so that another round would fail too.
+    /// Whether so many nodes reject the request itself, such as its ttl, that the others are no majority.
     pub(super) fn is_hopeless(&self) -> bool {
-        let says_so = |reason: &&Option<String>| {
-            let reason = reason.as_deref();
-            reason.is_some_and(|reason| reason.starts_with("ERR "))
-        };
-        2 * self.reasons.iter().filter(says_so).count() > self.reasons.len()
+        let reasons = self.reasons.iter().flatten();
+        2 * reasons.filter(|reason| rejects_request(reason)).count() >= self.reasons.len()
     }
 
     /// The nodes that failed, and why.

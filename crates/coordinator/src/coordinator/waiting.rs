@@ -1,7 +1,7 @@
 //! Requests that wait for a lock: the places that they have in the queues of the nodes, and the calls that these send
 //! when the lock is free.
 
-use super::{Coordinator, Due, Job, Number, RoundId, Stage, Tag, What};
+use super::{Coordinator, Job, Number, RoundId, Tag, What};
 use crate::link::Outbound;
 use crate::requests::leave_command;
 use lock::fence::Token;
@@ -13,6 +13,10 @@ use std::rc::Rc;
 impl Coordinator {
     /// Notes that a lock is free on a node for the request that has waited since then.
     pub(crate) fn called(&mut self, node: usize, key: &[u8], since: Token, now: SteadyMicros) {
+        if self.is_retired {
+            // The coordinator of the present settings listens to the same channel.
+            return;
+        }
         let Some(&number) = self.waiting.get(&since) else {
             // That request no longer waits, and holds up the next one.
             let place = self.place(since);
@@ -21,27 +25,27 @@ impl Coordinator {
         if let Some(pending) = self.requests.get_mut(&number) {
             pending.turn.called(node);
         }
-        self.take_turn(number, now);
+        self.go_on(number, now);
     }
 
-    /// Begins the next round at once if the turn of a request that waits has come.
-    pub(super) fn take_turn(&mut self, number: Number, now: SteadyMicros) {
-        if let Some(pending) = self.requests.get(&number)
-            && let Stage::Pausing(until) = pending.stage
-            && pending.turn.has_come(self.nodes)
-        {
-            self.due.remove(&(until, Due::Retry(number)));
-            self.begin_round(number, now);
+    /// The place of a request, which it gets now if it has none.
+    pub(super) fn queue(&mut self, number: Number) -> Option<Rc<Waiter>> {
+        let pending = self.requests.get_mut(&number)?;
+        if pending.waiter.is_none() {
+            let mut since = pending.since?;
+            // A clock that was set back repeats itself.
+            while self.waiting.contains_key(&since) {
+                since = Token::new(since.get() + 1)?;
+            }
+            pending.since = Some(since);
+            self.waiting.insert(since, number);
+            let channel = Rc::clone(&self.channel);
+            pending.waiter = Some(Rc::new(Waiter {
+                place: Place { since, channel },
+                keep_ms: self.node_timeout_ms,
+            }));
         }
-    }
-
-    /// The place of a new request that waits.
-    pub(super) fn queue(&mut self, number: Number, since: Token) -> Rc<Waiter> {
-        self.waiting.insert(since, number);
-        Rc::new(Waiter {
-            place: self.place(since),
-            keep_ms: self.node_timeout_ms,
-        })
+        pending.waiter.clone()
     }
 
     /// Gives up the place of a request on these nodes, if it still has one.
@@ -64,7 +68,7 @@ impl Coordinator {
     fn send_leave(&mut self, node: usize, command: Rc<Cmd>) {
         self.outgoing.push(Outbound {
             tag: Tag {
-                round: RoundId(0),
+                round: RoundId::NONE,
                 node,
                 what: What::Leave,
             },

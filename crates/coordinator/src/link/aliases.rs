@@ -21,8 +21,14 @@ pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     if args.next()? != b"LOCK.NODE" {
         return None;
     }
-    let (message, key, owner) = (args.next()?, args.next()?, args.next()?);
+    let message = args.next()?;
     let mut alias = Cmd::new();
+    if message == b"STATUS" {
+        // It has no alias. A vote for no time does nothing, and its error shows whether the node would take a real one.
+        alias.arg(&["LOCK.QVOTE", "lock.quorum", "status", "0", "0", "0"]);
+        return Some(alias);
+    }
+    let (key, owner) = (args.next()?, args.next()?);
     alias.arg([b"LOCK.Q", message].concat()).arg(key).arg(owner);
     // Old nodes have no queue. `PLACE` is always the last option.
     for arg in args.take_while(|arg| *arg != b"PLACE") {

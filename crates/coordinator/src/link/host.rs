@@ -4,6 +4,7 @@ use super::super::transport::Transport;
 use super::peers::Peer;
 use std::io;
 use std::mem;
+use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
@@ -20,6 +21,7 @@ pub(crate) trait Host {
 /// A connection that the event loop watches.
 pub(super) struct Socket {
     pub(super) transport: Transport,
+    pub(super) address: SocketAddr,
     host: Rc<dyn Host>,
     writes: bool,
     _peer: Option<Peer>,
@@ -28,12 +30,14 @@ pub(super) struct Socket {
 impl Socket {
     pub(super) fn new(
         transport: Transport,
+        address: SocketAddr,
         peer: Option<Peer>,
         host: Rc<dyn Host>,
     ) -> io::Result<Self> {
         host.watch(transport.fd(), true)?;
         Ok(Self {
             transport,
+            address,
             host,
             writes: true,
             _peer: peer,

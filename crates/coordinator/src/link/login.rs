@@ -1,6 +1,6 @@
 //! How a connection begins.
 
-use super::super::transport::Tls;
+use super::super::transport::TlsFiles;
 use super::peers::Peers;
 use quorum::settings::Settings;
 use redis::cmd;
@@ -11,8 +11,7 @@ pub(crate) struct Login {
     pub(super) timeout: u64,
     /// The commands that come before all others: `HELLO` and `SUBSCRIBE`.
     pub(super) commands: Vec<u8>,
-    /// The error says what is wrong with the settings.
-    pub(super) tls: Result<Option<Tls>, String>,
+    pub(super) tls: Option<TlsFiles>,
     pub(super) peers: Peers,
 }
 
@@ -22,7 +21,7 @@ impl Login {
         let (user, password) = (&settings.user, &settings.password);
         let mut hello = cmd("HELLO");
         hello.arg(3);
-        if !password.is_empty() {
+        if !password.is_empty() || !user.is_empty() {
             let user = if user.is_empty() { "default" } else { user };
             hello.arg("AUTH").arg(user).arg(password);
         }
@@ -34,11 +33,18 @@ impl Login {
             timeout: settings.node_timeout_ms.saturating_mul(1_000),
             commands,
             peers: Peers::default(),
-            tls: if settings.tls {
-                Tls::new(&settings.tls_ca, &settings.tls_cert, &settings.tls_key).map(Some)
-            } else {
-                Ok(None)
-            },
+            tls: settings.tls.then(|| TlsFiles {
+                ca: settings.tls_ca.clone(),
+                cert: settings.tls_cert.clone(),
+                key: settings.tls_key.clone(),
+            }),
         }
+    }
+
+    /// The longest time from the first byte over a connection to the answer to `HELLO`, in microseconds. The handshake
+    /// of TLS 1.2 takes two round trips before that of the command.
+    pub(super) fn duration(&self) -> u64 {
+        let round_trips = if self.tls.is_some() { 3 } else { 1 };
+        self.timeout.saturating_mul(round_trips)
     }
 }

@@ -1,32 +1,45 @@
-//! Looks up the addresses of a host on a thread, because the system's resolver blocks.
+//! Looks up the addresses of a host and reads the files of TLS. That happens on a thread, because both can block.
 
+use super::super::transport::{Tls, TlsFiles};
 use super::host::Host;
 use quorum::settings::Address;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::thread::JoinHandle;
 
+/// What a connection needs.
+pub(super) struct Route {
+    /// To be tried in this order.
+    pub(super) addresses: Vec<SocketAddr>,
+    pub(super) tls: Option<Tls>,
+}
+
 /// A look-up that is under way.
 pub(super) struct Lookup {
     bell: UnixStream,
-    thread: Option<JoinHandle<io::Result<Vec<SocketAddr>>>>,
+    thread: Option<JoinHandle<Result<Route, String>>>,
     host: Rc<dyn Host>,
 }
 
 impl Lookup {
-    pub(super) fn start(address: Address, host: Rc<dyn Host>) -> io::Result<Self> {
+    pub(super) fn start(
+        address: Address,
+        files: Option<TlsFiles>,
+        host: Rc<dyn Host>,
+    ) -> io::Result<Self> {
         let (bell, ring) = UnixStream::pair()?;
         let thread = std::thread::Builder::new()
             .name("lock-resolver".to_owned())
             .spawn(move || {
                 // This end is closed when the thread ends, which makes the other end readable.
                 let _ring = ring;
-                (address.host.as_str(), address.port)
-                    .to_socket_addrs()
-                    .map(Iterator::collect)
+                let tls = files.as_ref().map(Tls::read).transpose()?;
+                let found = (address.host.as_str(), address.port).to_socket_addrs();
+                let addresses = found.map_err(|error| error.to_string())?.collect();
+                Ok(Route { addresses, tls })
             })?;
         host.watch(bell.as_raw_fd(), false)?;
         Ok(Self {
@@ -42,10 +55,10 @@ impl Lookup {
     }
 
     /// What was found, once the descriptor is ready.
-    pub(super) fn take(&mut self) -> Option<io::Result<Vec<SocketAddr>>> {
+    pub(super) fn take(&mut self) -> Option<Result<Route, String>> {
         let found = self.thread.take_if(|thread| thread.is_finished())?.join();
         // The panic hook has reported a panic.
-        Some(found.unwrap_or_else(|_| Err(ErrorKind::Other.into())))
+        Some(found.unwrap_or_else(|_| Err("its address could not be looked up".to_owned())))
     }
 }
 

@@ -5,12 +5,14 @@
 //!
 //! * `aliases.rs`: the commands for nodes of an earlier release.
 //! * `host.rs`: what this needs of the event loop.
-//! * `lookup.rs`: the addresses of a host.
+//! * `connect.rs`: the steps that lead to a connection, and names that move.
+//! * `lookup.rs`: the addresses of a host, and the files of TLS.
 //! * `login.rs`: the commands that come first.
 //! * `open.rs`: requests and answers over a connection that is open.
 //! * `peers.rs`: one connection per address.
 
 mod aliases;
+mod connect;
 mod host;
 mod login;
 mod lookup;
@@ -20,18 +22,16 @@ mod peers;
 pub(crate) use host::Host;
 pub(super) use login::Login;
 
-use super::transport::Transport;
 use aliases::{alias_of, rejects_name};
 use host::Socket;
 use lock::time::SteadyMicros;
-use lookup::Lookup;
+use lookup::{Lookup, Route};
 use open::{Expected, Open, Unanswered};
 use quorum::settings::Address;
 use redis::{Cmd, PushKind, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::mem;
-use std::net::{IpAddr, SocketAddr};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
@@ -86,6 +86,11 @@ pub(super) struct Link<T> {
     messages: Vec<Vec<u8>>,
     /// The pause after the next failure to connect.
     retry_after: u64,
+    /// The look-up that shows whether the name of the node still stands for the address of the connection.
+    name_check: Option<Lookup>,
+    next_name_check: SteadyMicros,
+    /// The line for the log if it does not, until that is taken.
+    moved: Option<String>,
 }
 
 enum State<T> {
@@ -97,7 +102,7 @@ enum State<T> {
     /// The addresses of the host are being looked up, until this moment.
     Resolving(Lookup, SteadyMicros),
     /// The connection is being made, until this moment. The host has these other addresses.
-    Connecting(Socket, Vec<SocketAddr>, SteadyMicros),
+    Connecting(Socket, Route, SteadyMicros),
     Open(Open<T>),
 }
 
@@ -116,15 +121,28 @@ impl<T> Link<T> {
             answers: Vec::new(),
             messages: Vec::new(),
             retry_after: 0,
+            name_check: None,
+            next_name_check: SteadyMicros(0),
+            moved: None,
         }
     }
 
     /// Whether this can be dropped without waiting for a thread.
     pub(super) fn can_be_dropped(&self) -> bool {
-        !matches!(self.state, State::Resolving(..))
+        !matches!(self.state, State::Resolving(..)) && self.name_check.is_none()
     }
 
-    /// The descriptor that the event loop watches.
+    /// Whether the node is connected, but cannot call requests that wait.
+    pub(super) fn misses_calls(&self) -> bool {
+        matches!(&self.state, State::Open(open) if !open.is_subscribed || open.uses_aliases)
+    }
+
+    /// Whether the event loop watches a descriptor for this link.
+    pub(super) fn owns(&self, fd: RawFd) -> bool {
+        self.fd() == Some(fd) || self.name_check.as_ref().map(Lookup::fd) == Some(fd)
+    }
+
+    /// The descriptor of the connection, or of what leads to it.
     pub(super) fn fd(&self) -> Option<RawFd> {
         match &self.state {
             State::Closed { .. } => None,
@@ -147,9 +165,13 @@ impl<T> Link<T> {
 
     /// Accepts a request. [`flush`](Self::flush) sends it. It is given up when the node has not answered in time.
     pub(super) fn send(&mut self, request: Outbound<T>, now: SteadyMicros) {
+        let due = match &self.state {
+            State::Open(open) => open.login_due().unwrap_or(now).max(self.time_out(now)),
+            _ => self.time_out(now),
+        };
         let request = Unanswered {
             request,
-            due: self.time_out(now),
+            due,
             was_sent: false,
             rejection: None,
             is_alias: false,
@@ -183,16 +205,14 @@ impl<T> Link<T> {
 
     /// Goes on when the descriptor is ready.
     pub(super) fn ready(&mut self, now: SteadyMicros) {
+        self.name_checked(now);
         match &mut self.state {
             State::Closed { .. } => {}
-            State::Resolving(lookup, until) => {
-                let until = *until;
-                match lookup.take() {
-                    None => {}
-                    Some(Ok(addresses)) => self.connect(addresses, until, now),
-                    Some(Err(error)) => self.failed(&error.to_string(), now),
-                }
-            }
+            State::Resolving(lookup, _) => match lookup.take() {
+                None => {}
+                Some(Ok(route)) => self.resolved(route, now),
+                Some(Err(reason)) => self.failed(&reason, now),
+            },
             State::Connecting(socket, ..) => match socket.transport.is_connected() {
                 Ok(false) => {}
                 Ok(true) => self.connected(now),
@@ -252,77 +272,6 @@ impl<T> Link<T> {
         SteadyMicros(now.0.saturating_add(self.login.timeout))
     }
 
-    /// Begins to connect.
-    fn open(&mut self, now: SteadyMicros) {
-        if let Err(reason) = &self.login.tls {
-            let reason = reason.clone();
-            return self.failed(&reason, now);
-        }
-        let until = self.time_out(now);
-        if let Ok(ip) = self.address.host.parse::<IpAddr>() {
-            let address = SocketAddr::new(ip, self.address.port);
-            return self.connect(vec![address], until, now);
-        }
-        match Lookup::start(self.address.clone(), Rc::clone(&self.host)) {
-            Ok(lookup) => self.state = State::Resolving(lookup, until),
-            Err(error) => self.failed(&error.to_string(), now),
-        }
-    }
-
-    /// Connects to the first address that does not fail at once.
-    fn connect(&mut self, addresses: Vec<SocketAddr>, until: SteadyMicros, now: SteadyMicros) {
-        let mut reason = "the host has no address".to_owned();
-        let mut addresses = addresses.into_iter();
-        while let Some(address) = addresses.next() {
-            let tls = self.login.tls.as_ref().ok().and_then(Option::as_ref);
-            // With TLS, a proxy can route one address to several nodes by their names.
-            let peer = tls.is_none().then(|| self.login.peers.reserve(address));
-            let peer = match peer.transpose() {
-                Ok(peer) => peer,
-                // The host's other addresses would lead to the same node.
-                Err(reason) => return self.failed(&reason, now),
-            };
-            let socket = Transport::connect(address, &self.address.host, tls)
-                .and_then(|transport| Socket::new(transport, peer, Rc::clone(&self.host)));
-            match socket {
-                Ok(socket) => {
-                    self.state = State::Connecting(socket, addresses.collect(), until);
-                    return;
-                }
-                Err(error) => reason = error.to_string(),
-            }
-        }
-        self.failed(&reason, now);
-    }
-
-    /// Tries the next address after one refused the connection.
-    fn refused(&mut self, error: &io::Error, now: SteadyMicros) {
-        if let State::Connecting(_, rest, until) = &mut self.state
-            && !rest.is_empty()
-        {
-            let (rest, until) = (mem::take(rest), *until);
-            return self.connect(rest, until, now);
-        }
-        self.failed(&error.to_string(), now);
-    }
-
-    /// Logs in over a new connection.
-    fn connected(&mut self, now: SteadyMicros) {
-        let closed = State::Closed {
-            retry: now,
-            reason: String::new(),
-        };
-        let State::Connecting(socket, _, until) = mem::replace(&mut self.state, closed) else {
-            return;
-        };
-        let mut open = Open::new(socket, &self.login, until);
-        let written = open.write();
-        self.state = State::Open(open);
-        if let Err(error) = written {
-            self.broke(&error, now);
-        }
-    }
-
     /// Reads what the node has sent.
     fn read(&mut self, now: SteadyMicros) {
         while let State::Open(open) = &mut self.state {
@@ -349,6 +298,7 @@ impl<T> Link<T> {
                         self.messages.push(message);
                     }
                     (PushKind::Subscribe, _) => {
+                        open.is_subscribed = true;
                         open.next_expected();
                     }
                     _ => {}
@@ -362,7 +312,7 @@ impl<T> Link<T> {
                 }
                 Some(Expected::Late(_)) => self.retry_after = 0,
                 Some(Expected::Login(_)) => match Sent::of(value) {
-                    Sent::Answered(_) => self.logged_in(),
+                    Sent::Answered(_) => self.logged_in(now),
                     Sent::Failed(reason) | Sent::Unknown(reason) => {
                         return self.failed(&reason, now);
                     }
@@ -393,15 +343,6 @@ impl<T> Link<T> {
             }
         }
         self.answers.push((request.request.tag, sent));
-    }
-
-    /// Sends the requests that have waited for the node to let this server in.
-    fn logged_in(&mut self) {
-        if let State::Open(open) = &mut self.state {
-            for request in mem::take(&mut self.waiting) {
-                open.post(request);
-            }
-        }
     }
 
     /// Closes a connection that broke. Requests that may be repeated wait for the next one.

@@ -59,6 +59,8 @@ pub(super) struct Open<T> {
     pub(super) socket: Socket,
     /// Whether requests are sent under their deprecated names.
     pub(super) uses_aliases: bool,
+    /// Whether the node has confirmed `SUBSCRIBE`.
+    pub(super) is_subscribed: bool,
     parser: Parser,
     /// What is still to be written, from `written` on.
     out: Vec<u8>,
@@ -81,6 +83,7 @@ impl<T> Open<T> {
         Self {
             socket,
             uses_aliases: false,
+            is_subscribed: false,
             parser: Parser::new(),
             out: login.commands.clone(),
             written: 0,
@@ -93,7 +96,15 @@ impl<T> Open<T> {
     }
 
     pub(super) fn is_logged_in(&self) -> bool {
-        !matches!(self.expected.front(), Some(Expected::Login(_)))
+        self.login_due().is_none()
+    }
+
+    /// By when the node has to let this server in, if it has not yet.
+    pub(super) fn login_due(&self) -> Option<SteadyMicros> {
+        match self.expected.front()? {
+            Expected::Login(due) => Some(*due),
+            _ => None,
+        }
     }
 
     /// Queues a request to be written.
@@ -133,7 +144,8 @@ impl<T> Open<T> {
                 _ => {}
             }
         }
-        let writes = !self.out.is_empty() || transport.wants_write();
+        let writes =
+            (!self.out.is_empty() && !transport.is_handshaking()) || transport.wants_write();
         self.socket.watch(writes)
     }
 

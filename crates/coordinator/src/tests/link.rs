@@ -380,6 +380,26 @@ fn a_node_that_does_not_even_log_one_in_is_given_up_in_time() {
 }
 
 #[test]
+fn logging_in_leaves_a_request_its_whole_time_unless_it_is_sent_again() {
+    let mut play = Play::new("127.0.0.1", "");
+    play.send(1, true);
+    let log_in_slowly = |play: &mut Play| {
+        let mut node = play.accept();
+        play.expect(&mut node, &format!("{HELLO}{SUBSCRIBE}"));
+        play.pass(TIMEOUT / 2);
+        node.write_all(b"%0\r\n-NOPERM no\r\n").expect("answers");
+        play.expect(&mut node, &ping(1));
+        node
+    };
+    drop(log_in_slowly(&mut play));
+    let _node = log_in_slowly(&mut play);
+    play.pass(TIMEOUT / 2 - 1);
+    assert!(play.is_silent());
+    play.pass(1);
+    assert!(matches!(play.wait_for(1)[0], (1, Sent::Unknown(_))));
+}
+
+#[test]
 fn answers_to_nothing_and_what_is_no_answer_end_the_connection() {
     for garbage in [&b":1\r\n:2\r\n"[..], b"!\r\n", b"$x\r\n"] {
         let mut play = Play::new("127.0.0.1", "");

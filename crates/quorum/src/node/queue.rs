@@ -20,8 +20,8 @@ use std::rc::Rc;
 /// The place of a request that waits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// The token that the request proposed first, which is the time at which it came. A coordinator proposes no token
-    /// twice.
+    /// The token that the request proposed first, which is the time at which it came. No two requests of a coordinator
+    /// have the same.
     pub since: Token,
     /// What follows [`CHANNEL`] in the name of the channel to which the coordinator listens. Every coordinator has its
     /// own.

@@ -59,7 +59,7 @@ mod validity;
 
 pub(crate) use member::Member;
 pub use message::{Answer, Counts, Message, Outcome, Request, Step};
-pub use nodes::{MAX_NODES, Nodes};
+pub use nodes::{MAX_NODES, NodeSet, Nodes};
 pub use validity::validity;
 
 use super::attempt::Attempt;

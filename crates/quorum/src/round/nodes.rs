@@ -24,3 +24,41 @@ impl Nodes {
         self.0 / 2 + 1
     }
 }
+
+/// Some of the nodes, by their indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeSet(u16);
+
+impl NodeSet {
+    pub fn insert(&mut self, node: usize) {
+        self.0 |= bit(node);
+    }
+
+    pub fn remove(&mut self, node: usize) {
+        self.0 &= !bit(node);
+    }
+
+    pub fn contains(self, node: usize) -> bool {
+        self.0 & bit(node) != 0
+    }
+
+    /// How many there are.
+    pub fn count(self) -> usize {
+        usize::try_from(self.0.count_ones()).unwrap_or(0)
+    }
+
+    /// Whether all of them are among the others.
+    pub fn is_within(self, others: Self) -> bool {
+        self.0 & !others.0 == 0
+    }
+}
+
+impl FromIterator<usize> for NodeSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(nodes: I) -> Self {
+        Self(nodes.into_iter().fold(0, |bits, node| bits | bit(node)))
+    }
+}
+
+fn bit(node: usize) -> u16 {
+    u32::try_from(node).map_or(0, |node| 1_u16.checked_shl(node).unwrap_or(0))
+}

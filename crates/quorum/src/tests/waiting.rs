@@ -6,17 +6,21 @@
 //!
 //! Time passes only when nothing else can happen. Then the leases and places of dead clients expire.
 //!
+//! Some searches have clients that do not wait. They settle ties as a coordinator does, and keep the lock.
+//!
 //! What must be true:
 //!
 //! * two clients never hold the lock at once;
 //! * in the end, every client that did not die or give up has had the lock;
-//! * then no node remembers anything.
+//! * then no node remembers anything;
+//! * of clients that do not wait, one has the lock, and no place is left.
 
 use super::node::{Node, Sender};
 use super::search::{Digest, Hashed};
 use crate::attempt::Attempt;
 use crate::node::{Memory, Place, Waiter};
-use crate::round::{Answer, Message, Nodes, Outcome, Request, Round, Step};
+use crate::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, Step};
+use crate::tie::{Next, Tie};
 use crate::turn::Turn;
 use lock::fence::Token;
 use lock::lease::Ttl;
@@ -42,6 +46,9 @@ struct Setup {
     /// How many of them may die, and how many may give up.
     deaths: u8,
     leaves: u8,
+    /// Whether the clients ask once, and how many nodes are down for them.
+    are_tries: bool,
+    down: usize,
     /// The rule that is left out.
     fault: Option<Fault>,
 }
@@ -52,6 +59,10 @@ enum Fault {
     Silence,
     /// The queue of each node has another order.
     Disorder,
+    /// A client that does not wait gives up after its first round.
+    AsksOnce,
+    /// It does not listen for nodes that are slower than the majority.
+    Hasty,
 }
 
 /// What a coordinator sends to a node.
@@ -84,6 +95,7 @@ struct Client {
     stage: Stage,
     waiter: Rc<Waiter>,
     turn: Turn,
+    tie: Tie,
     rounds: Vec<Rc<Round>>,
     /// The messages to and from each node.
     to: Vec<VecDeque<Mail>>,
@@ -111,6 +123,8 @@ enum Event {
     Arrive(usize, usize),
     Return(usize, usize),
     Release(usize),
+    /// The pause in a tie is over.
+    Retry(usize),
     Die(usize),
     GiveUp(usize),
     TimePasses,
@@ -142,14 +156,11 @@ fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
     let mut seen: HashSet<u64, BuildHasherDefault<Hashed>> = HashSet::default();
     let mut open = vec![World::new(setup)];
     while let Some(world) = open.pop() {
-        let mut events = world.events();
-        if events.is_empty() && world.next_moment().is_some() {
-            events.push(Event::TimePasses);
-        }
+        let events = world.next_events(setup);
         if events.is_empty() {
             let trail = world.trail.clone();
             world
-                .is_well()
+                .is_well(setup)
                 .map_err(|what| Box::new(Violation { what, trail }))?;
         }
         for event in events {
@@ -161,7 +172,7 @@ fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
             if let Err(what) = after.happen(setup, event) {
                 return Err(Box::new(Violation { what, trail }));
             }
-            if seen.insert(after.key()) {
+            if seen.insert(after.key(setup)) {
                 after.trail = trail;
                 open.push(after);
             }
@@ -174,16 +185,13 @@ fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
 fn walk(setup: &Setup, mut seed: u64) -> Result<(), Box<Violation>> {
     let mut world = World::new(setup);
     loop {
-        let mut events = world.events();
-        if events.is_empty() && world.next_moment().is_some() {
-            events.push(Event::TimePasses);
-        }
+        let events = world.next_events(setup);
         seed = seed
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
         let pick = usize::try_from(seed >> 33).expect("31 bits");
         let happened = match events.get(pick % events.len().max(1)) {
-            None => world.is_well(),
+            None => world.is_well(setup),
             Some(event) => {
                 let before = world.trail.take();
                 let event = *event;
@@ -215,6 +223,7 @@ impl World {
                     keep_ms: KEEP,
                 }),
                 turn: Turn::default(),
+                tie: Tie::default(),
                 rounds: Vec::new(),
                 to: vec![VecDeque::new(); setup.nodes],
                 from: vec![VecDeque::new(); setup.nodes],
@@ -234,12 +243,24 @@ impl World {
         SteadyMillis(self.now.into()).as_micros()
     }
 
-    fn events(&self) -> Vec<Event> {
+    /// What can happen next. Pauses end and time passes only when nothing is under way.
+    fn next_events(&self, setup: &Setup) -> Vec<Event> {
+        let mut events = self.events(setup);
+        if events.is_empty() && setup.are_tries {
+            let pauses = |number: &usize| self.clients[*number].stage == Stage::Pausing;
+            events.extend((0..self.clients.len()).filter(pauses).map(Event::Retry));
+        } else if events.is_empty() && self.next_moment().is_some() {
+            events.push(Event::TimePasses);
+        }
+        events
+    }
+
+    fn events(&self, setup: &Setup) -> Vec<Event> {
         let mut events = Vec::new();
         for (number, client) in self.clients.iter().enumerate() {
             match client.stage {
                 Stage::Idle => events.push(Event::Begin(number)),
-                Stage::Holding(_) => events.push(Event::Release(number)),
+                Stage::Holding(_) if !setup.are_tries => events.push(Event::Release(number)),
                 Stage::Pausing if self.leaves > 0 => events.push(Event::GiveUp(number)),
                 _ => {}
             }
@@ -271,7 +292,7 @@ impl World {
 
     fn happen(&mut self, setup: &Setup, event: Event) -> Result<(), &'static str> {
         match event {
-            Event::Begin(number) => self.begin(setup, number),
+            Event::Begin(number) | Event::Retry(number) => self.begin(setup, number),
             Event::Arrive(number, node) => {
                 let mail = self.clients[number].to[node].pop_front();
                 self.arrive(setup, number, node, mail.expect("a message"));
@@ -309,10 +330,7 @@ impl World {
             }
             Event::GiveUp(number) => {
                 self.leaves -= 1;
-                self.clients[number].stage = Stage::Over;
-                for to in &mut self.clients[number].to {
-                    to.push_back(Mail::Leave);
-                }
+                self.give_up(setup, number);
                 Ok(())
             }
             Event::TimePasses => {
@@ -333,6 +351,16 @@ impl World {
         }
     }
 
+    fn give_up(&mut self, setup: &Setup, number: usize) {
+        let client = &mut self.clients[number];
+        client.stage = Stage::Over;
+        for (node, to) in client.to.iter_mut().enumerate() {
+            if !setup.are_tries || client.tie.may_have_place(node) {
+                to.push_back(Mail::Leave);
+            }
+        }
+    }
+
     fn begin(&mut self, setup: &Setup, number: usize) -> Result<(), &'static str> {
         let client = &mut self.clients[number];
         let attempt = client.rounds.len() as u64;
@@ -340,6 +368,7 @@ impl World {
             return Err(LOOPS);
         }
         client.turn.begin();
+        client.tie.begin(Nodes::new(setup.nodes).expect("a few"));
         client.stage = Stage::Asking(client.rounds.len());
         let request = Request::Acquire {
             ttl: Ttl::from_millis(TTL.into()).expect("short"),
@@ -374,7 +403,9 @@ impl World {
         let waits = matches!(client.stage, Stage::Asking(_) | Stage::Pausing);
         for step in steps {
             if let Step::Send { node, message } = step {
-                client.to[node].push_back(Mail::Round(index, message, waits));
+                let is_first = index == 0 && matches!(message, Message::Vote { .. });
+                let has_place = waits && !(setup.are_tries && is_first);
+                client.to[node].push_back(Mail::Round(index, message, has_place));
             }
         }
         Ok(())
@@ -432,6 +463,10 @@ impl World {
         };
         let node = &mut self.nodes[index];
         match mail {
+            Mail::Round(round, message, _) if index < setup.down => {
+                let failed = Back::Answer(round, message, Answer::Failed);
+                self.clients[number].from[index].push_back(failed);
+            }
             Mail::Leave => {
                 let attempt = Attempt::NONE;
                 node.handle(Message::Unvote { attempt }, sender, self.now, None);
@@ -476,6 +511,9 @@ impl World {
             Back::Answer(index, message, answer) => {
                 if matches!(message, Message::Vote { .. }) {
                     client.turn.answered(node, answer);
+                    if index + 1 == client.rounds.len() {
+                        client.tie.answered(node, answer);
+                    }
                 }
                 let steps = Rc::make_mut(&mut client.rounds[index]).answered(node, answer, now);
                 self.follow(setup, number, index, steps)?;
@@ -483,15 +521,38 @@ impl World {
         }
         let client = &self.clients[number];
         let nodes = Nodes::new(setup.nodes).expect("a few");
-        if client.stage == Stage::Pausing && client.turn.has_come(nodes) {
-            return self.begin(setup, number);
+        let has_turn = client.turn.has_come(nodes);
+        if client.stage != Stage::Pausing {
+            return Ok(());
+        }
+        if !setup.are_tries {
+            return if has_turn {
+                self.begin(setup, number)
+            } else {
+                Ok(())
+            };
+        }
+        let down: NodeSet = (0..setup.down).collect();
+        match (client.tie.next(down, has_turn), setup.fault) {
+            (Next::Busy, _) | (_, Some(Fault::AsksOnce)) | (Next::Listen, Some(Fault::Hasty)) => {
+                self.give_up(setup, number);
+            }
+            (Next::Again(pause), _) if pause.is_zero() => return self.begin(setup, number),
+            (Next::Again(_) | Next::Listen, _) => {}
         }
         Ok(())
     }
 
     /// Checks the last state, in which nothing is under way.
-    fn is_well(&self) -> Result<(), &'static str> {
+    fn is_well(&self, setup: &Setup) -> Result<(), &'static str> {
         let mut clients = self.clients.iter();
+        if setup.are_tries {
+            if !clients.any(|client| matches!(client.stage, Stage::Holding(_))) {
+                return Err(NOBODY);
+            }
+            let has_place = self.nodes.iter().any(|node| node.memory.due().is_some());
+            return if has_place { Err(PLACE) } else { Ok(()) };
+        }
         if clients.any(|client| !matches!(client.stage, Stage::Over | Stage::Dead)) {
             return Err(WAITS);
         }
@@ -503,17 +564,17 @@ impl World {
             .iter()
             .any(|node| node.memory != Memory::default())
         {
-            return Err("a place that stays behind");
+            return Err(PLACE);
         }
         Ok(())
     }
 
-    fn key(&self) -> u64 {
+    fn key(&self, setup: &Setup) -> u64 {
         let mut digest = Digest::default();
         self.now.hash(&mut digest);
         (self.deaths, self.leaves).hash(&mut digest);
         let mut nodes: Vec<u64> = (0..self.nodes.len())
-            .map(|node| self.node_key(node))
+            .map(|node| self.node_key(setup, node))
             .collect();
         nodes.sort_unstable();
         nodes.hash(&mut digest);
@@ -527,14 +588,18 @@ impl World {
     }
 
     /// A hash of all that belongs to one node. It does not depend on the number of the node, because all are alike.
-    fn node_key(&self, index: usize) -> u64 {
+    fn node_key(&self, setup: &Setup, index: usize) -> u64 {
         let mut digest = Digest::default();
         let node = &self.nodes[index];
-        (node.highest, node.ended).hash(&mut digest);
+        (node.highest, node.ended, index < setup.down).hash(&mut digest);
         node.put_key(&mut digest);
         node.memory.hash(&mut digest);
         for client in &self.clients {
-            (client.turn.free >> index & 1).hash(&mut digest);
+            client.turn.free.contains(index).hash(&mut digest);
+            if setup.are_tries {
+                let sets = [client.tie.granted, client.tie.refused, client.tie.unheard];
+                sets.map(|set| set.contains(index)).hash(&mut digest);
+            }
             client.to[index].hash(&mut digest);
             client.from[index].hash(&mut digest);
             for round in &client.rounds {
@@ -553,6 +618,8 @@ const BASE: Setup = Setup {
     clients: &[false, false],
     deaths: 0,
     leaves: 0,
+    are_tries: false,
+    down: 0,
     fault: None,
 };
 
@@ -579,6 +646,8 @@ fn holds_by_chance(setup: Setup) {
 const WALKS: u64 = 300;
 
 const WAITS: &str = "somebody who waits for a free lock";
+const NOBODY: &str = "a free lock that is busy for all";
+const PLACE: &str = "a place that stays behind";
 const LOOPS: &str = "a request that is tried again and again";
 
 #[test]
@@ -616,6 +685,40 @@ fn a_crowd_gets_its_turns() {
             ..crowd
         });
     }
+}
+
+const TIE: Setup = Setup {
+    are_tries: true,
+    down: 1,
+    ..BASE
+};
+
+#[test]
+fn one_of_those_who_ask_once_gets_the_lock() {
+    holds(TIE);
+    let fault = Some(Fault::AsksOnce);
+    fails(Setup { fault, ..TIE }, NOBODY);
+    for (nodes, down) in [(3, 0), (3, 1), (4, 0), (5, 0), (5, 2)] {
+        for clients in [&[false; 3][..], &[false, true, false, true, false]] {
+            holds_by_chance(Setup {
+                nodes,
+                clients,
+                down,
+                ..TIE
+            });
+        }
+    }
+}
+
+#[test]
+fn the_vote_that_settles_a_tie_can_be_the_last_answer() {
+    let setup = Setup {
+        clients: &[false; 3],
+        down: 0,
+        fault: Some(Fault::Hasty),
+        ..TIE
+    };
+    fails(setup, NOBODY);
 }
 
 #[test]

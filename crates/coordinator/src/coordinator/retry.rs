@@ -1,0 +1,176 @@
+//! What follows an acquire's round that did not get the lock: a pause and another round, or the answer to the client.
+
+use super::{Coordinator, Due, Number, RoundId, Stage};
+use lock::time::SteadyMicros;
+use quorum::node::Waiter;
+use quorum::round::{Answer, Outcome};
+use quorum::tie::Next;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// For how long a refused request that does not wait listens for nodes that are slower than the majority.
+const LISTEN: Duration = Duration::from_millis(250);
+
+/// The longest pause of a request that counts on being called. It bounds what a lost call costs.
+const LONGEST_REST: Duration = Duration::from_millis(500);
+
+impl Coordinator {
+    /// Schedules what follows a round. False if its outcome is that of the request.
+    pub(super) fn pause_after(
+        &mut self,
+        round: RoundId,
+        outcome: Outcome,
+        now: SteadyMicros,
+    ) -> bool {
+        let delay = self.delay();
+        let Some(running) = self.rounds.get(&round) else {
+            return false;
+        };
+        let (number, task) = (running.number, running.job.task);
+        let Some(pending) = self.requests.get(&number) else {
+            return false;
+        };
+        let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
+        let pause = match outcome {
+            Outcome::NotAcquired if !task.is_patient() => Some(LISTEN),
+            Outcome::NotAcquired if self.hears_calls && pending.turn.is_held_everywhere() => {
+                // A node keeps a place for ten timeouts.
+                let longest = LONGEST_REST.min(5 * self.node_timeout());
+                task.pause(elapsed, delay.max(longest.min(elapsed / 4)))
+            }
+            Outcome::NotAcquired | Outcome::NoQuorum(_) if !running.is_hopeless() => {
+                task.pause(elapsed, delay)
+            }
+            _ => None,
+        };
+        let Some(pause) = pause else {
+            return false;
+        };
+        let waiter = self.queue(number);
+        if let Some(running) = self.rounds.get_mut(&round) {
+            running.is_settled = true;
+            running.waiter = match outcome {
+                // A request that cannot use its turn must not keep it from others. It has its place again when it asks.
+                Outcome::NoQuorum(_) => waiter.map(|waiter| {
+                    let place = waiter.place.clone();
+                    Rc::new(Waiter { place, keep_ms: 0 })
+                }),
+                _ => waiter,
+            };
+        }
+        self.pause(number, pause, now);
+        true
+    }
+
+    /// Ends or shortens the pause of a request, if what has been heard since allows that.
+    pub(super) fn go_on(&mut self, number: Number, now: SteadyMicros) {
+        let Some(pending) = self.requests.get(&number) else {
+            return;
+        };
+        if !matches!(pending.stage, Stage::Pausing(_)) {
+            return;
+        }
+        let has_turn = pending.turn.has_come(self.nodes);
+        if pending.job.task.is_patient() || pending.round == RoundId::NONE {
+            if has_turn || self.is_retired {
+                self.wake(number, now);
+            } else if !pending.turn.is_held_everywhere() {
+                // The node on which the lock is free keeps the place for one timeout only.
+                let delay = self.delay();
+                self.pause(number, delay, now);
+            }
+            return;
+        }
+        match pending.tie.next(self.health.down(), has_turn) {
+            Next::Listen => {}
+            Next::Again(pause) if !pause.is_zero() => {
+                // Chance decides between nodes that have no queue.
+                let share = f64::midpoint(self.random.f64(), 1.0);
+                let pause = pause.min(self.node_timeout() / 2).mul_f64(share);
+                self.pause(number, pause, now);
+            }
+            Next::Again(_) | Next::Busy => self.wake(number, now),
+        }
+    }
+
+    /// Ends the pause of a request.
+    pub(super) fn wake(&mut self, number: Number, now: SteadyMicros) {
+        let Some(pending) = self.requests.get(&number) else {
+            return;
+        };
+        let Stage::Pausing(until) = pending.stage else {
+            return;
+        };
+        self.due.remove(&(until, Due::Retry(number)));
+        let has_turn = pending.turn.has_come(self.nodes);
+        if pending.job.task.is_patient()
+            || pending.round == RoundId::NONE
+            || matches!(
+                pending.tie.next(self.health.down(), has_turn),
+                Next::Again(_)
+            )
+        {
+            self.begin_round(number, now);
+        } else {
+            self.finish(number, Outcome::NotAcquired, Vec::new());
+        }
+    }
+
+    /// Lets a request pause. A pause that has begun only becomes shorter.
+    pub(super) fn pause(&mut self, number: Number, pause: Duration, now: SteadyMicros) {
+        let Some(pending) = self.requests.get_mut(&number) else {
+            return;
+        };
+        let pause = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
+        let mut until = SteadyMicros(now.0.saturating_add(pause));
+        if let Stage::Pausing(before) = pending.stage {
+            self.due.remove(&(before, Due::Retry(number)));
+            until = until.min(before);
+        }
+        pending.stage = Stage::Pausing(until);
+        self.due.insert((until, Due::Retry(number)));
+    }
+
+    /// Ends the round of a request that does not wait, if its votes are divided and only nodes that are down could
+    /// change that. Each round of a tie would otherwise take a whole timeout.
+    pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: SteadyMicros) {
+        let Some(pending) = self.requests.get(&number) else {
+            return;
+        };
+        let (Stage::Asking, false) = (pending.stage, pending.job.task.is_patient()) else {
+            return;
+        };
+        let round = pending.round;
+        let down = (pending.tie).not_worth_waiting_for(self.nodes, self.health.down());
+        for node in (0..self.nodes.count()).filter(|node| down.contains(*node)) {
+            if let Some(running) = self.rounds.get_mut(&round) {
+                let steps = running.round.answered(node, Answer::Unknown, now);
+                self.follow(round, steps, now);
+            }
+        }
+    }
+
+    /// Answers a request that pauses, if late answers to its last round show that no other round can succeed.
+    pub(super) fn end_if_hopeless(&mut self, round: RoundId) {
+        if let Some(running) = self.rounds.get(&round)
+            && let Some(outcome @ Outcome::NoQuorum(_)) = running.outcome
+            && running.is_hopeless()
+            && let Some(pending) = self.requests.get(&running.number)
+            && let Stage::Pausing(until) = pending.stage
+            && pending.round == round
+        {
+            let (number, failures) = (running.number, running.failures(&self.addresses));
+            self.due.remove(&(until, Due::Retry(number)));
+            self.finish(number, outcome, failures);
+        }
+    }
+
+    /// The usual time between two rounds of a request that waits.
+    fn delay(&mut self) -> Duration {
+        self.retry_delay + self.retry_jitter.mul_f64(self.random.f64())
+    }
+
+    fn node_timeout(&self) -> Duration {
+        Duration::from_millis(self.node_timeout_ms)
+    }
+}

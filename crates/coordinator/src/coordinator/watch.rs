@@ -1,0 +1,156 @@
+//! Asks each node once a second whether it votes and what its clock says, also while no client asks for anything.
+
+use super::{Coordinator, RoundId, Tag, What};
+use crate::link::{Outbound, Sent};
+use crate::requests::{status_command, status_of};
+use lock::time::SteadyMicros;
+use quorum::health::{Contact, Status};
+use std::mem;
+use std::rc::Rc;
+
+/// The time between two questions to a node, in microseconds.
+const EVERY: u64 = 1_000_000;
+
+/// By how many microseconds the clock of this server has to differ from those of the nodes to be reported.
+const WRONG_CLOCK: u128 = 1_000_000;
+
+/// When a node is asked next.
+#[derive(Clone, Copy)]
+pub(super) enum Probe {
+    From(SteadyMicros),
+    /// Not before it has answered.
+    UnderWay,
+}
+
+impl Probe {
+    pub(super) const DUE: Self = Self::From(SteadyMicros(0));
+}
+
+/// A line for the log.
+pub(crate) enum Note {
+    Warning(String),
+    Notice(String),
+}
+
+impl Coordinator {
+    /// Asks the nodes whose turn it is. To be called several times a second.
+    pub(crate) fn watch(&mut self, now: SteadyMicros) {
+        for (node, probe) in self.probes.iter_mut().enumerate() {
+            if matches!(*probe, Probe::From(from) if from <= now) {
+                *probe = Probe::UnderWay;
+                let what = What::Probe(now);
+                self.outgoing
+                    .push(status_request(RoundId::NONE, node, what));
+            }
+        }
+    }
+
+    /// What to log since the last call.
+    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
+        mem::take(&mut self.notes)
+    }
+
+    /// Notes the answer to [`watch`](Self::watch).
+    pub(super) fn probed(
+        &mut self,
+        node: usize,
+        sent: Sent,
+        asked: SteadyMicros,
+        now: SteadyMicros,
+    ) {
+        // One late answer can be due to a stall of this very server.
+        let is_doubtful = matches!(sent, Sent::Unknown(_)) && !self.health.is_late(node);
+        let next = if is_doubtful {
+            self.health.contacted(node, Contact::Late);
+            Probe::DUE
+        } else {
+            self.note_status(node, sent, asked, now);
+            Probe::From(SteadyMicros(asked.0.saturating_add(EVERY)))
+        };
+        if let Some(probe) = self.probes.get_mut(node) {
+            *probe = next;
+        }
+        if !self.awaits_clocks() {
+            for number in mem::take(&mut self.early) {
+                self.wake(number, now);
+            }
+        }
+    }
+
+    /// Notes what a node has said of itself.
+    pub(super) fn note_status(
+        &mut self,
+        node: usize,
+        sent: Sent,
+        asked: SteadyMicros,
+        now: SteadyMicros,
+    ) -> Status {
+        let contact = contact_of(&sent);
+        let status = status_of(sent, asked, now);
+        let is_old = status == Status::Answers;
+        self.health
+            .contacted(node, if is_old { Contact::Answered } else { contact });
+        for change in self.health.heard(node, status.clone()) {
+            self.notes.push(if change.is_fault {
+                Note::Warning(change.text)
+            } else {
+                Note::Notice(change.text)
+            });
+        }
+        self.clock.compare(&self.health.clocks(), self.nodes);
+        self.report_clock();
+        status
+    }
+
+    /// Notes what came of a message of a round, and soon asks a node that seems to have failed or to be back.
+    pub(super) fn note_contact(&mut self, node: usize, sent: &Sent) {
+        if self.health.contacted(node, contact_of(sent))
+            && let Some(probe @ Probe::From(_)) = self.probes.get_mut(node)
+        {
+            *probe = Probe::DUE;
+        }
+    }
+
+    /// Whether the first answers of the nodes may still show that the clock of this server is wrong.
+    pub(super) fn awaits_clocks(&self) -> bool {
+        !self.clock.is_compared()
+            && !self.health.knows_all()
+            && self.health.voting() < self.nodes.majority()
+    }
+
+    fn report_clock(&mut self) {
+        let error = self.clock.error();
+        // It has to come well within the limit again, so that a clock at the limit does not fill the log.
+        let limit = WRONG_CLOCK / if self.is_clock_wrong { 2 } else { 1 };
+        let is_wrong = error.unsigned_abs() > limit;
+        if mem::replace(&mut self.is_clock_wrong, is_wrong) == is_wrong {
+            return;
+        }
+        let side = if error > 0 { "ahead of" } else { "behind" };
+        let ms = error.unsigned_abs() / 1_000;
+        self.notes.push(if is_wrong {
+            Note::Warning(format!(
+                "the clock of this server is {ms} ms {side} most nodes, so tokens follow their clocks"
+            ))
+        } else {
+            Note::Notice("the clock of this server agrees with the nodes again".to_owned())
+        });
+    }
+}
+
+/// Asks a node for its status.
+pub(super) fn status_request(round: RoundId, node: usize, what: What) -> Outbound<Tag> {
+    Outbound {
+        tag: Tag { round, node, what },
+        command: Rc::new(status_command()),
+        may_repeat: true,
+    }
+}
+
+fn contact_of(sent: &Sent) -> Contact {
+    match sent {
+        Sent::Answered(_) => Contact::Answered,
+        Sent::Failed(_) => Contact::Failed,
+        Sent::Unknown(_) => Contact::Late,
+    }
+}

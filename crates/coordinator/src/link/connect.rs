@@ -1,0 +1,156 @@
+//! The steps that lead to a connection: the look-up, TCP, and the login with the handshake of TLS. Each has its own
+//! time, so a node that answers within the timeout can also be connected to.
+//!
+//! A connection ends when the name of its node stands for another address. Otherwise coordinators that connected at
+//! different times would take different servers for the same node.
+
+use super::super::transport::Transport;
+use super::host::Socket;
+use super::lookup::{Lookup, Route};
+use super::open::Open;
+use super::{Link, State};
+use lock::time::SteadyMicros;
+use std::io;
+use std::mem;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+
+/// The time between two look-ups of the name of a node that is connected, in microseconds.
+const CHECK_NAME_EVERY: u64 = 2_000_000;
+
+impl<T> Link<T> {
+    /// Begins to connect.
+    pub(super) fn open(&mut self, now: SteadyMicros) {
+        if let (Some(ip), None) = (self.ip(), &self.login.tls) {
+            let addresses = vec![SocketAddr::new(ip, self.address.port)];
+            let tls = None;
+            return self.connect(Route { addresses, tls }, self.time_out(now), now);
+        }
+        let files = self.login.tls.clone();
+        match Lookup::start(self.address.clone(), files, Rc::clone(&self.host)) {
+            Ok(lookup) => self.state = State::Resolving(lookup, self.time_out(now)),
+            Err(error) => self.failed(&error.to_string(), now),
+        }
+    }
+
+    /// Connects after a look-up.
+    pub(super) fn resolved(&mut self, route: Route, now: SteadyMicros) {
+        self.next_name_check = SteadyMicros(now.0.saturating_add(CHECK_NAME_EVERY));
+        let until = self.time_out(now);
+        self.wait_until(until);
+        self.connect(route, until, now);
+    }
+
+    /// Connects to the first address that does not fail at once.
+    fn connect(&mut self, route: Route, until: SteadyMicros, now: SteadyMicros) {
+        let mut reason = "the host has no address".to_owned();
+        let (mut addresses, tls) = (route.addresses.into_iter(), route.tls);
+        while let Some(address) = addresses.next() {
+            // With TLS, a proxy can route one address to several nodes by their names.
+            let peer = tls.is_none().then(|| self.login.peers.reserve(address));
+            let peer = match peer.transpose() {
+                Ok(peer) => peer,
+                // The host's other addresses would lead to the same node.
+                Err(reason) => return self.failed(&reason, now),
+            };
+            let socket = Transport::connect(address, &self.address.host, tls.as_ref())
+                .and_then(|transport| Socket::new(transport, address, peer, Rc::clone(&self.host)));
+            match socket {
+                Ok(socket) => {
+                    let addresses = addresses.collect();
+                    self.state = State::Connecting(socket, Route { addresses, tls }, until);
+                    return;
+                }
+                Err(error) => reason = error.to_string(),
+            }
+        }
+        self.failed(&reason, now);
+    }
+
+    /// Tries the next address after one refused the connection.
+    pub(super) fn refused(&mut self, error: &io::Error, now: SteadyMicros) {
+        if let State::Connecting(_, rest, _) = &mut self.state
+            && !rest.addresses.is_empty()
+        {
+            let (addresses, tls) = (mem::take(&mut rest.addresses), rest.tls.take());
+            return self.resolved(Route { addresses, tls }, now);
+        }
+        self.failed(&error.to_string(), now);
+    }
+
+    /// Logs in over a new connection.
+    pub(super) fn connected(&mut self, now: SteadyMicros) {
+        let closed = State::Closed {
+            retry: now,
+            reason: String::new(),
+        };
+        let State::Connecting(socket, ..) = mem::replace(&mut self.state, closed) else {
+            return;
+        };
+        let until = SteadyMicros(now.0.saturating_add(self.login.duration()));
+        self.wait_until(until);
+        let mut open = Open::new(socket, &self.login, until);
+        let written = open.write();
+        self.state = State::Open(open);
+        if let Err(error) = written {
+            self.broke(&error, now);
+        }
+    }
+
+    /// Sends the requests that have waited for the node to let this server in.
+    pub(super) fn logged_in(&mut self, now: SteadyMicros) {
+        self.wait_until(self.time_out(now));
+        if let State::Open(open) = &mut self.state {
+            for request in mem::take(&mut self.waiting) {
+                open.post(request);
+            }
+        }
+    }
+
+    /// Gives the requests that wait for a connection the time of its next step. One that is sent again keeps its time,
+    /// or a node that closes every connection would keep it for ever.
+    fn wait_until(&mut self, until: SteadyMicros) {
+        for request in self.waiting.iter_mut().filter(|request| !request.was_sent) {
+            request.due = until;
+        }
+    }
+
+    /// Looks up the name of a connected node again, if that is due. To be called several times a second.
+    pub(crate) fn check_name(&mut self, now: SteadyMicros) {
+        if self.next_name_check <= now
+            && self.name_check.is_none()
+            && matches!(self.state, State::Open(_))
+            && self.ip().is_none()
+        {
+            self.next_name_check = SteadyMicros(now.0.saturating_add(CHECK_NAME_EVERY));
+            self.name_check = Lookup::start(self.address.clone(), None, Rc::clone(&self.host)).ok();
+        }
+    }
+
+    /// Closes the connection if that look-up has found only other addresses. One that fails says nothing, and an outage
+    /// of the name servers must not be one of the quorum.
+    pub(super) fn name_checked(&mut self, now: SteadyMicros) {
+        let Some(found) = self.name_check.as_mut().and_then(Lookup::take) else {
+            return;
+        };
+        self.name_check = None;
+        if let (Ok(Route { addresses, .. }), State::Open(open)) = (found, &self.state)
+            && let Some(new) = addresses.first()
+            && !addresses.contains(&open.socket.address)
+        {
+            let reason = format!("has moved from {} to {new}", open.socket.address);
+            self.moved = Some(format!("node {} {reason}", self.address));
+            self.broke(&io::Error::other(reason), now);
+        }
+    }
+
+    /// The line for the log, if the name has moved since the last call.
+    pub(crate) fn take_move(&mut self) -> Option<String> {
+        self.moved.take()
+    }
+
+    /// The address of a node that has no name.
+    fn ip(&self) -> Option<IpAddr> {
+        self.address.host.parse().ok()
+    }
+}

@@ -1,0 +1,29 @@
+//! `STATUS`
+
+use crate::clock::wall_clock;
+use crate::error::Error;
+use crate::locks::Locks;
+use crate::quiet::check_may_vote;
+use module_api::{Args, Context, Reply};
+
+/// Says that this node votes, or fails as a vote would. It names no key, so it needs no right to one.
+///
+/// The reply is `[time, id]`: the wall clock in microseconds, and the server's `run_id`.
+pub(crate) fn run(
+    ctx: Context<'_>,
+    mut args: Args<'_>,
+    module: &mut Locks,
+) -> Result<Reply, Error> {
+    if args.next().is_some() {
+        return Err(arguments::Error::WrongArity.into());
+    }
+    check_may_vote(module)?;
+    if ctx.is_out_of_memory() {
+        return Err(Error::OutOfMemory);
+    }
+    let id = ctx.info(c"server", c"run_id").unwrap_or_default();
+    Ok(Reply::Array(vec![
+        Reply::unsigned(wall_clock().0),
+        Reply::Bulk(id.into_bytes()),
+    ]))
+}

@@ -1,0 +1,106 @@
+//! A coordinator that is slow, or whose clock is wrong, harms only its own clients, and only while that lasts.
+
+use super::relay::{Relay, behind};
+use super::setup::{coordinator, listed, node, set, until_refused, wait_voting, waiter};
+use testkit::quorum_locking::{ask, take, token, wait_free, wait_held};
+use testkit::waiters::LONG;
+use testkit::{Server, SetClock, on_servers, unix_micros, wait_until};
+
+const HOUR_MS: i64 = 3_600_000;
+
+on_servers! {
+    [redis_7_0, redis_8_8]
+
+    fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
+        let healthy = coordinator(flavour, &listed(&nodes)).start();
+        let slow = coordinator(flavour, &behind(&relays)).config("quorum.node-timeout", "300").start();
+        wait_held(&nodes, "holder", take(&healthy, "holder"));
+        let mut first = waiter(&slow, "first", &nodes);
+        let mut second = waiter(&healthy, "second", &nodes);
+        for relay in &relays {
+            relay.set_round_trip(600);
+        }
+        wait_voting(&slow, 0);
+        assert_eq!(healthy.call("LOCK.QRELEASE k holder"), 1);
+        token(&second.read());
+
+        // No vote that would come too late is even asked for.
+        let reply = slow.call(("LOCK.QACQUIRE", "other", "o", LONG));
+        assert!(format!("{reply:?}").contains("timed out"), "{reply:?}");
+        let votes = || nodes[0].info_number("lock", "lock_votes");
+        for relay in &relays {
+            relay.set_round_trip(0);
+        }
+        wait_until("the coordinator to be in time", || slow.call("LOCK.QINFO k").field("reachable") == 3);
+        assert!(votes() <= 2, "{}", votes());
+        assert_eq!(healthy.call("LOCK.QRELEASE k second"), 1);
+        token(&first.read());
+    }
+
+    /// Its nodes answer within the timeout, but after the lease that it asks for.
+    fn a_waiter_that_cannot_use_its_turn_passes_it_on(flavour) needs(plaintext) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
+        let healthy = coordinator(flavour, &listed(&nodes)).start();
+        let distant = coordinator(flavour, &behind(&relays)).start();
+        wait_held(&nodes, "holder", take(&healthy, "holder"));
+        for relay in &relays {
+            relay.set_round_trip(200);
+        }
+        let mut first = distant.raw();
+        until_refused(&nodes, || first.send("LOCK.QACQUIRE k first 150 BLOCK 0"));
+        let mut second = waiter(&healthy, "second", &nodes);
+        assert_eq!(healthy.call("LOCK.QRELEASE k holder"), 1);
+        token(&second.read());
+    }
+
+    fn tokens_follow_the_nodes_while_the_clock_of_the_coordinator_is_wrong(flavour) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let clock = SetClock::new();
+        clock.set_ahead(HOUR_MS);
+        let host = coordinator(flavour, &listed(&nodes)).clock(&clock).start();
+        wait_until("the warning", || host.log().contains("ms ahead of most nodes"));
+        for hours in [1, 48, -48, 0] {
+            clock.set_ahead(hours * HOUR_MS);
+            let before = unix_micros();
+            let token = take(&host, "o");
+            // How long the nodes took to tell their time is the error.
+            assert!((token - before).abs() < 60_000_000, "{hours}: {token} at {before}");
+            wait_held(&nodes, "o", token);
+            assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
+            wait_free(&nodes);
+        }
+        wait_until("the log", || host.log().contains("agrees with the nodes again"));
+    }
+
+    fn the_first_request_waits_for_the_clocks_of_the_nodes(flavour) {
+        let node = node(flavour);
+        let clock = SetClock::new();
+        clock.set_ahead(48 * HOUR_MS);
+        // A machine under load can take longer than the coordinator waits.
+        wait_until("a grant", || {
+            let host = Server::build(flavour).coordinator_only().clock(&clock).start();
+            set(&host, "quorum.node-timeout", "60000");
+            let set_nodes = format!("CONFIG SET quorum.nodes {}", listed([&node]));
+            let replies = host.raw().pipeline([set_nodes.as_str(), "LOCK.QACQUIRE k o 100000"]);
+            replies[1].error_code().is_none()
+        });
+    }
+
+    fn a_clock_that_is_behind_does_not_jump_the_queue(flavour) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let clock = SetClock::new();
+        clock.set_ahead(-HOUR_MS);
+        let right = coordinator(flavour, &listed(&nodes)).config("quorum.retry-delay", "5000").start();
+        let wrong = coordinator(flavour, &listed(&nodes)).clock(&clock).start();
+        wait_voting(&wrong, 3);
+        wait_held(&nodes, "holder", take(&right, "holder"));
+        let mut first = waiter(&right, "first", &nodes);
+        let _second = waiter(&wrong, "second", &nodes);
+        assert_eq!(right.call("LOCK.QRELEASE k holder"), 1);
+        token(&first.read());
+        assert!(ask(&right, "x").is_nil());
+    }
+}

@@ -1,0 +1,171 @@
+//! A coordinator follows new nodes, passwords, certificates and addresses without a restart.
+
+use super::relay::{Relay, behind};
+use super::setup::{
+    coordinator, listed, node, set, start_node, until_refused, wait_voting, waiter,
+};
+use std::fs;
+use std::net::Ipv4Addr;
+use tempfile::TempDir;
+use testkit::quorum_locking::{ask, held, take, token, wait_held, wait_held_by_most};
+use testkit::waiters::LONG;
+use testkit::{
+    Flavour, Reply, Server, SilentResolver, certify, free_port, on_every_server, on_servers, path,
+    wait_until,
+};
+
+/// A node that demands a certificate of the authority `ours`, and its port for TLS.
+fn node_with_tls(flavour: Flavour, dir: &TempDir) -> (Server, u16) {
+    certify(dir.path(), "ours");
+    let port = free_port();
+    let builder = Server::build(flavour)
+        .config("tls-port", &port.to_string())
+        .config("tls-ca-cert-file", &path(dir, "ours-ca.crt"))
+        .config("tls-cert-file", &path(dir, "ours.crt"))
+        .config("tls-key-file", &path(dir, "ours.key"))
+        .config("tls-auth-clients", "yes");
+    (start_node(builder), port)
+}
+
+/// A coordinator that shows the certificate of this name.
+fn coordinator_with_tls(flavour: Flavour, nodes: &str, dir: &TempDir, name: &str) -> Server {
+    coordinator(flavour, nodes)
+        .config("quorum.tls", "yes")
+        .config("quorum.tls-ca-cert-file", &path(dir, "ours-ca.crt"))
+        .config("quorum.tls-cert-file", &path(dir, &format!("{name}.crt")))
+        .config("quorum.tls-key-file", &path(dir, &format!("{name}.key")))
+        .start()
+}
+
+on_every_server! {
+    /// The lock is free on the nodes that were left, and held on the present ones.
+    fn waiters_follow_the_nodes_and_keep_their_order(flavour) {
+        let nodes = [(); 5].map(|()| node(flavour));
+        let [holders, waiters] = [(); 2].map(|()| {
+            coordinator(flavour, &listed(&nodes[..3])).config("quorum.retry-delay", "5000").start()
+        });
+        let first = take(&holders, "holder");
+        wait_held(&nodes[..3], "holder", first);
+        let mut queue = ["a", "b"].map(|owner| (owner, waiter(&waiters, owner, &nodes[..3])));
+        for list in [&nodes[..4], &nodes[1..4], &nodes[1..], &nodes[2..]] {
+            set(&holders, "quorum.nodes", &listed(list));
+            assert!(holders.call(("LOCK.QRENEW", "k", "holder", LONG)).as_int() > 0);
+            wait_held(list, "holder", first);
+            until_refused(list, || set(&waiters, "quorum.nodes", &listed(list)));
+        }
+        for node in &nodes[..2] {
+            node.call("DEL k");
+        }
+        assert_eq!(waiters.call("LOCK.QINFO k").field("reachable"), 3);
+        let (mut holder, mut last) = ("holder", first);
+        for (owner, client) in &mut queue {
+            assert!(!client.has_reply());
+            assert_eq!(holders.call(("LOCK.QRELEASE", "k", holder)), 1);
+            let token = token(&client.read());
+            assert!(token > last);
+            wait_held_by_most(&nodes[2..], owner, token);
+            (holder, last) = (owner, token);
+        }
+        assert!(nodes[..2].iter().all(|node| node.dbsize() == 0));
+    }
+
+    fn a_waiter_follows_a_new_password(flavour) {
+        let nodes = [node(flavour)];
+        nodes[0].call("ACL SETUSER coordinator on >old ~* &* +@all");
+        let host = coordinator(flavour, &listed(&nodes))
+            .config("quorum.user", "coordinator")
+            .config("quorum.password", "old")
+            .start();
+        take(&host, "holder");
+        let mut client = waiter(&host, "next", &nodes);
+        nodes[0].call("ACL SETUSER coordinator <old >new");
+        assert_eq!(nodes[0].call("CLIENT KILL USER coordinator"), 1);
+        nodes[0].call("DEL k");
+        wait_voting(&host, 0);
+        set(&host, "quorum.password", "new");
+        token(&client.read());
+    }
+
+    fn a_waiter_is_told_when_no_nodes_are_left(flavour) {
+        let nodes = [node(flavour)];
+        let host = coordinator(flavour, &listed(&nodes)).start();
+        take(&host, "holder");
+        let mut client = waiter(&host, "next", &nodes);
+        set(&host, "quorum.nodes", "");
+        assert_eq!(client.read(), Reply::Error("ERR quorum.nodes is not set".to_owned()));
+        assert_eq!(host.info_number("quorum", "quorum_waiting"), 0);
+    }
+
+    fn a_user_without_a_password_is_logged_in_as(flavour) {
+        let node = node(flavour);
+        node.call("ACL SETUSER coordinator on nopass ~other +@all");
+        let host = coordinator(flavour, &listed([&node])).config("quorum.user", "coordinator").start();
+        assert!(format!("{:?}", ask(&host, "o")).contains("NOPERM"));
+        token(&host.call("LOCK.QACQUIRE other o 100000"));
+    }
+}
+
+on_servers! {
+    [redis_8_8, valkey_9_1]
+
+    /// Report: etcd#15740.
+    fn files_of_tls_are_read_for_each_connection(flavour) needs(tls, plaintext) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_node, port) = node_with_tls(flavour, &dir);
+        certify(dir.path(), "theirs");
+        let host = coordinator_with_tls(flavour, &format!("127.0.0.1:{port}"), &dir, "client");
+        let error = || format!("{:?}", ask(&host, "o"));
+        let install = |name: &str| {
+            for end in ["crt", "key"] {
+                let file = |name: &str| dir.path().join(name).with_extension(end);
+                fs::copy(file(name), file("client")).unwrap();
+            }
+        };
+        assert!(error().contains("client.key"));
+        install("theirs");
+        wait_until("the node to refuse the certificate", || !error().contains("client."));
+        assert!(error().contains("NOQUORUM"));
+        install("ours");
+        wait_until("a grant", || ask(&host, "o").error_code().is_none());
+    }
+
+    /// The ratio of the default timeout to a round trip of 60 ms, with more room for a machine under load.
+    fn logging_in_may_take_longer_than_one_answer(flavour) needs(tls, plaintext) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_node, port) = node_with_tls(flavour, &dir);
+        let relay = Relay::to(port);
+        relay.set_round_trip(300);
+        let host = coordinator_with_tls(flavour, &behind([&relay]), &dir, "ours");
+        set(&host, "quorum.node-timeout", "500");
+        token(&host.call(("LOCK.QACQUIRE", "k", "o", LONG, "BLOCK", 0)));
+    }
+}
+
+on_servers! {
+    [redis_8_8]
+
+    /// Valkey lets nobody take the place of the system's resolver in a module.
+    ///
+    /// Report: redisson#1178.
+    fn a_name_that_moves_is_followed_and_one_that_fails_is_kept(flavour) needs(plaintext) {
+        let (old, new) = (node(flavour), node(flavour));
+        let before = Relay::to(old.port());
+        let port = before.address.port();
+        let _after = Relay::at((Ipv4Addr::new(127, 0, 0, 2), port).into(), new.port());
+        let resolver = SilentResolver::new();
+        resolver.point_at("127.0.0.1");
+        let host = coordinator(flavour, &format!("moving:{port}")).resolver(&resolver).start();
+        let first = take(&host, "o");
+        assert_eq!(held(&old, "o"), Some(first));
+
+        resolver.point_at("");
+        wait_until("a look-up that fails", || resolver.was_asked());
+        assert!(host.call(("LOCK.QRENEW", "k", "o", LONG)).as_int() > 0);
+
+        resolver.point_at("127.0.0.2");
+        let line = format!("node moving:{port} has moved from 127.0.0.1:{port} to 127.0.0.2:{port}");
+        wait_until("the line in the log", || host.log().contains(&line));
+        let second = take(&host, "p");
+        assert_eq!(held(&new, "p"), Some(second));
+    }
+}

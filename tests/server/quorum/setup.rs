@@ -1,0 +1,60 @@
+//! Nodes and coordinators that are separate servers.
+
+use testkit::waiters::LONG;
+use testkit::{Flavour, Raw, Server, ServerBuilder, address, wait_until};
+
+/// A node that votes at once and stores nothing.
+pub(super) fn node(flavour: Flavour) -> Server {
+    start_node(Server::build(flavour))
+}
+
+pub(super) fn start_node(builder: ServerBuilder) -> Server {
+    let node = builder.without_coordinator().start().into_new_node();
+    set(&node, "lock.quorum-max-ttl", "1000000");
+    node
+}
+
+/// A coordinator of these nodes, for which no load of the machine makes a node late.
+pub(super) fn coordinator(flavour: Flavour, nodes: &str) -> ServerBuilder {
+    Server::build(flavour)
+        .coordinator_only()
+        .config("quorum.nodes", nodes)
+        .config("quorum.node-timeout", "60000")
+}
+
+/// The value of `quorum.nodes` for these nodes.
+pub(super) fn listed<'s>(nodes: impl IntoIterator<Item = &'s Server>) -> String {
+    let addresses: Vec<String> = nodes.into_iter().map(address).collect();
+    addresses.join(",")
+}
+
+pub(super) fn set(server: &Server, name: &str, value: &str) {
+    assert_eq!(server.call(("CONFIG", "SET", name, value)), "OK", "{name}");
+}
+
+/// Waits until a coordinator knows by itself that so many nodes vote.
+pub(super) fn wait_voting(coordinator: &Server, nodes: u64) {
+    wait_until("the number of nodes that vote", || {
+        coordinator.info_number("quorum", "quorum_voting_nodes") == nodes
+    });
+}
+
+/// Does something, and waits until each of these nodes has refused a vote since.
+pub(super) fn until_refused<T>(nodes: &[Server], action: impl FnOnce() -> T) -> T {
+    let refused = |node: &Server| node.info_number("lock", "lock_refused_votes");
+    let before: Vec<u64> = nodes.iter().map(refused).collect();
+    let result = action();
+    wait_until("a refusal on every node", || {
+        (nodes.iter().zip(&before)).all(|(node, before)| refused(node) > *before)
+    });
+    result
+}
+
+/// A client that waits for `k`, and has its place on all these nodes.
+pub(super) fn waiter(coordinator: &Server, owner: &str, nodes: &[Server]) -> Raw {
+    let mut client = coordinator.raw();
+    until_refused(nodes, || {
+        client.send(("LOCK.QACQUIRE", "k", owner, LONG, "BLOCK", 0));
+    });
+    client
+}

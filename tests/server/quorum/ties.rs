@@ -1,0 +1,109 @@
+//! Clients that ask for a free lock at the same moment, and do not wait: exactly one of them gets it.
+
+use super::relay::{Relay, behind};
+use super::setup::{coordinator, listed, node, set, wait_voting};
+use testkit::quorum_locking::{ask, take, wait_free, wait_held};
+use testkit::waiters::LONG;
+use testkit::{Flavour, Raw, Reply, Server, on_every_server, on_servers, unix_micros, wait_until};
+
+/// In each round, all hosts ask for a new lock at once.
+fn race(hosts: &[Server], name: &str, rounds: usize) {
+    let mut clients: Vec<Raw> = hosts.iter().map(Server::raw).collect();
+    for round in 0..rounds {
+        let key = format!("{name}:{round}");
+        for client in &mut clients {
+            client.send(("LOCK.QACQUIRE", &key, "*", LONG));
+        }
+        let replies: Vec<Reply> = clients.iter_mut().map(Raw::read).collect();
+        let winners = replies.iter().filter(|reply| !reply.is_nil());
+        let winners: Vec<&Reply> = winners.collect();
+        assert!(
+            matches!(winners[..], [Reply::Array(_)]),
+            "{key}: {replies:?}"
+        );
+    }
+}
+
+/// Three hosts, each next to another node and 5 ms from the other two, so that every round is a tie.
+fn spread(flavour: Flavour, nodes: &[Server]) -> (Vec<Server>, Vec<[Relay; 2]>) {
+    let relays: Vec<[Relay; 2]> = (nodes.iter())
+        .map(|node| [(); 2].map(|()| Relay::to(node.port())))
+        .collect();
+    for [_, far] in &relays {
+        far.set_round_trip(10);
+    }
+    let host = |own: usize| {
+        let ways = (0..3).map(|node| &relays[node][usize::from(node != own)]);
+        let host = coordinator(flavour, &behind(ways)).start();
+        wait_voting(&host, 3);
+        host
+    };
+    ((0..3).map(host).collect(), relays)
+}
+
+on_servers! {
+    [redis_8_8, valkey_9_1]
+
+    /// Report: node-redlock#369.
+    fn one_of_three_hosts_wins_each_of_a_thousand_rounds_with_a_node_down(flavour) {
+        let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
+        let hosts = [(); 3].map(|()| coordinator(flavour, &listed(&nodes)).start());
+        nodes.pop().unwrap().kill();
+        race(&hosts, "job", 1_000);
+    }
+
+    fn one_host_wins_when_each_is_next_to_another_node(flavour) needs(plaintext) {
+        let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
+        let (hosts, _relays) = spread(flavour, &nodes);
+        race(&hosts, "all", 15);
+        nodes.pop().unwrap().kill();
+        race(&hosts, "two", 15);
+    }
+}
+
+on_every_server! {
+    /// The test plays the other coordinator, which undoes its vote late.
+    fn a_vote_that_is_undone_does_not_make_the_lock_busy(flavour) {
+        let nodes = [node(flavour), node(flavour)];
+        let host = coordinator(flavour, &listed(&nodes)).start();
+        let mut client = host.raw();
+        wait_until("a round in which the test is in time", || {
+            let (attempt, before) = (unix_micros(), nodes[1].info_number("lock", "lock_refused_votes"));
+            wait_until("the other vote", || {
+                !nodes[1].call(("LOCK.NODE", "VOTE", "k", "x", LONG, attempt, attempt)).is_nil()
+            });
+            client.send(("LOCK.QACQUIRE", "k", "o", LONG));
+            wait_until("a refusal", || nodes[1].info_number("lock", "lock_refused_votes") > before + 1);
+            nodes[1].call(("LOCK.NODE", "UNVOTE", "k", "x", attempt));
+            !client.read().is_nil()
+        });
+    }
+
+    fn a_lock_that_all_nodes_know_is_busy_after_one_round(flavour) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let host = coordinator(flavour, &listed(&nodes)).start();
+        wait_held(&nodes, "o", take(&host, "o"));
+        assert!(ask(&host, "x").is_nil());
+        assert_eq!(host.call("LOCK.QINFO k").field("reachable"), 3);
+        for node in &nodes {
+            assert_eq!(node.info_number("lock", "lock_refused_votes"), 1);
+        }
+    }
+
+    fn a_lock_that_one_node_has_lost_is_busy_and_no_place_stays(flavour) {
+        let nodes = [(); 3].map(|()| node(flavour));
+        let host = coordinator(flavour, &listed(&nodes)).start();
+        wait_held(&nodes, "o", take(&host, "o"));
+        nodes[0].call("DEL k");
+        assert!(ask(&host, "x").is_nil());
+        assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
+        wait_free(&nodes);
+        // With the settings of this coordinator, a place would keep others out for a minute.
+        set(&host, "quorum.nodes", "");
+        for node in &nodes {
+            wait_until("a vote", || {
+                !node.call(("LOCK.NODE", "VOTE", "k", "p", LONG, unix_micros(), 7)).is_nil()
+            });
+        }
+    }
+}
