@@ -17,13 +17,12 @@ import uuid
 
 import redis
 from hosted import PASSWORD, PORT
+from load import HOLDS
 from redis.cluster import ClusterNode
 from redis.exceptions import RedisClusterException
 
 from redis_lock_client import Lock, LockError, Quorum
 
-# For how many leases a lock is held. Long holds meet a second holder, and short ones test tokens.
-HOLDS = {"leader": 1000, "job": 2, "busy": 0.05}
 SHORT_HOLD_S = 0.1
 LOOK_EVERY_S = 0.05
 FAILURES = (redis.RedisError, RedisClusterException, LockError, OSError)

@@ -8,6 +8,9 @@ from typing import NamedTuple
 
 from testkit import Process, wait_until
 
+# For how many leases a lock is held. Long holds meet a second holder, and short ones test tokens.
+HOLDS = {"leader": 1000, "job": 2, "busy": 0.05}
+
 
 class Hold(NamedTuple):
     """Times are seconds of the monotonic clock, which all hosts share."""
@@ -36,8 +39,11 @@ class Load:
             command = [sys.executable, Path(__file__).with_name(script), layout.ttl_ms, kind]
             command = [*layout.network.on(host), *command, fixed, *addresses]
             self.applications[host] = Process(command, home)
-        for application in self.applications.values():
-            application.wait_until_ready(lambda log=application.log: "ready" in log())
+        wait_until("the applications have started", self._are_ready, interval=0.25)
+
+    def _are_ready(self):
+        self._check_applications()
+        return all("ready" in application.log() for application in self.applications.values())
 
     def holds(self):
         for host, file in self._files.items():

@@ -45,7 +45,10 @@ def run(script, name, *arguments):
     command += [Path(__file__).with_name(script), folder, *map(str, arguments)]
     with (folder / "story").open("a") as story:
         try:
-            ended = subprocess.run(command, stdout=story, stderr=story, timeout=LONGEST_S)
+            # A paused process would get SIGHUP if the caller's shell ended.
+            ended = subprocess.run(
+                command, stdout=story, stderr=story, timeout=LONGEST_S, start_new_session=True
+            )
         except subprocess.TimeoutExpired:
             print(f"no end after {LONGEST_S} s", file=story)
             return 1, folder

@@ -2,8 +2,7 @@
 
 import time
 
-from application import HOLDS
-from load import Load
+from load import HOLDS, Load
 
 
 class Stage:
