@@ -1,4 +1,8 @@
-"""Distributed locks for Redis and Valkey servers that have the redis-lock module."""
+"""Distributed locks for Redis and Valkey servers that have the redis-lock module.
+
+The layers are `_api`, `_acquire`, `_lease`, `_transport`, `_adapter`, `_runtime` and `_protocol`.
+Each uses only those after it.
+"""
 
 from ._adapter.database import follow_select
 from ._adapter.quorum import Quorum

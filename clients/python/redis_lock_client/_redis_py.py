@@ -17,7 +17,7 @@ from ._lease.inspection import inspect
 from ._lease.lease import Lease
 from ._protocol.commands import Name
 from ._protocol.info import bytes_of
-from ._protocol.settings import DEFAULT_KEEP, Settings, check_milliseconds, check_name
+from ._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, Settings, check_milliseconds, check_name
 from ._runtime.base import Runtime
 from ._transport.calls import call
 from ._transport.session import Session, server_session_of
@@ -38,6 +38,8 @@ class _Acquisition(ServerAcquisition):
         # redis-py's lock does not wait for a server that is down.
         if failures >= MAX_FAILURES:
             self.fail(cause)
+        else:
+            super()._note_failure(cause, failures)
 
 
 class Operations:
@@ -108,6 +110,7 @@ class Operations:
             keep_ms=check_milliseconds("keep", DEFAULT_KEEP),
             wait=math.inf if wait is None else max(wait, 0),
             renew=not lock.timeout,
+            is_default_ttl=lock.renewed_ttl is DEFAULT_TTL,
         )
 
     async def _acquire(self, settings: Settings, owner: bytes, deadline: float) -> None:

@@ -12,6 +12,7 @@ import redis.asyncio.lock
 import redis.lock
 from redis.exceptions import LockNotOwnedError
 
+from ._protocol.settings import DEFAULT_TTL
 from ._redis_py import Operations
 from ._runtime.tasks import AsyncioRuntime
 from ._runtime.threads import ThreadRuntime, run
@@ -39,7 +40,7 @@ class RedisPyLock(redis.lock.Lock):
     """`redis.lock.Lock` with a fair queue."""
 
     # The lease, in seconds, that is renewed for a lock without a `timeout`.
-    renewed_ttl: float = 30.0
+    renewed_ttl: float = DEFAULT_TTL
 
     def register_scripts(self) -> None:
         """There are none."""

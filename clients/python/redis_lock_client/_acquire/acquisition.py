@@ -1,5 +1,6 @@
 """One call's wait for a lock. It yields a lease, or leaves nothing behind on the server."""
 
+import dataclasses
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -11,6 +12,7 @@ from .._protocol.commands import Command, Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
+from .._runtime.allowance import Allowance
 from .._transport.session import Session
 
 TOO_SLOW = "the lease expired before the reply arrived; raise ttl"
@@ -24,8 +26,12 @@ class Acquisition(ABC):
         # Whether the server has nothing of this call that the caller does not know about.
         self.is_settled = False
         self._settings = settings
-        self._holder = session.holder(settings.key, owner, settings.ttl_ms)
+        ttl_ms = settings.ttl_ms
+        if settings.follows_limit:
+            ttl_ms = session.ttl_limit.apply(ttl_ms, settings.hold_ms)
+        self._holder = session.holder(settings.key, owner, ttl_ms)
         self._deadline = deadline
+        self._grace = Allowance(session.runtime, deadline, settings.grace)
         self._event = session.runtime.event()
         self._request: Request | None = None
         self._cause: Exception | None = None
@@ -49,16 +55,18 @@ class Acquisition(ABC):
 
     async def _linger(self, is_done: Callable[[], bool]) -> None:
         """Waits briefly for the cleanup: the program may end at once, and the background too."""
-        until = min(self.session.runtime.now() + CANCELLATION_GRACE, self._deadline + GRACE)
+        until = min(self.session.runtime.now() + CANCELLATION_GRACE, self._grace.end)
         while not is_done() and (left := until - self.session.runtime.now()) > 0:
             await self._event.wait(left)
 
     def _new_term(self) -> Term:
         settings = self._settings
+        hold_until = self.session.runtime.now() + settings.hold_ms / 1000
         return Term(
-            settings.ttl_ms,
+            self._holder.ttl_ms,
             not settings.renew,
-            self.session.runtime.now() + settings.hold_ms / 1000,
+            hold_until,
+            follows_limit=settings.follows_limit,
         )
 
     async def _running_lease(
@@ -67,7 +75,7 @@ class Acquisition(ABC):
         """The lease of a grant, started anew if the reply was late. None if it has ended."""
         holder, term = self._holder, self._new_term()
         if restarts or self.session.runtime.now() > sent + holder.ttl / 3:
-            until = min(self._deadline + GRACE, self.session.runtime.now() + holder.ttl)
+            until = self.session.runtime.now() + holder.ttl
             renewal = await self._send(holder.renew(token, holder.ttl_ms), Priority.RENEWAL, until)
             if renewal.has_reply:
                 sent, granted_ms = renewal.sent, holder.renewed_ms(renewal.reply, holder.ttl_ms)
@@ -80,16 +88,18 @@ class Acquisition(ABC):
             else None
         )
 
-    async def _send(self, command: Command, priority: Priority, until: float) -> Request:
-        """Returns when the request has its reply, or the time is over."""
+    async def _send(self, command: Command, priority: Priority, until: float = math.inf) -> Request:
+        """Returns when the request has its reply, at `until`, or when the grace is over."""
         self._check_open()
         request = Request(self._holder, command, priority, until, lambda _: self._event.set())
         request.on_failure = self._note_failure
         if priority is Priority.RENEWAL:
             request.lease_ms = self._holder.ttl_ms
         self._request = request
-        await self.session.transport.send_as_caller(request, until, self._pause)
-        while not request.has_reply and (left := until - self.session.runtime.now()) > 0:
+        await self.session.transport.send_as_caller(
+            request, min(until, self._grace.end), self._pause
+        )
+        while not request.has_reply and (left := self._time_left(until)) > 0:
             await self._pause(left)
         self._end_request()
         if request.has_reply:
@@ -97,6 +107,18 @@ class Acquisition(ABC):
         elif request.cause and not self.session.library.is_timeout(request.cause):
             self._cause = request.cause
         return request
+
+    def _time_left(self, until: float = math.inf) -> float:
+        return min(until, self._grace.end) - self.session.runtime.now()
+
+    def _follow_limit(self, reply: object) -> bool:
+        """Returns whether the reply refuses the ttl, and the next request has a shorter one."""
+        settings, holder = self._settings, self._holder
+        if not settings.follows_limit:
+            return False
+        if ttl_ms := self.session.ttl_limit.learn(reply, holder.ttl_ms, settings.hold_ms):
+            self._holder = dataclasses.replace(holder, ttl_ms=ttl_ms)
+        return bool(ttl_ms)
 
     def _end_request(self) -> None:
         # Under the mutex, a request is either marked as sent or never will be.
@@ -107,7 +129,8 @@ class Acquisition(ABC):
                 self._request = None
 
     async def _pause(self, seconds: float) -> None:
-        await self._event.wait(seconds)
+        """May return early."""
+        await self._grace.wait(self._event, seconds)
         self._check_open()
 
     def _check_open(self) -> None:
@@ -124,9 +147,9 @@ class Acquisition(ABC):
         self.session.warnings.end_outage()
 
     def _note_failure(self, cause: Exception, failures: int) -> None:
-        # A caller with a time limit gets the cause as its error.
-        if failures == FAILURES_OF_AN_OUTAGE and self._deadline == math.inf:
-            self.session.warnings.begin_outage(self._holder.quoted_key, cause)
+        # A caller whose time is over gets the cause as its error.
+        if failures >= FAILURES_OF_AN_OUTAGE and self._time_left() > GRACE:
+            self.session.warnings.begin_outage(cause)
 
 
 def busy(settings: Settings) -> LockBusy:

@@ -5,7 +5,7 @@ import math
 from .._errors import LockError
 from .._lease.lease import Lease
 from .._protocol.commands import Name, random_id
-from .._protocol.constants import GRACE
+from .._protocol.constants import ATTEMPT_TIMEOUT, GRACE
 from .._protocol.replies import explain
 from .._protocol.request import Request
 from .._protocol.settings import Settings
@@ -15,6 +15,8 @@ from .acquisition import TOO_SLOW, Acquisition, busy
 from .quorum_attempt import Attempt
 
 PROBE_INTERVAL = 1.0
+# Bounds what a call keeps through a long outage. Older attempts are released in the background.
+MAX_UNANSWERED = 32
 # Longer waits are sent as "for ever", and ended by the caller's own clock.
 MAX_BLOCK = 2**31 / 1000
 
@@ -28,31 +30,40 @@ class QuorumAcquisition(Acquisition):
         super().__init__(session, settings, owner, deadline)
         self._owner = self._holder.owner
         self._attempt: Attempt | None = None
+        # The last attempts that may hold the lock although they failed.
+        self._unanswered: list[Attempt] = []
+        self._queue = LocalQueue(session.runtime, session.transport)
 
     async def run(self) -> Lease:
-        session, key = self.session, self._holder.key
-        queue = LocalQueue(session.runtime, session.transport)
+        session, queue = self.session, self._queue
         if not self._settings.wait:
             return await self._ask(queue)
         try:
             with session.runtime.mutex:
-                queue = session.local_queues.setdefault(key, queue)
+                queue = self._queue = session.local_queues.get(self._holder.key, queue)
+                session.local_queues[self._holder.key] = queue
                 queue.join(self._event)
             await self._wait_in(queue)
             return await self._ask(queue)
         finally:
-            with session.runtime.mutex:
-                queue.leave(self._event)
-                if not queue.head and session.local_queues.get(key) is queue:
-                    del session.local_queues[key]
+            self._leave_queue()
 
     async def abandon(self) -> None:
+        # Again, since a signal may have interrupted the end of `run`.
+        self._leave_queue()
         self._end_request()
         if attempt := self._attempt:
             attempt.abandon()
             await self._linger(lambda: attempt.is_undone)
         # No other acquisition has this owner, so what is left gets in nobody's way here.
         self.is_settled = True
+
+    def _leave_queue(self) -> None:
+        queues, key = self.session.local_queues, self._holder.key
+        with self.session.runtime.mutex:
+            self._queue.leave(self._event)
+            if not self._queue.head and queues.get(key) is self._queue:
+                del queues[key]
 
     async def _wait_in(self, queue: LocalQueue) -> None:
         self._check_open()
@@ -71,7 +82,9 @@ class QuorumAcquisition(Acquisition):
         failures = 0
         while True:
             blocks = queue.is_contended and self.session.runtime.now() < self._deadline
-            attempt, reply = await self._make_attempt(queue, blocks)
+            attempt, reply = await self._make_attempt(queue, blocks, failures)
+            if self._follow_limit(reply):
+                continue
             if isinstance(reply, Exception):
                 failures += 1
                 await self._recover(queue, attempt, reply, failures)
@@ -84,35 +97,58 @@ class QuorumAcquisition(Acquisition):
                 self.is_settled = True
                 return lease
             attempt.abandon()
-            if self.session.runtime.now() >= self._deadline:
-                raise busy(self._settings) if reply is None else self._failure(TOO_SLOW)
+            if self.session.runtime.now() < self._deadline:
+                continue
+            if reply is not None:
+                raise self._failure(TOO_SLOW)
+            if not await self._undo_unanswered():
+                raise busy(self._settings)
 
-    async def _make_attempt(self, queue: LocalQueue, blocks: bool) -> tuple[Attempt, object]:
+    async def _undo_unanswered(self) -> bool:
+        """Releases what this call's own attempts may hold. Returns whether to ask once more."""
+        attempts, self._unanswered = self._unanswered, []
+        releases = [attempt.release() for attempt in attempts]
+        # Half of the time is kept for asking.
+        until = self.session.runtime.now() + self._time_left() / 2
+        while not all(release.has_reply for release in releases):
+            if (left := self._time_left(until)) <= 0:
+                return False
+            await self._pause(left)
+        return bool(releases)
+
+    async def _make_attempt(
+        self, queue: LocalQueue, blocks: bool, failures: int
+    ) -> tuple[Attempt, object]:
         """Returns the reply, or why there is none."""
         self._check_open()
-        session, settings, limit = self.session, self._settings, self._deadline + GRACE
+        session, settings, coordinators = self.session, self._settings, self.session.transport
         owner = b"%s:%s" % (self._owner, random_id().encode())
-        self._holder = session.holder(settings.key, owner, settings.ttl_ms)
+        self._holder = session.holder(settings.key, owner, self._holder.ttl_ms)
         options = (*settings.mode, b"BLOCK", self._block_ms()) if blocks else settings.mode
-        attempt = self._attempt = Attempt(session, self._holder, options, limit, self._event)
+        attempt = self._attempt = Attempt(session, self._holder, options, self._event)
         request, probe_at = attempt.request, math.inf
         if blocks:
             queue.send(attempt.coordinator, request)
-            probe_at = self.session.runtime.now() + PROBE_INTERVAL
+            probe_at = session.runtime.now() + PROBE_INTERVAL
         else:
-            session.transport.send_to(attempt.coordinator, request)
-            await session.transport.drain_if_starved()
+            coordinators.send_to(attempt.coordinator, request, self._share_of_time(failures))
+            await coordinators.drain_if_starved()
         while not request.has_reply:
-            now = self.session.runtime.now()
-            if attempt.failure or now >= limit:
-                return attempt, attempt.failure or session.library.timeout(
-                    "timeout waiting for a reply"
-                )
-            if now >= probe_at:
-                probe_at = now + PROBE_INTERVAL
+            if attempt.failure or self._time_left() <= 0:
+                timeout = session.library.timeout("timeout waiting for a reply")
+                return attempt, attempt.failure or timeout
+            if session.runtime.now() >= probe_at:
+                probe_at = session.runtime.now() + PROBE_INTERVAL
                 attempt.probe()
-            await self._pause(min(limit, probe_at) - now)
+            await self._pause(self._time_left(probe_at))
         return attempt, request.reply
+
+    def _share_of_time(self, failures: int) -> float | None:
+        """The timeout of an attempt that has to leave time for the coordinators after it."""
+        count = self.session.transport.count
+        untried = count - failures % count
+        share = self._time_left() / untried
+        return share if untried > 1 and share < ATTEMPT_TIMEOUT else None
 
     def _block_ms(self) -> int:
         left = self._deadline - self.session.runtime.now()
@@ -127,16 +163,22 @@ class QuorumAcquisition(Acquisition):
             raise explain(error)
         coordinators.move_on(attempt.coordinator)
         attempt.abandon()
+        if attempt.may_hold:
+            self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
         if not library.is_timeout(error):
             self._cause = error
         queue.is_contended, queue.cause = False, self._cause or error
         self._note_failure(queue.cause, failures // coordinators.count)
         now = self.session.runtime.now()
-        if now >= self._deadline + (GRACE if failures < coordinators.count else 0):
+        # Each coordinator is tried once. More rounds after the wait need a `failover_timeout`.
+        goes_on = failures < coordinators.count or self._settings.grace > GRACE
+        until = now + coordinators.retry_pause(failures)
+        if now >= (self._grace.end if goes_on else self._deadline):
             raise self._failure("no reply from a coordinator")
-        until = min(now + coordinators.retry_pause(failures), self._deadline)
-        while (left := until - self.session.runtime.now()) > 0:
+        while (left := self._time_left(until if goes_on else min(until, self._deadline))) > 0:
             await self._pause(left)
+        if self._time_left() <= 0:
+            raise self._failure("no reply from a coordinator")
 
     async def _accept(self, request: Request, has_blocked: bool) -> Lease | None:
         match request.reply:

@@ -1,5 +1,7 @@
 """One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by."""
 
+import math
+
 from .._protocol.commands import Command, Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._protocol.info import decode_info, text_of
@@ -15,11 +17,11 @@ PROBE_EXPIRY = 5.0
 
 class Attempt:
     def __init__(
-        self, session: QuorumSession, holder: Holder, options: Command, until: float, event: Event
+        self, session: QuorumSession, holder: Holder, options: Command, event: Event
     ) -> None:
         command = ("LOCK.QACQUIRE", holder.key, holder.owner, holder.ttl_ms, *options)
         self.request = Request(
-            holder, command, Priority.ACQUIRE, until, self._on_reply, is_single=True
+            holder, command, Priority.ACQUIRE, math.inf, self._on_reply, is_single=True
         )
         self.coordinator = session.transport.current
         # Why no reply is to be expected any more.
@@ -43,7 +45,7 @@ class Attempt:
         if not self._probe or not self._probe.is_wanted(self._session.runtime.now()):
             holder, until = self._holder, self._session.runtime.now() + PROBE_EXPIRY
             self._probe = Request(
-                holder, holder.info(), Priority.ACQUIRE, until, self._on_probe, is_single=True
+                holder, holder.info(), Priority.PROBE, until, self._on_probe, is_single=True
             )
             self._session.transport.send_to(self.coordinator, self._probe)
 
@@ -54,29 +56,31 @@ class Attempt:
                 return
             self._is_abandoned = True
             self.request.expires = 0.0
-            if self._may_hold():
-                self._release()
+            if self.may_hold:
+                self.release()
                 # The first release may overtake the request.
-                self._session.runtime.call_later(ATTEMPT_TIMEOUT, self._release)
+                self._session.runtime.call_later(ATTEMPT_TIMEOUT, self.release)
 
-    def _may_hold(self) -> bool:
+    @property
+    def may_hold(self) -> bool:
         request = self.request
         is_refusal = request.has_reply and (
             request.reply is None or self._session.library.is_reply(request.reply)
         )
         return request.sent > 0 and not is_refusal
 
-    def _release(self) -> None:
+    def release(self) -> Request:
         holder, expires = self._holder, self._session.runtime.now() + self._holder.ttl
         self._last_release = Request(
             holder, holder.release(None), Priority.RELEASE, expires, lambda _: self._event.set()
         )
         self._session.transport.send(self._last_release)
+        return self._last_release
 
     def _on_reply(self, _request: Request) -> None:
         with self._session.runtime.mutex:
-            if self._is_abandoned and self._may_hold():
-                self._release()
+            if self._is_abandoned and self.may_hold:
+                self.release()
         self._event.set()
 
     def _on_probe(self, probe: Request) -> None:

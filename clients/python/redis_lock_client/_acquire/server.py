@@ -2,17 +2,22 @@
 
 import contextlib
 
+from .._errors import logger
 from .._lease.lease import Lease
 from .._protocol.commands import WITHDRAW, Command, Name, random_id
-from .._protocol.constants import CANCELLATION_GRACE, GRACE, MIN_BACKOFF
-from .._protocol.replies import Granted, NotGranted, decode_acquire, decode_notification
+from .._protocol.constants import MIN_BACKOFF
+from .._protocol.replies import (
+    Granted,
+    NotGranted,
+    code_of,
+    decode_acquire,
+    decode_notification,
+    describe,
+)
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
 from .._transport.session import ServerSession
 from .acquisition import TOO_SLOW, Acquisition, busy
-
-# A timeout that fires later than this shows that the process was blocked.
-STALL = 0.02
 
 
 class ServerAcquisition(Acquisition):
@@ -43,11 +48,7 @@ class ServerAcquisition(Acquisition):
         self.is_settled = not self._was_sent
         if self.is_settled:
             return
-        expires = self.session.runtime.now() + self._settings.keep_ms / 1000 + self._holder.ttl
-        command = self._command(WITHDRAW)
-        await self.session.transport.send_even_without_threads(
-            Request(self._holder, command, Priority.RELEASE, expires, self._on_withdrawal)
-        )
+        await self.session.transport.send_cleanup(self._withdrawal())
         await self._linger(lambda: self.is_settled)
 
     async def _wait_for_grant(self) -> Lease | None:
@@ -64,6 +65,8 @@ class ServerAcquisition(Acquisition):
             request = await self._send(self._command(options), Priority.ACQUIRE, self._deadline)
             if not request.has_reply:
                 break
+            if self._follow_limit(request.reply):
+                continue
             match decode_acquire(request.reply):
                 case Granted(token):
                     return await self._accept(token, request.sent)
@@ -104,28 +107,40 @@ class ServerAcquisition(Acquisition):
         return Lease(self.session, holder, token, term)
 
     async def _last_request(self) -> Lease:
-        priority = Priority.RELEASE if self._was_sent else Priority.ACQUIRE
-        request = await self._send(self._command(WITHDRAW), priority, self._deadline + GRACE)
-        if not request.has_reply and self.session.runtime.now() > self._deadline + GRACE + STALL:
-            # This process was blocked, so the server may have had no chance to reply.
-            self._deadline = self.session.runtime.now() + CANCELLATION_GRACE - GRACE
-            request = await self._send(request.command, priority, self._deadline + GRACE)
+        request = await self._ask_finally()
         if not request.has_reply:
             raise self._failure("no reply from the server")
         reply = decode_acquire(request.reply)
         if not isinstance(reply, Granted):
             self._was_sent = False
+            if isinstance(request.reply, Exception) and code_of(request.reply) == "QUIET":
+                # The caller hears "busy", although nobody may hold the lock.
+                key, cause = self._holder.quoted_key, describe(request.reply)
+                logger.warning("lock %s was not granted: %s", key, cause)
             raise busy(self._settings)
         if lease := await self._accept(reply.token, request.sent):
             return lease
         raise self._failure(TOO_SLOW)
 
+    async def _ask_finally(self) -> Request:
+        priority = Priority.RELEASE if self._was_sent else Priority.ACQUIRE
+        # Only a request without QUEUE is told of a quiet time. But it does not void copies of
+        # itself that are still under way, and a borrowed client may send such copies unseen.
+        options = WITHDRAW if self._was_sent or self._holder.borrowed else ()
+        while True:
+            request = await self._send(self._command(options), priority)
+            has_strays = not options and request.failures and request.has_reply
+            if has_strays and type(request.reply) is not int:
+                options = WITHDRAW
+            elif not self._follow_limit(request.reply):
+                return request
+
     async def _accept(self, token: int, sent: float) -> Lease | None:
         """Turns a grant into a lease that is still running, or releases it."""
-        holder, limit = self._holder, self._deadline + GRACE
+        holder = self._holder
         if lease := await self._running_lease(token, sent, holder.ttl_ms):
             return lease
-        release = await self._send(holder.release(token), Priority.RELEASE, limit)
+        release = await self._send(holder.release(token), Priority.RELEASE)
         if not release.has_reply:
             raise self._failure(TOO_SLOW)
         return None
@@ -143,7 +158,15 @@ class ServerAcquisition(Acquisition):
         self._is_notified = True
         self._event.set()
 
+    def _withdrawal(self) -> Request:
+        expires = self.session.runtime.now() + self._settings.keep_ms / 1000 + self._holder.ttl
+        command = self._command(WITHDRAW)
+        return Request(self._holder, command, Priority.RELEASE, expires, self._on_withdrawal)
+
     def _on_withdrawal(self, request: Request) -> None:
+        if self._follow_limit(request.reply):
+            self.session.transport.send(self._withdrawal())
+            return
         reply = None
         with contextlib.suppress(Exception):
             reply = decode_acquire(request.reply)

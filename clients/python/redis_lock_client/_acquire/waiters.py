@@ -1,8 +1,8 @@
 """The acquisitions that are under way for a client, so that closing can end them."""
 
 import weakref
-from typing import Any
 
+from .._adapter.library import pool_of
 from .._protocol.constants import GRACE
 from .._transport.session import Session
 from .acquisition import Acquisition
@@ -38,7 +38,7 @@ class Waiters:
 _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary()
 
 
-def waiters_of(client: Any) -> Waiters:
+def waiters_of(client: object) -> Waiters:
     """The clients of one pool count as one."""
-    pool = getattr(client, "connection_pool", client)
+    pool = pool_of(client)
     return _waiters.get(pool) or _waiters.setdefault(pool, Waiters())

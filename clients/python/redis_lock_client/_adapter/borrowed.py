@@ -4,76 +4,145 @@ A subclass or a patch can add a key prefix, and a client with a single connectio
 another database. A connection of the package's own would lock the wrong key.
 """
 
-from collections.abc import Sequence
-from types import FunctionType
+import contextlib
+import copy
+import itertools
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from .._protocol.constants import CONNECTIONS
+from .._errors import LockError
+from .._protocol.constants import ATTEMPT_TIMEOUT, CONNECTIONS
+from .._protocol.replies import code_of
 from .._protocol.request import Request
-from .._runtime.base import Runtime
+from .._runtime.base import CONNECT_STEPS, Runtime
+from .connection import Connection
+from .internals import require
 from .library import Library
 
-
-def _is_replaced(library: Library, kind: type, name: str) -> bool:
-    for base in kind.__mro__:
-        if (method := vars(base).get(name)) is not None:
-            # A wrapper can copy a function's name and module, but not both its type and globals.
-            module = method.__globals__.get("__name__", "") if type(method) is FunctionType else ""
-            return bool(module.partition(".")[0] != library.name)
-    return False
+# The most connections that the package takes from a pool. Nothing is pipelined on them.
+MAX_BORROWED = 32
 
 
-def may_change_keys(library: Library, client: Any) -> bool:
-    """Whether commands pass through code that the package's own connections would skip."""
-    methods = [(client.__class__, "execute_command"), (client.__class__, "_execute_command")]
-    if pool := getattr(client, "connection_pool", None):
-        methods.append((pool.__class__, "get_connection"))
-        if isinstance(pool.connection_class, type):
-            methods.append((pool.connection_class, "send_command"))
-    return "execute_command" in client.__dict__ or any(
-        _is_replaced(library, kind, name) for kind, name in methods
-    )
-
-
-def must_borrow(library: Library, client: Any) -> bool:
-    pool: Any = getattr(client, "connection_pool", None)
-    return (
-        may_change_keys(library, client)
-        or (isinstance(pool, library.blocking_pool) and pool.max_connections == 1)
-        or getattr(client, "single_connection_client", False)
-        or getattr(client, "connection", None) is not None
-    )
-
-
-class BorrowedConnection:
-    def __init__(self, runtime: Runtime, library: Library, client: Any) -> None:
+class BorrowedClient:
+    def __init__(self, runtime: Runtime, library: Library, client: Any, changes_keys: bool) -> None:
+        self.may_change_keys = changes_keys
+        pool, is_single = getattr(client, "connection_pool", None), _is_single(library, client)
+        # valkey-py, and redis-py before 5.3, let two threads take each other's replies.
+        self.is_thread_safe: bool = (
+            not is_single
+            or runtime.is_async
+            or (hasattr(client, "single_connection_lock") and _uses_its_mutex(client))
+        )
+        # A prefix may come from a thread-local, which cannot be copied to another thread.
+        self.needs_callers_thread = not runtime.is_async and (
+            changes_keys or not self.is_thread_safe
+        )
+        # Equal for clients that take their connections from one place.
+        self.source = id(client if is_single or pool is None else pool)
+        # How many requests the package may send at once.
+        self.share: int = CONNECTIONS if is_single else MAX_BORROWED
+        if pool is not None:
+            self.share = min(self.share, pool.max_connections // 2)
+        # Where a `SpareConnection` last found a lock of this client.
+        self.database: int | None = None
         self._runtime = runtime
         self._library = library
         self._client = client
-        pool = getattr(client, "connection_pool", None)
-        # How many connections the package may take.
-        self.share: int = min(pool.max_connections // 2, CONNECTIONS) if pool else CONNECTIONS
 
-    @property
-    def needs_callers_thread(self) -> bool:
-        """A prefix may come from a thread-local, which cannot be copied to another thread."""
-        return not self._runtime.is_async and may_change_keys(self._library, self._client)
+    async def execute(self, request: Request, connection: Connection | None = None) -> Any:
+        """Returns an error reply, and raises all other errors."""
+        # The prefix may come from a context variable, such as the caller's tenant.
+        context = request.holder.context.copy()
+        work = self._runtime.in_context(context, self._execute(request, connection))
+        try:
+            return await self._runtime.attempt(work, ATTEMPT_TIMEOUT, CONNECT_STEPS)
+        except self._library.errors.ResponseError as error:
+            return error
+
+    async def _execute(self, request: Request, connection: Connection | None) -> Any:
+        name, _, *arguments = request.command
+        with _using(self._client, connection) as client:
+            call = client.execute_command(name, request.holder.name, *arguments)
+            return await self._runtime.result(call)
+
+
+class BorrowedConnection:
+    """Stands for whichever connection the client of a request chooses."""
 
     async def send(self, batch: Sequence[Request]) -> list[Any]:
-        replies = []
-        for request in batch:
-            # The prefix may come from a context variable, such as the caller's tenant.
-            work = self._runtime.in_context(request.holder.context.copy(), self._execute(request))
-            try:
-                replies.append(await self._runtime.attempt(work))
-            except self._library.errors.ResponseError as error:
-                replies.append(error)
-        return replies
+        return [await request.holder.borrowed.execute(request) for request in batch]
 
     async def close(self) -> None:
         """The client is the application's to close."""
 
-    async def _execute(self, request: Request) -> Any:
-        name, _, *arguments = request.command
-        call = self._client.execute_command(name, request.holder.name, *arguments)
-        return await self._runtime.result(call)
+
+class SpareConnection:
+    """Renews and releases in the background for clients that are not thread-safe.
+
+    Only the application's connection knows its database, and asking would add a command to each
+    lock. But a request with an owner and a token can do no harm elsewhere, so it tries them all.
+    """
+
+    def __init__(self, library: Library, connection: Connection) -> None:
+        self._library = library
+        self._connection = connection
+        self._database = connection.database
+
+    async def send(self, batch: Sequence[Request]) -> list[Any]:
+        return [await self._search(request) for request in batch]
+
+    async def close(self) -> None:
+        await self._connection.close()
+
+    async def _search(self, request: Request) -> Any:
+        if request.command[-2] != b"TOKEN":
+            return LockError("only the caller can tell the database of this request")
+        borrowed: BorrowedClient = request.holder.borrowed
+        first = self._database if borrowed.database is None else borrowed.database
+        for database in itertools.chain([first], itertools.count()):
+            if database != self._database:
+                [error] = await self._connection.pipeline([("SELECT", database)])
+                if isinstance(error, Exception):
+                    return error if self._library.is_transient(error) else 0
+                self._database = database
+            reply = await borrowed.execute(request, self._connection)
+            if reply == 1:
+                borrowed.database = database
+                return reply
+            if isinstance(reply, Exception) and code_of(reply) != "WRONGTYPE":
+                return reply
+
+
+def must_borrow(library: Library, client: Any) -> bool:
+    """Whether a client has one connection, which may have selected another database."""
+    pool: Any = getattr(client, "connection_pool", None)
+    is_pool_of_one = isinstance(pool, library.blocking_pool) and pool.max_connections == 1
+    return is_pool_of_one or _is_single(library, client)
+
+
+def _is_single(library: Library, client: Any) -> bool:
+    if isinstance(client, library.cluster):
+        return False
+    # An asyncio client takes its connection at the first command.
+    has_one = require(client, "connection") is not None
+    return has_one or bool(getattr(client, "single_connection_client", False))
+
+
+def _uses_its_mutex(client: Any) -> bool:
+    return bool(getattr(client, "_single_connection_client", False))
+
+
+@contextlib.contextmanager
+def _using(client: Any, connection: Connection | None) -> Iterator[Any]:
+    """The client, or a copy of it that sends over another connection."""
+    if connection is None:
+        yield client
+        return
+    twin = copy.copy(client)
+    twin.connection, twin.auto_close_connection_pool = connection.raw, False
+    # A patch of the object itself would lead back to the application's connection.
+    vars(twin).pop("execute_command", None)
+    try:
+        yield twin
+    finally:
+        twin.connection = None

@@ -4,16 +4,23 @@ A pool of redis-py fails its callers when it is empty, and its connections can r
 or wait for ever.
 """
 
+import asyncio
 import contextlib
 import functools
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
 from .._protocol.commands import Command
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._protocol.request import Request
-from .._runtime.base import Runtime
+from .._runtime.base import CONNECT_STEPS, EXCHANGE_STEPS, Runtime
 from .library import Library
+
+# For all the round trips of TCP, TLS and the login, where the socket has no timeout for each.
+CONNECT_TIMEOUT = 1.5 * ATTEMPT_TIMEOUT
+# How often a blocked read checks whether its reply is still wanted.
+READ_TICK = 0.1
 
 OVERRIDES = {
     "socket_timeout": ATTEMPT_TIMEOUT,
@@ -37,8 +44,12 @@ DROPPED = (
 )
 
 
-def own_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: options[name] for name in _kept_names(tuple(options))} | OVERRIDES
+def own_options(runtime: Runtime, options: Mapping[str, Any]) -> dict[str, Any]:
+    own = {name: options[name] for name in _kept_names(tuple(options))} | OVERRIDES
+    if runtime.is_async:
+        # These timeouts count the lag of a busy loop, and can swallow a cancellation.
+        own.update(socket_timeout=None, socket_connect_timeout=None)
+    return own
 
 
 def fingerprint(options: Mapping[str, Any]) -> Hashable:
@@ -53,26 +64,31 @@ def _kept_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(name for name in names - OVERRIDES.keys() if not name.startswith(DROPPED)))
 
 
-class Connection:
+class Connection(ABC):
     def __init__(self, runtime: Runtime, library: Library, raw: Any) -> None:
         self._runtime = runtime
         self._library = library
-        self._raw = raw
+        self.raw = raw
+
+    @property
+    def database(self) -> int:
+        """The one that it selects when it opens."""
+        return int(self.raw.db or 0)
 
     async def open(self) -> None:
         # Skips CLIENT SETINFO: a renewal may be waiting, and each round trip shortens its lease.
         for name in ("lib_name", "lib_version", "driver_info"):
-            if hasattr(self._raw, name):
-                setattr(self._raw, name, None)
+            if hasattr(self.raw, name):
+                setattr(self.raw, name, None)
         try:
-            await self._runtime.connect(self._raw)
+            await self._connect()
         except BaseException:
             await self.close()
             raise
 
     async def close(self) -> None:
         with contextlib.suppress(Exception):
-            await self._runtime.disconnect(self._raw)
+            await self._disconnect()
 
     async def call(self, *command: str) -> Any:
         [reply] = await self.pipeline([command])
@@ -94,17 +110,19 @@ class Connection:
     async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
         """One round trip. Returns error replies among the others, and raises all other errors."""
         try:
-            return await self._runtime.attempt(self._exchange(commands))
+            return await self._runtime.attempt(
+                self._exchange(commands), ATTEMPT_TIMEOUT, EXCHANGE_STEPS
+            )
         except TimeoutError:
             raise self._library.timeout("timeout waiting for a reply") from None
 
     async def write(self, commands: Sequence[Command]) -> None:
-        await self._runtime.result(self._raw.send_packed_command(self._raw.pack_commands(commands)))
+        await self._runtime.result(self.raw.send_packed_command(self.raw.pack_commands(commands)))
 
     async def poll(self, seconds: float) -> Any:
         """The next message or reply, or None if none arrives in time."""
         try:
-            return await self._runtime.poll(self._raw, seconds)
+            return await self._poll(seconds)
         except self._library.errors.ResponseError as error:
             return error
 
@@ -112,7 +130,7 @@ class Connection:
         """Waits for a reply without a time limit. After an error the connection is unusable."""
         await self.write([command])
         try:
-            return await self._runtime.read_while(self._raw, is_wanted)
+            return await self._read_while(is_wanted)
         except TimeoutError:
             raise self._library.timeout("timeout waiting for a reply") from None
 
@@ -121,7 +139,74 @@ class Connection:
         replies = []
         for _ in commands:
             try:
-                replies.append(await self._runtime.result(self._raw.read_response()))
+                replies.append(await self._runtime.result(self.raw.read_response()))
             except self._library.errors.ResponseError as error:
                 replies.append(error.with_traceback(None))
+            except self._library.errors.BusyLoadingError as error:
+                # The library disconnects at LOADING, so nothing is known of the other commands.
+                if len(commands) == 1:
+                    raise
+                raise self._library.unreachable(str(error)) from None
         return replies
+
+    @abstractmethod
+    async def _connect(self) -> None: ...
+
+    @abstractmethod
+    async def _disconnect(self) -> None: ...
+
+    @abstractmethod
+    async def _poll(self, seconds: float) -> Any: ...
+
+    @abstractmethod
+    async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
+        """The next reply. Raises `TimeoutError` once it is no longer wanted."""
+
+
+class BlockingConnection(Connection):
+    async def _connect(self) -> None:
+        self.raw.connect()
+
+    async def _disconnect(self) -> None:
+        self.raw.disconnect()
+
+    async def _poll(self, seconds: float) -> Any:
+        return self.raw.read_response() if self.raw.can_read(seconds) else None
+
+    async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
+        while not self.raw.can_read(READ_TICK):
+            if not is_wanted():
+                raise TimeoutError
+        return self.raw.read_response()
+
+
+class AsyncConnection(Connection):
+    async def _connect(self) -> None:
+        try:
+            await self._runtime.attempt(self.raw.connect(), CONNECT_TIMEOUT, CONNECT_STEPS)
+        except TimeoutError:
+            raise self._library.timeout("timeout connecting to the server") from None
+        except Exception as error:
+            # redis-py 5.0 repeats the number of the cause where it means to give its text.
+            cause = error.__context__
+            if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
+                error.args = (f"{error} {cause.strerror}",)
+            raise
+
+    async def _disconnect(self) -> None:
+        await self.raw.disconnect(nowait=True)
+
+    async def _poll(self, seconds: float) -> Any:
+        return await self.raw.read_response(timeout=seconds)
+
+    async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
+        # A timeout of read_response() would look like a reply of nil.
+        reading = asyncio.ensure_future(self.raw.read_response())
+        try:
+            while not reading.done():
+                if not is_wanted():
+                    raise TimeoutError
+                await asyncio.wait([reading], timeout=READ_TICK)
+            return reading.result()
+        finally:
+            reading.cancel()

@@ -1,13 +1,16 @@
-"""Follows `select()` on a pooled client, so that locks are in the database that it chose.
+"""Follows `select()` on a pooled client, so that locks are in its database. Deprecated.
 
 redis-py keeps no record of that call, and asking a pooled connection gives whichever database that
 one happens to have. So the method is wrapped, and does what it did before.
 """
 
+import contextlib
 import functools
 import importlib
+import importlib.machinery
 import importlib.util
 import inspect
+import sys
 import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -25,10 +28,21 @@ def options_of(pool: Any) -> Mapping[str, Any]:
 
 
 def follow_select() -> None:
-    for name in filter(importlib.util.find_spec, ("redis", "valkey")):
+    for name in filter(_may_be_library, ("redis", "valkey")):
         for half in name, f"{name}.asyncio":
-            kind = getattr(importlib.import_module(half), name.title())
-            kind.select = _recording(kind.select)
+            with contextlib.suppress(ImportError, AttributeError):
+                kind = getattr(importlib.import_module(half), name.title())
+                kind.select = _recording(kind.select)
+
+
+def _may_be_library(name: str) -> bool:
+    """Runs no code of a folder or file of the application's that has the same name."""
+    if name in sys.modules:
+        return True
+    spec = importlib.util.find_spec(name)
+    folders = list(spec.submodule_search_locations or ()) if spec else []
+    parts = (f"{name}.{part}" for part in ("asyncio", "client", "sentinel"))
+    return all(importlib.machinery.PathFinder.find_spec(part, folders) for part in parts)
 
 
 def _recording(select: Callable[..., Any]) -> Callable[..., Any]:

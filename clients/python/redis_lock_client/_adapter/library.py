@@ -2,7 +2,7 @@
 
 import functools
 import importlib
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from .._protocol.replies import code_of
 
@@ -24,6 +24,7 @@ class Library:
         self.cluster = getattr(module, f"{name.title()}Cluster")
         self.pool = module.ConnectionPool
         self.blocking_pool = module.BlockingConnectionPool
+        self.sentinel_pool = module.SentinelConnectionPool
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")
@@ -38,12 +39,22 @@ class Library:
 
         self.timeout: type[Exception] = ReplyTimeout
 
+    def unreachable(self, text: str) -> Exception:
+        return cast(Exception, self.errors.ConnectionError(text))
+
+    def error_reply(self, text: str) -> Exception:
+        return cast(Exception, self.errors.ResponseError(text))
+
+    def is_move(self, error: Exception) -> bool:
+        """Whether a redirection is for good, and not the ASK of a slot that is moving."""
+        return isinstance(error, self.errors.MovedError)
+
     def is_timeout(self, error: Exception) -> bool:
         return isinstance(error, (self.errors.TimeoutError, TimeoutError))
 
     def is_reply(self, error: object) -> bool:
         """Whether the server sent this error, so that its request cannot arrive later."""
-        return isinstance(error, self.errors.ResponseError)
+        return isinstance(error, (self.errors.ResponseError, self.errors.BusyLoadingError))
 
     def is_demotion(self, error: Exception) -> bool:
         """Whether an error reply suggests that another server is the primary now."""
@@ -81,3 +92,15 @@ def library_of(client: object, is_async: bool) -> Library:
     # Unlike type(), __class__ sees through the lazy proxies of Flask and Django.
     kind: type = client.__class__
     return _library_of(kind, is_async)
+
+
+def pool_of(client: object) -> object:
+    """Equal for the clients that count as one when they are closed."""
+    return getattr(client, "connection_pool", client)
+
+
+def decode_as(client: Any, reply: object) -> object:
+    """A reply of the package's own connection, as text if the client would return text."""
+    if isinstance(reply, list):
+        return [decode_as(client, each) for each in reply]
+    return client.get_encoder().decode(reply)

@@ -6,14 +6,22 @@ from collections.abc import Hashable
 from typing import Any
 
 from .._protocol.commands import Name
-from .._runtime.base import Runtime
-from .borrowed import BorrowedConnection
-from .connection import Connection, fingerprint, own_options
+from .._runtime.base import CONNECT_STEPS, Runtime
+from .borrowed import BorrowedClient, BorrowedConnection, SpareConnection
+from .connection import (
+    CONNECT_TIMEOUT,
+    AsyncConnection,
+    BlockingConnection,
+    Connection,
+    fingerprint,
+    own_options,
+)
 from .database import options_of
+from .internals import require
 from .library import Library
 
 Address = tuple[str, int]
-Sender = Connection | BorrowedConnection
+Sender = Connection | BorrowedConnection | SpareConnection
 
 # Stands for the host and port, or the socket file, in the client's options.
 CONFIGURED: Address = ("", 0)
@@ -26,10 +34,9 @@ class Topology:
         self.library = library
         # Grows when the subscriber has to move.
         self.epoch = 0
-        self.borrowed: BorrowedConnection | None = None
         self._runtime = runtime
         self._connection_class = pool.connection_class
-        self._options = own_options(options_of(pool))
+        self._options = own_options(runtime, options_of(pool))
         self._is_demoted = False
 
     def encode(self, name: Name) -> bytes:
@@ -41,14 +48,19 @@ class Topology:
             options.get("encoding", "utf-8"), options.get("encoding_errors", "strict")
         )
 
-    async def sender(self, address: Address) -> Sender:
-        return self.borrowed or await self.connect(address)
+    async def sender(self, address: Address, borrowed: BorrowedClient | None) -> Sender:
+        """The result serves all requests of the same kind, not only those of this client."""
+        if borrowed and borrowed.is_thread_safe:
+            return BorrowedConnection()
+        connection = await self.connect(address)
+        return SpareConnection(self.library, connection) if borrowed else connection
 
     async def connect(self, address: Address) -> Connection:
         options = self._options
         if address != CONFIGURED:
             options = options | {"host": address[0], "port": address[1]}
-        connection = Connection(self._runtime, self.library, self._connection_class(**options))
+        kind = AsyncConnection if self._runtime.is_async else BlockingConnection
+        connection = kind(self._runtime, self.library, self._connection_class(**options))
         await connection.open()
         return connection
 
@@ -79,16 +91,18 @@ class SentinelTopology(Topology):
             for base in pool.connection_class.__mro__
             if not issubclass(base, library.sentinel_connection)
         )
-        self._service = pool.service_name
-        self._manager = copy.copy(pool.sentinel_manager)
-        self._manager.sentinels = [self._own_client(each) for each in self._manager.sentinels]
+        self._service = require(pool, "service_name")
+        self._manager = copy.copy(require(pool, "sentinel_manager"))
+        self._sentinels = [self._own_client(each) for each in self._manager.sentinels]
         self._primary: Address | None = None
         self._is_confirmed = False
 
     def _own_client(self, sentinel: Any) -> Any:
         pool = sentinel.connection_pool
-        own = self.library.pool(pool.connection_class, **own_options(pool.connection_kwargs))
-        return self.library.client(connection_pool=own)
+        options = own_options(self._runtime, pool.connection_kwargs)
+        return self.library.client(
+            connection_pool=self.library.pool(pool.connection_class, **options)
+        )
 
     def address_of(self, key: bytes) -> Address | None:
         # An old primary that comes back grants locks until Sentinel demotes it.
@@ -99,15 +113,33 @@ class SentinelTopology(Topology):
             self._is_confirmed = False
 
     async def look_up(self) -> None:
-        try:
-            primary = await self._runtime.result(self._manager.discover_master(self._service))
-        finally:
-            for sentinel in self._manager.sentinels:
-                await self._runtime.result(sentinel.connection_pool.disconnect())
+        primary = await self._discover()
         if primary != self._primary:
             self._primary = primary
             self.epoch += 1
         self._is_confirmed = True
+
+    async def _discover(self) -> Address:
+        """Asks one Sentinel at a time, so that each has a time limit of its own."""
+        cause = self.library.unreachable("the client names no Sentinel")
+        for sentinel in self._sentinels.copy():
+            self._manager.sentinels = [sentinel]
+            try:
+                return await self._runtime.attempt(self._ask(), CONNECT_TIMEOUT, CONNECT_STEPS)
+            except TimeoutError:
+                cause = self.library.timeout("timeout waiting for a reply from Sentinel")
+            except self.library.errors.ConnectionError as error:
+                cause = error
+            self._sentinels.append(self._sentinels.pop(0))
+        raise cause
+
+    async def _ask(self) -> Address:
+        [sentinel] = self._manager.sentinels
+        try:
+            host, port = await self._runtime.result(self._manager.discover_master(self._service))
+            return host, port
+        finally:
+            await self._runtime.result(sentinel.connection_pool.disconnect())
 
 
 class ClusterTopology(Topology):
@@ -115,12 +147,14 @@ class ClusterTopology(Topology):
 
     def __init__(self, runtime: Runtime, library: Library, client: Any) -> None:
         self._client = client
-        self._manager = client.nodes_manager
+        self._manager = require(client, "nodes_manager")
+        for name in "nodes_cache", "startup_nodes", "slots_cache", "remap_host_port":
+            require(self._manager, name)
         nodes = [*self._manager.nodes_cache.values(), *self._manager.startup_nodes.values()]
         if runtime.is_async:
             pool = nodes[0]
         else:
-            clients = (getattr(node, f"{library.name}_connection") for node in nodes)
+            clients = (require(node, f"{library.name}_connection") for node in nodes)
             pool = next(filter(None, clients)).connection_pool
         super().__init__(runtime, library, pool)
         self._seeds: set[Address] = {(node.host, int(node.port)) for node in nodes}
@@ -182,26 +216,26 @@ class ClusterTopology(Topology):
         return host, int(port)
 
 
-def topology_of(runtime: Runtime, library: Library, client: Any, borrows: bool) -> Topology:
-    topology: Topology
+def _has_sentinels(library: Library, pool: object) -> bool:
+    return isinstance(pool, library.sentinel_pool) or hasattr(pool, "sentinel_manager")
+
+
+def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
     if isinstance(client, library.cluster):
-        topology = ClusterTopology(runtime, library, client)
-    elif hasattr(client.connection_pool, "sentinel_manager"):
-        topology = SentinelTopology(runtime, library, client.connection_pool)
-    else:
-        topology = Topology(runtime, library, client.connection_pool)
-    if borrows:
-        topology.borrowed = BorrowedConnection(runtime, library, client)
-    return topology
+        return ClusterTopology(runtime, library, client)
+    if _has_sentinels(library, client.connection_pool):
+        return SentinelTopology(runtime, library, client.connection_pool)
+    return Topology(runtime, library, client.connection_pool)
 
 
 def destination_of(library: Library, client: Any) -> Hashable:
     """Equal for clients that can share connections."""
     if isinstance(client, library.cluster):
-        return id(client.nodes_manager)
+        return id(require(client, "nodes_manager"))
     pool = client.connection_pool
     service: Hashable = None
-    if manager := getattr(pool, "sentinel_manager", None):
+    if _has_sentinels(library, pool):
+        manager = require(pool, "sentinel_manager")
         sentinels = (each.connection_pool.connection_kwargs for each in manager.sentinels)
-        service = pool.service_name, frozenset(map(fingerprint, sentinels))
+        service = require(pool, "service_name"), frozenset(map(fingerprint, sentinels))
     return pool.connection_class, fingerprint(options_of(pool)), service

@@ -3,15 +3,16 @@
 One cancellation is not enough: before Python 3.12 `asyncio.wait_for`, which redis-py calls for each
 command, swallows one that arrives together with the result. So the task is cancelled again until
 it leaves the block, except while it cleans up in a `finally` or an `except`.
+
+A block inside an async generator is not running while the consumer handles an item. Cancelling the
+task then would hit the consumer, and never reach the block, so it waits for the generator's turn.
 """
 
 import asyncio
-import gc
-import inspect
 import sys
 from typing import Any
 
-from .._errors import LockLost
+from .stacks import enclosing_generators, is_cleaning_up, is_with_consumer
 
 # So many cancellations are checked in the loop's next turn, before the work can send much more.
 PROMPT_CHECKS = 20
@@ -27,13 +28,19 @@ class Canceller:
         self._earlier = task.cancelling() if sys.version_info >= (3, 11) else 0
         self._count = 0
         self._cancelled_at = 0.0
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.Handle | None = None
+        self._is_armed = True
+        self._generators = enclosing_generators(task)
+        # A retry may run inside the handler of the last attempt's error.
+        self._old_error = sys.exc_info()[1]
 
     def cancel(self) -> None:
         if asyncio.current_task() is self._task:
             # A guard found the loss. A running task cannot take back a cancellation of itself,
             # which would hit the code after the block.
             self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)
+        elif is_with_consumer(self._task, self._generators):
+            self._check_after_next_step()
         elif self._task.cancel():
             self._count += 1
             self._cancelled_at = self._loop.time()
@@ -42,6 +49,7 @@ class Canceller:
 
     def disarm(self) -> bool:
         """Undoes the cancellations. Returns whether there were any, and none by others."""
+        self._is_armed, self._old_error = False, None
         if self._timer:
             self._timer.cancel()
         count, self._count = self._count, 0
@@ -52,36 +60,21 @@ class Canceller:
                 return False
         return count > 0
 
+    def _check_after_next_step(self) -> None:
+        # The generator may be suspended inside the block for only one turn of the loop.
+        waiter: Any = getattr(self._task, "_fut_waiter", False)
+        if waiter is False:
+            self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)
+        elif waiter is None or waiter.done():
+            self._timer = self._loop.call_soon(self._check)
+        else:
+            waiter.add_done_callback(lambda _: self._check())
+
     def _check(self) -> None:
-        if self._loop.time() < self._cancelled_at + CLEANUP_LIMIT and is_cleaning_up(self._task):
+        if not self._is_armed:
+            return
+        may_clean_up = self._loop.time() < self._cancelled_at + CLEANUP_LIMIT
+        if may_clean_up and is_cleaning_up(self._task, self._old_error):
             self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)
         else:
             self.cancel()
-
-
-def is_cleaning_up(awaited: object) -> bool:
-    """Whether a suspended task, or what it awaits, is handling a cancellation or a loss.
-
-    Only the garbage collector's view of a coroutine shows the exception that it is handling.
-    """
-    if isinstance(awaited, asyncio.Future):
-        if awaited.cancelled():
-            return True
-        if isinstance(awaited, asyncio.Task):
-            return is_cleaning_up(awaited.get_coro())
-        # The future of gather() has children.
-        children = getattr(awaited, "_children", ())
-        return bool(children) and all(child.done() or is_cleaning_up(child) for child in children)
-    parts = gc.get_referents(awaited)
-    if any(isinstance(part, (asyncio.CancelledError, LockLost)) for part in parts):
-        return True
-    if inspect.iscoroutine(awaited):
-        return is_cleaning_up(awaited.cr_await)
-    if inspect.isasyncgen(awaited):
-        return is_cleaning_up(awaited.ag_await)
-    # What is left are the iterators by which futures and generators are awaited.
-    return any(
-        is_cleaning_up(part)
-        for part in parts
-        if asyncio.isfuture(part) or inspect.isasyncgen(part) or inspect.iscoroutine(part)
-    )

@@ -1,108 +1,164 @@
-"""Who holds a lease, and under which owner.
+"""Who holds one lock object, and what each caller of it may see and end."""
 
-The nested `with` blocks of a thread or task share an owner, so that the server sees their
-deadlocks. A lock from `acquire()` may be handed to another thread, and has an owner to itself.
-"""
-
-import os
+import itertools
 import weakref
 from collections.abc import Callable
-from contextvars import ContextVar
 from dataclasses import dataclass, field
 
+from .._errors import LockError
 from .._lease.lease import Lease
-from .._protocol.commands import Name, default_owner
 from .._protocol.settings import Settings
-from .._transport.session import Session
-
-
-@dataclass(eq=False)
-class Owner:
-    name: Name = field(default_factory=default_owner)
-    # False once the server may have a stray place or grant, which would look like a deadlock.
-    is_reusable: bool = True
+from .._runtime.base import Runtime
+from .callers import Caller, Origin, current_caller
+from .scopes import Owner
 
 
 @dataclass(eq=False)
 class Hold:
     lease: Lease
     owner: Owner
-    caller: object
+    # None after a resume, until a `with` takes the hold over.
+    caller: Caller | None
     is_block: bool
+    # Stands for this hold in its lease, which must not refer back to it.
+    ticket: object = field(default_factory=object)
     # The hold of the same lock object that this one has re-entered.
     outer: "Hold | None" = None
     is_released: bool = False
     is_exported: bool = False
+    # The threads or tasks that have set out to end its block. The first one does.
+    enders: list[object] = field(default_factory=list)
     leave_scope: Callable[[], None] | None = None
     # Stops telling the work of a loss. Returns whether the loss alone has cancelled the work.
     disarm: Callable[[], bool] | None = None
 
 
-@dataclass(eq=False)
-class Block:
-    # Weak, so that the lock of a block which was dropped without its end expires.
-    lease: weakref.ref[Lease]
-    # None if no other block may use its owner.
-    owner: Owner | None
-    may_be_share: bool
+class Holds:
+    """Each field changes by single operations only: a mutex could be inherited locked in a fork."""
 
+    def __init__(self, runtime: type[Runtime], settings: Settings) -> None:
+        self._runtime = runtime
+        self._key = settings.key
+        self._is_shared = bool(settings.mode)
+        self._slots: dict[Caller | None, Hold] = {}
+        self._blocks: dict[Hold, None] = {}
+        self._acquiring: set[Caller] = set()
+        self._rivals: weakref.WeakSet[Origin] = weakref.WeakSet()
+        self._is_contended = False
 
-@dataclass(eq=False)
-class Scope:
-    """The open blocks of one thread or task."""
+    def __bool__(self) -> bool:
+        return bool(self._slots)
 
-    caller: object
-    pid: int = field(default_factory=os.getpid)
-    owner: Owner = field(default_factory=Owner)
-    blocks: dict[bytes, list[Block]] = field(default_factory=dict)
+    def occupant(self, caller: Caller | None) -> Hold | None:
+        """The hold in a caller's slot. An exclusive lock has one slot for all callers."""
+        return self._slots.get(self._slot(caller))
 
-    def owner_for(self, key: bytes, settings: Settings) -> Owner:
-        blocks = self.blocks.get(key, [])
-        if same_lock := [(block.owner, block.may_be_share) for block in blocks if block.owner]:
-            owner, is_share = same_lock[0]
-            has_room = settings.limit is None or len(same_lock) < settings.limit
-            # One more share is no deadlock, but an owner can have only one.
-            return Owner() if is_share and settings.mode and has_room else owner
-        if not self.owner.is_reusable:
-            self.owner = Owner()
-        return self.owner
+    def own(self) -> Hold | None:
+        caller = current_caller(self._runtime)
+        hold = self.occupant(caller)
+        return hold if hold and caller and hold.caller is caller else None
 
-    def has_hidden_deadlock(self, session: Session, owner: Owner, settings: Settings) -> bool:
-        """Whether a new block would wait for an open one, without the server finding out."""
-        if session.may_change_keys:
+    def visible(self) -> list[Hold]:
+        """The caller's hold, or else all: a holder may pass the object to its helpers."""
+        if hold := self.own():
+            return [hold]
+        caller = current_caller(self._runtime)
+        is_rival = self._is_contended and caller and caller.origin in self._rivals
+        return [] if is_rival else list(self._slots.copy().values())
+
+    def releasable(self) -> list[Hold]:
+        # Anybody may end what acquire() began, but not a block of another thread or task.
+        return [hold for hold in self.visible() if not hold.is_block or self._runs_here(hold)]
+
+    def first(self, holds: list[Hold]) -> Hold:
+        if not holds:
+            raise LockError(f"{self._key!r} is not acquired")
+        return holds[0]
+
+    def begin_asking(self, caller: Caller) -> None:
+        self._rivals.add(caller.origin)
+        self._acquiring.add(caller)
+        if len(self._acquiring) > 1 or self._slots:
+            self._is_contended = True
+
+    def end_asking(self, caller: Caller) -> None:
+        self._acquiring.discard(caller)
+
+    def shut_out(self, caller: Caller) -> None:
+        """Hides the holds of others from a caller that may still call `release`."""
+        self._rivals.add(caller.origin)
+        self._is_contended = True
+
+    def add(self, hold: Hold) -> bool:
+        """Returns False if a caller that has lost the lock is still inside this object."""
+        slot = self._slot(hold.caller)
+        present = self._slots.setdefault(slot, hold)
+        if present.lease is not hold.lease:
             return False
-        for block in self.blocks.get(session.encode(settings.key), []):
-            lease = block.lease()
-            if not lease or lease.session is not session or not lease.is_held:
-                continue
-            is_hidden = lease.holder.is_quorum or block.owner is not owner
-            if is_hidden and not (block.may_be_share and settings.mode):
-                return True
-        return False
+        if present is not hold:
+            hold.outer, self._slots[slot] = present, hold
+        hold.lease.holds.add(hold.ticket)
+        self.assign(hold, hold.caller, hold.is_block)
+        return True
 
-    def enter(self, lease: Lease, owner: Owner | None, may_be_share: bool) -> Callable[[], None]:
-        """Notes a block, and returns the function that ends it."""
-        key, block = lease.holder.key, Block(weakref.ref(lease), owner, may_be_share)
-        same_lock = self.blocks.setdefault(key, [])
-        same_lock.append(block)
+    def assign(self, hold: Hold, caller: Caller | None, is_block: bool) -> None:
+        hold.caller, hold.is_block = caller, is_block
+        if caller:
+            caller.holds.add(hold)
+            self._rivals.add(caller.origin)
+        if is_block:
+            self._blocks[hold] = None
 
-        def leave() -> None:
-            same_lock.remove(block)
-            if not same_lock:
-                self.blocks.pop(key, None)
+    def drop_inherited(self, caller: Caller) -> None:
+        if (hold := self.occupant(caller)) and hold.lease.session.is_inherited:
+            self._slots.pop(self._slot(caller), None)
 
-        return leave
+    def forget(self, hold: Hold) -> None:
+        """Can be repeated. The block of the hold stays open."""
+        hold.is_released = True
+        slot, outer = self._slot(hold.caller), hold.outer
+        while outer and outer.is_released:
+            outer = outer.outer
+        if self._slots.get(slot) is hold:
+            if outer:
+                self._slots[slot] = outer
+            else:
+                del self._slots[slot]
+        if hold.caller:
+            hold.caller.holds.discard(hold)
+        if hold.leave_scope:
+            hold.leave_scope()
+        if hold.disarm:
+            hold.lease.on_loss = None
+            hold.disarm()
 
+    def last_block(self) -> Hold:
+        """The block that the caller is leaving. It is the same one until `end_block`."""
+        # A framework may end a block on another thread or task than it began on.
+        caller, runner = current_caller(self._runtime), self._runtime.runner()
+        blocks = list(self._blocks)
+        own = (block for block in reversed(blocks) if block.caller is caller)
+        near = (block for block in reversed(blocks) if self._runs_here(block))
+        for block in itertools.chain(own, near, blocks):
+            block.enders.append(runner)
+            if block.enders[0] is runner:
+                return block
+        return self.first([])
 
-# Not thread-local: web frameworks enter the blocks of unrelated requests on one pooled thread,
-# each in its own context.
-_scope: ContextVar[Scope | None] = ContextVar("redis_lock_scope", default=None)
+    def end_block(self, block: Hold) -> Hold:
+        """Returns the hold to release."""
+        self.drop_block(block)
+        if block.is_released:
+            # The block has released the lock, and may have acquired it again.
+            again = [hold] if (hold := self.own()) else []
+            return block if block.is_exported and not again else self.first(again)
+        return block
 
+    def drop_block(self, block: Hold) -> None:
+        self._blocks.pop(block, None)
 
-def scope_of(caller: object) -> Scope:
-    scope = _scope.get()
-    # A child task or process inherits the variable, but runs beside its parent.
-    if not scope or not scope.blocks or scope.caller is not caller or scope.pid != os.getpid():
-        scope = Scope(caller)
-        _scope.set(scope)
-    return scope
+    def _slot(self, caller: Caller | None) -> Caller | None:
+        return caller if self._is_shared else None
+
+    def _runs_here(self, hold: Hold) -> bool:
+        return hold.caller is not None and hold.caller.runner is self._runtime.runner()

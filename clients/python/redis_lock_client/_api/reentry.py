@@ -16,25 +16,25 @@ Leases = weakref.WeakValueDictionary[tuple[Session, bytes, Command], Lease]
 _leases: ContextVar[tuple[object, Leases] | None] = ContextVar("redis_lock_leases", default=None)
 
 
-def _leases_of(caller: object) -> Leases:
+def _leases_of(runner: object) -> Leases:
     # A child task inherits the variable, but runs beside its parent.
     entry = _leases.get()
-    return entry[1] if entry and entry[0] is caller else Leases()
+    return entry[1] if entry and entry[0] is runner else Leases()
 
 
-def remember(caller: object, lease: Lease, settings: Settings) -> None:
+def remember(runner: object, lease: Lease, settings: Settings) -> None:
     # A new table, since the contexts that were copied from one parent share the old one.
-    leases = Leases(_leases_of(caller))
+    leases = Leases(_leases_of(runner))
     leases[lease.session, lease.holder.key, settings.mode] = lease
-    _leases.set((caller, leases))
+    _leases.set((runner, leases))
 
 
-async def find(caller: object, session: Session, settings: Settings) -> Lease | None:
+async def find(runner: object, session: Session, settings: Settings) -> Lease | None:
     """The caller's lease of the same mode, or its exclusive one. It may have been lost."""
-    leases, key = _leases_of(caller), session.encode(settings.key)
+    leases, key = _leases_of(runner), session.encode(settings.key)
     for mode in {settings.mode, ()}:
         lease = leases.get((session, key, mode))
-        if not lease or lease.holds <= 0:
+        if not lease or not lease.holds:
             continue
         # Under another tenant's prefix, the same name is another lock.
         if not session.may_change_keys or not lease.is_held or await is_visible(lease):

@@ -47,7 +47,8 @@ class AsyncLock(BaseLock):
 
     async def release(self) -> bool:
         """Releases the lock, and returns whether it was held to the end."""
-        return await self._release()
+        hold = self._hold_to_release()
+        return hold is None or await self._release_hold(hold)
 
     async def extend(self, ttl: float | timedelta) -> None:
         """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
@@ -98,7 +99,7 @@ class AsyncLock(BaseLock):
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        hold = self._end_block()
+        hold = self._holds.end_block(self._holds.last_block())
         if hold.disarm and hold.disarm() and isinstance(error, asyncio.CancelledError):
             error = None
         await self._exit(hold, error)

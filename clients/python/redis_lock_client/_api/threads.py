@@ -17,6 +17,7 @@ from .._runtime.threads import ThreadRuntime, run
 from .._transport.session import session_of
 from . import decorators
 from .base import BaseLock
+from .holds import Hold
 
 Self = TypeVar("Self", bound="Lock")
 P = ParamSpec("P")
@@ -42,6 +43,9 @@ class Lock(BaseLock):
     `hold_at_least` keeps others out for so many seconds after the grant, even after a release.
     `reentrant` lets the thread or task that holds the lock acquire it again. A `Quorum` in place of
     the client makes it a lock over several independent servers.
+
+    `failover_timeout` is how long an acquisition after its `wait`, or a release, goes on while the
+    server stalls. Without it the former has a second, and the latter the rest of the lease.
     """
 
     _runtime = ThreadRuntime
@@ -57,7 +61,13 @@ class Lock(BaseLock):
 
     def release(self) -> bool:
         """Releases the lock, and returns whether it was held to the end."""
-        return run(self._release())
+        hold = self._hold_to_release()
+        try:
+            return hold is None or run(self._release_hold(hold))
+        except BaseException:
+            if hold:
+                run(self._abandon(hold))
+            raise
 
     def extend(self, ttl: float | timedelta) -> None:
         """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
@@ -102,19 +112,33 @@ class Lock(BaseLock):
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        run(self._exit(self._end_block(), error))
+        block = None
+        try:
+            block = self._holds.last_block()
+            run(self._exit(self._holds.end_block(block), error))
+        except BaseException:
+            block = block or self._holds.last_block()
+            self._holds.drop_block(block)
+            run(self._abandon(block))
+            raise
 
     def _acquire_interruptibly(self, acquiring: Coroutine[Any, Any, T]) -> T:
-        caller = self._runtime.caller()
-        before = self._holds.get(self._slot(caller))
+        before = self._holds.own()
         try:
             return run(acquiring)
         except BaseException:
             # A signal can interrupt the very last step, too.
-            hold = self._holds.get(self._slot(caller))
-            if hold and hold is not before and hold.caller is caller:
-                run(self._release_hold(self._end_block() if hold.is_block else hold))
+            if (hold := self._holds.own()) and hold is not before:
+                self._holds.drop_block(hold)
+                run(self._release_hold(hold))
             raise
+
+    async def _abandon(self, hold: Hold) -> None:
+        """Finishes a release that a signal may have interrupted, or the lease would live on."""
+        if not hold.is_exported:
+            self._holds.forget(hold)
+            hold.owner.is_reusable = False
+            hold.lease.abandon(hold.ticket)
 
 
 def close(client: Client | Quorum) -> None:

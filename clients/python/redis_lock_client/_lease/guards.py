@@ -3,12 +3,13 @@
 from collections.abc import Sequence
 from typing import Any
 
+from .._adapter.library import decode_as
 from .._errors import LockError
 from .._protocol.commands import Command, Name
 from .._protocol.replies import code_of
 from .._protocol.settings import check_name
 from .._transport.calls import call
-from .._transport.session import server_session_of
+from .._transport.session import own_session_of
 from .inspection import is_visible
 from .lease import Lease
 
@@ -21,15 +22,14 @@ async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
     lease.check()
     if session.may_change_keys:
         # Such a client would prefix the lock and miss the command's keys, which stand further back.
-        # Without it the token matches only if the lock's key is unchanged, as under tracing.
-        session = server_session_of(client, type(session.runtime), may_borrow=False)
+        # Without it the token matches only if the lock's key is unchanged.
+        session = own_session_of(client, type(session.runtime))
+        holder = session.holder(holder.name)
     guarded: Command = ("LOCK.GUARD", holder.key, lease.token, *arguments)
     try:
-        return _decode(
-            client.get_encoder(), (await call(session, holder, guarded, is_single=True)).reply
-        )
-    except session.library.errors.ResponseError as error:
-        if code_of(error) != "NOTHELD":
+        return decode_as(client, (await call(session, holder, guarded, is_single=True)).reply)
+    except Exception as error:
+        if not session.library.is_reply(error) or code_of(error) != "NOTHELD":
             raise
     if lease.session.may_change_keys and await is_visible(lease):
         raise LockError(
@@ -37,9 +37,3 @@ async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
         )
     lease.lose()
     lease.check()
-
-
-def _decode(encoder: Any, reply: object) -> object:
-    if isinstance(reply, list):
-        return [_decode(encoder, each) for each in reply]
-    return encoder.decode(reply)

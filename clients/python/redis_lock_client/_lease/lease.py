@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterator
 from .._errors import LockError, LockLost, logger
 from .._protocol.commands import Holder
 from .._protocol.constants import MAX_BACKOFF, MIN_BACKOFF
+from .._protocol.replies import describe
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
-from .release import release
+from .release import GONE, Release
 from .term import Term
 
 # How often a caller looks whether the renewal before its own has ended.
 TURN_POLL = 0.005
-GONE = "the server no longer has it"
 
 
 class State(enum.Enum):
@@ -32,8 +32,10 @@ class Lease:
         self.term = term
         # Called in the background, and must not block.
         self.on_loss: Callable[[], None] | None = None
-        # One, and one more for each re-entry.
-        self.holds = 1
+        # A ticket for the first hold and for each re-entry. Unlike a count, a set lets a release
+        # that a signal has interrupted be done again.
+        self.holds: set[object] = set()
+        self._has_run_release = False
         self._state = State.HELD
         self._due = 0.0
         # Whether the server has said that it no longer has the lock.
@@ -72,23 +74,23 @@ class Lease:
                 await self._renew_as_caller(None)
             with self.session.runtime.mutex:
                 self.check()
-                if self.holds > 1:
+                if len(self.holds) > 1:
                     raise LockError(
                         f"{self.holder.name!r} cannot be exported while it is re-entered"
                     )
                 if self._renewal:
                     raise LockError(f"{self.holder.name!r} cannot be exported while it is extended")
-                self.holds = 0
+                self.holds.clear()
                 self.stop()
 
-    async def release(self) -> bool:
+    async def release(self, ticket: object, patience: float | None) -> bool:
         """Ends one hold. Returns whether the lock was held to the end."""
         if self.session.is_inherited:
             return False
         with self.session.runtime.mutex:
             was_held, was_reported = self.is_held, self._state is State.LOST
-            self.holds -= 1
-            if self.holds > 0:
+            self.holds.discard(ticket)
+            if self.holds:
                 return was_held
             self.on_loss = None
             self.stop()
@@ -101,13 +103,27 @@ class Lease:
         ):
             await self._wait_for_turn()
         # The server may still have a lease that is over here, but nobody waits for that reply.
-        until = self.term.end if was_held else 0.0
-        loss = await release(self.session, self.holder, self.token, self.term, until)
+        loss = await self._release().run(self.term.end if was_held else 0.0, patience)
+        self._has_run_release = True
         if not was_held:
             loss = "the lease expired before the release"
         if loss and not was_reported:
             self._report_loss(loss)
         return loss is None
+
+    def abandon(self, ticket: object) -> None:
+        """Ends a hold in the background, however far an interrupted release has come."""
+        if self.session.is_inherited:
+            return
+        with self.session.runtime.mutex:
+            self.holds.discard(ticket)
+            if not self.holds and not self._has_run_release and not self._is_gone:
+                self.on_loss = None
+                self.stop()
+                self._release().start()
+
+    def _release(self) -> Release:
+        return Release(self.session, self.holder, self.token, self.term)
 
     def stop(self, state: State = State.RELEASED) -> None:
         """Ends the lease in this process, without telling the server."""
@@ -142,7 +158,9 @@ class Lease:
     def _why_expired(self) -> str:
         if not self.term.needs_renewal:
             return "its fixed lease ended"
-        return "no renewal succeeded in time" + (f": {self._cause!r}" if self._cause else "")
+        return "no renewal succeeded in time" + (
+            f": {describe(self._cause)}" if self._cause else ""
+        )
 
     def _schedule(self) -> None:
         if self._state is State.HELD:
@@ -152,7 +170,7 @@ class Lease:
     def _wake_at(self, due: float) -> None:
         self.session.scheduler.remove(self, self._due)
         self._due = due
-        self.session.scheduler.add(self, due)
+        self.session.scheduler.add(self, due, None if self.term.is_fixed else self.holder.key)
 
     @contextlib.contextmanager
     def _renewing_as_caller(self) -> Iterator[None]:
@@ -214,17 +232,28 @@ class Lease:
             if not self.is_held:
                 return
             if isinstance(renewal.reply, Exception):
-                self._note_failure(renewal.reply, asked_ms if renewal.sent else None)
+                if is_extension or not self._follow_limit(renewal.reply, asked_ms):
+                    self._note_failure(renewal.reply, asked_ms if renewal.sent else None)
             elif granted_ms := self.holder.renewed_ms(renewal.reply, asked_ms):
                 self._failures, self._cause = 0, None
                 if is_extension:
-                    self.term.ttl_ms = asked_ms
+                    self.term.ttl_ms, self.term.follows_limit = asked_ms, False
                     self.term.start(renewal.sent, granted_ms)
                 else:
                     self.term.confirm(renewal.sent, granted_ms)
             else:
                 self.lose()
             self._schedule()
+
+    def _follow_limit(self, error: Exception, asked_ms: int) -> bool:
+        """Returns whether the error names a limit that the next renewal, due at once, keeps to."""
+        term, now = self.term, self.session.runtime.now()
+        if not term.follows_limit:
+            return False
+        if ttl_ms := self.session.ttl_limit.learn(error, asked_ms, term.hold_ms(now)):
+            term.ttl_ms = ttl_ms
+            term.retry_at(now)
+        return bool(ttl_ms)
 
     def _note_failure(self, error: Exception, sent_ms: int | None) -> None:
         library = self.session.library

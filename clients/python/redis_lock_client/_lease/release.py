@@ -1,57 +1,79 @@
 """Gives a lock back: at once, or at the end of its minimum hold."""
 
+import math
+
 from .._protocol.commands import Holder
+from .._protocol.replies import describe, explain
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
 from .term import Term
 
+GONE = "the server no longer has it"
 
-async def release(
-    session: Session, holder: Holder, token: int, term: Term, until: float
-) -> str | None:
-    """Returns why the lock counts as lost, or None. Waits for the reply no longer than `until`."""
-    failures = 0
-    while hold_ms := term.hold_ms(session.runtime.now()):
-        if holder.is_quorum:
-            # Its nodes never shorten a lease.
-            session.runtime.call_later(
-                hold_ms / 1000,
-                lambda: session.transport.send(_request(session, holder, token, term)),
-            )
+
+class Release:
+    def __init__(self, session: Session, holder: Holder, token: int, term: Term) -> None:
+        self._session = session
+        self._runtime = session.runtime
+        self._holder = holder
+        self._token = token
+        self._term = term
+
+    async def run(self, end: float, patience: float | None) -> str | None:
+        """Returns why the lock counts as lost, or None. Waits for the reply until the lease's end.
+
+        After `patience` seconds it raises the cause instead, and goes on in the background.
+        """
+        until = min(end, self._runtime.now() + (patience or math.inf))
+        transport, library = self._session.transport, self._session.library
+        failures, cause = 0, None
+        while hold_ms := self._term.hold_ms(self._runtime.now()):
+            if self._holder.is_quorum:
+                # Its nodes never shorten a lease.
+                self.start()
+                return None
+            command = self._holder.renew(self._token, hold_ms)
+            request = Request(self._holder, command, Priority.RELEASE, until, is_single=True)
+            if not failures or self._runtime.now() < until:
+                await exchange(self._session, request, until)
+            if not isinstance(request.reply, Exception) or not library.is_transient(request.reply):
+                request.cause = cause
+                return self._loss(request, until < end)
+            failures, cause = failures + 1, request.reply
+            left = until - self._runtime.now()
+            await self._runtime.sleep(min(transport.retry_pause(failures), left))
+        request = self._request()
+        await exchange(self._session, request, until)
+        # An attempt without a reply may have cut the lease to the hold, which has ended since.
+        if not end or (failures and request.has_reply):
             return None
-        request = Request(
-            holder, holder.renew(token, hold_ms), Priority.RELEASE, until, is_single=True
-        )
-        await exchange(session, request, until)
-        if not isinstance(request.reply, Exception) or not session.library.is_transient(
-            request.reply
-        ):
-            return _loss(request)
-        failures += 1
-        await session.runtime.sleep(
-            min(session.transport.retry_pause(failures), until - session.runtime.now())
-        )
-    request = _request(session, holder, token, term)
-    await exchange(session, request, until)
-    # An attempt without a reply may have cut the lease to the hold, which has ended since.
-    if not until or (failures and request.has_reply):
-        return None
-    return _loss(request)
+        return self._loss(request, until < end)
 
+    def start(self) -> None:
+        """Releases in the background, once the minimum hold is over."""
+        transport = self._session.transport
+        if hold_ms := self._term.hold_ms(self._runtime.now()):
+            self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
+        else:
+            transport.send(self._request())
 
-def _request(session: Session, holder: Holder, token: int, term: Term) -> Request:
-    expires = session.runtime.now() + term.ttl_ms / 1000
-    return Request(holder, holder.release(token), Priority.RELEASE, expires)
+    def _request(self) -> Request:
+        expires = self._runtime.now() + self._term.ttl_ms / 1000
+        return Request(self._holder, self._holder.release(self._token), Priority.RELEASE, expires)
 
-
-def _loss(request: Request) -> str | None:
-    if not request.has_reply:
-        cause = f": {request.cause!r}" if request.cause else ""
-        return f"the lease expired during the release{cause}"
-    if isinstance(request.reply, Exception):
-        raise request.reply
-    # The nodes of a quorum do not remember that an earlier attempt has released the lock.
-    if request.reply == 1 or (request.holder.is_quorum and request.failures):
-        return None
-    return "the server no longer has it"
+    def _loss(self, request: Request, is_impatient: bool) -> str | None:
+        if not request.has_reply:
+            if is_impatient:
+                request.cancel()
+                self.start()
+                text = f"timeout releasing {self._holder.name!r}: no reply from the server"
+                raise explain(request.cause or self._session.library.timeout(text))
+            cause = f": {describe(request.cause)}" if request.cause else ""
+            return f"the lease expired during the release{cause}"
+        if isinstance(request.reply, Exception):
+            raise request.reply
+        # The nodes of a quorum do not remember that an earlier attempt has released the lock.
+        if request.reply == 1 or (self._holder.is_quorum and request.failures):
+            return None
+        return GONE

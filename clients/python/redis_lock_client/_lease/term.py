@@ -16,6 +16,8 @@ class Term:
     hold_until: float
     # The shortest renewal that got no reply: it may still arrive, and replace a longer one.
     cap_ms: int | None = None
+    # Whether the ttl gives way to the server's limit.
+    follows_limit: bool = False
     # Until when the server certainly keeps the lock.
     end: float = 0.0
     # When a fixed lease is meant to end.

@@ -6,7 +6,7 @@ import secrets
 import socket
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
-from typing import ClassVar
+from typing import Any, ClassVar
 
 # What redis-py takes as the argument of a command.
 Name = str | bytes | bytearray | memoryview | int | float
@@ -24,6 +24,10 @@ def default_owner() -> str:
     return f"{socket.gethostname()}:{os.getpid()}:{random_id()}"
 
 
+def quote(key: bytes) -> str:
+    return json.dumps(key.decode(errors="backslashreplace"))
+
+
 @dataclass(frozen=True)
 class Holder:
     """The key, owner and ttl of a lock that is held or asked for, and the commands about it."""
@@ -34,8 +38,11 @@ class Holder:
     key: bytes
     owner: bytes
     ttl_ms: int
-    # For a borrowed client: the key as the caller gave it, and the caller's variables.
+    # The key as the caller gave it.
     name: Name
+    # The adapter's `BorrowedClient`, if requests have to pass through the application's client.
+    borrowed: Any = None
+    # The caller's variables, from which such a client may take its prefix.
     context: Context = field(default_factory=copy_context)
 
     @property
@@ -44,7 +51,7 @@ class Holder:
 
     @property
     def quoted_key(self) -> str:
-        return json.dumps(self.key.decode(errors="backslashreplace"))
+        return quote(self.key)
 
     def acquire(self, request_id: str, options: Command) -> Command:
         return ("LOCK.ACQUIRE", self.key, self.owner, self.ttl_ms, b"REQID", request_id, *options)

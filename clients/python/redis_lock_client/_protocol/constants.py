@@ -9,6 +9,12 @@ MIN_BACKOFF = 0.05
 MAX_BACKOFF = 1.0
 IN_FLIGHT = 256
 CONNECTIONS = 4
+# Longer than the renewal interval of the default lease.
+CONNECTION_IDLE = 12.0
+QUORUM_CONNECTIONS = 64
+# So many of them are never taken by acquisitions.
+QUORUM_RESERVE = 16
+QUORUM_IDLE = 10.0
 LOOKUP_INTERVAL = 1.0
 SUBSCRIBER_IDLE = 10.0
 REFUSED_SUBSCRIPTION = 30.0

@@ -19,6 +19,9 @@ class NotGranted(enum.Enum):
     ENDED = enum.auto()
 
 
+SHORTEST_GUESS_MS = 1000
+
+_TTL_LIMIT = re.compile(r"max-ttl allows(?:: (\d{1,16}) ms)?")
 _ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
 
 
@@ -66,3 +69,19 @@ def explain(error: Exception) -> Exception:
         return type(error)(f"the redis-lock module is not loaded: {hint}{error}")
     # The error of a connection is shared by its requests, whose tracebacks would add up.
     return error.with_traceback(None)
+
+
+def describe(error: Exception) -> str:
+    """For logs, in one line. The `repr` of redis-py 8's errors leaves out their text."""
+    text = f"{type(error).__name__}: {error}"
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+
+
+def allowed_ttl_ms(reply: object, asked_ms: int) -> int | None:
+    """The shorter ttl to ask for, if the reply refuses this one as above the server's limit."""
+    if not isinstance(reply, Exception) or not (limits := _TTL_LIMIT.findall(str(reply))):
+        return None
+    # Modules up to c3d81f5 do not name the limit.
+    halved = max(asked_ms // 2, SHORTEST_GUESS_MS)
+    allowed = min([int(limit) for limit in limits if limit] or [halved])
+    return allowed if 0 < allowed < asked_ms else None

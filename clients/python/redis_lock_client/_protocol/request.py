@@ -8,9 +8,13 @@ from .commands import Command, Holder
 
 
 class Priority(enum.Enum):
+    """In the order in which requests get a connection."""
+
     RENEWAL = enum.auto()
     RELEASE = enum.auto()
     ACQUIRE = enum.auto()
+    # Tests a coordinator, on a connection of its own.
+    PROBE = enum.auto()
 
 
 @dataclass(eq=False, slots=True)
@@ -34,6 +38,8 @@ class Request:
     has_reply: bool = False
     # A value, or an error that is not transient.
     reply: object = None
+    # When it last began to wait for a connection.
+    queued: float = 0.0
     # When the last attempt was sent; 0 before the first.
     sent: float = 0.0
     failures: int = 0

@@ -6,7 +6,14 @@ from datetime import timedelta
 from typing import SupportsFloat
 
 from .commands import Command, Name
+from .constants import GRACE
 
+
+class _Unset(float):
+    """A default that can be told from the same number, given by the caller."""
+
+
+DEFAULT_TTL: float = _Unset(30.0)
 DEFAULT_KEEP = 10.0
 
 
@@ -22,6 +29,18 @@ class Settings:
     renew: bool = True
     hold_ms: int = 0
     reentrant: bool = False
+    is_default_ttl: bool = False
+    failover_timeout: float | None = None
+
+    @property
+    def follows_limit(self) -> bool:
+        """Whether the ttl gives way to the server's limit. A fixed lease needs its whole length."""
+        return self.is_default_ttl and self.renew
+
+    @property
+    def grace(self) -> float:
+        """For how long after the wait a failing request is repeated."""
+        return self.failover_timeout or GRACE
 
     @property
     def mode(self) -> Command:
@@ -48,6 +67,15 @@ def check_wait(value: object) -> float:
     if math.isnan(seconds) or seconds < 0:
         raise ValueError(f"wait must be None or at least 0 seconds, not {value!r}")
     return seconds
+
+
+def check_failover_timeout(value: object) -> float | None:
+    if value is None:
+        return None
+    seconds = _seconds("failover_timeout", value)
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"failover_timeout must be finite and at least 0 seconds, not {value!r}")
+    return max(seconds, GRACE)
 
 
 def check_hold(value: object, ttl_ms: int) -> int:

@@ -14,8 +14,12 @@ from typing import Any, ClassVar, Protocol, TypeVar
 T = TypeVar("T")
 Job = Callable[[], Coroutine[Any, Any, None]]
 
-# How often a blocked read checks whether its reply is still wanted.
-READ_TICK = 0.1
+# A time limit is counted in steps, and each step gives a busy event loop at least one turn.
+# An exchange on an open connection takes about three turns, and opening one can take dozens.
+EXCHANGE_STEPS = 8
+CONNECT_STEPS = 40
+# The last steps are short. They let a reply that came during a long step be read.
+LAST_STEPS = (0.004, 0.004, 0.004)
 
 
 class Event(Protocol):
@@ -29,9 +33,13 @@ class Event(Protocol):
 class Runtime(ABC):
     is_async: ClassVar[bool]
 
-    def __init__(self) -> None:
-        # Guards the state of all parts that use this runtime. Never held during I/O.
-        self.mutex = threading.RLock()
+    # Guards the state of all parts that use this runtime. Never held during I/O.
+    mutex: "threading.RLock"
+
+    @staticmethod
+    @abstractmethod
+    def recover() -> None:
+        """Undoes what an exception from a signal handler has left locked on this thread."""
 
     @staticmethod
     @abstractmethod
@@ -40,7 +48,7 @@ class Runtime(ABC):
 
     @staticmethod
     @abstractmethod
-    def caller() -> object:
+    def runner() -> object:
         """The current thread or task."""
 
     def now(self) -> float:
@@ -58,8 +66,25 @@ class Runtime(ABC):
         """Runs a job in the background, unless the same job is about to start already."""
 
     @abstractmethod
-    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         """Calls a function that does not block."""
+
+    def time_limit(
+        self, seconds: float, on_expiry: Callable[[], None], steps: int = EXCHANGE_STEPS
+    ) -> Callable[[], None]:
+        """A timer that leaves out the time in which the process was blocked. Returns its cancel."""
+        delays = [*LAST_STEPS, *[max(seconds - sum(LAST_STEPS), 0) / steps] * steps]
+        pending = [on_expiry]
+
+        def step() -> None:
+            for expire in pending.copy():
+                if delays:
+                    self.call_later(delays.pop(), step)
+                else:
+                    expire()
+
+        step()
+        return pending.clear
 
     @abstractmethod
     def at_shutdown(self, job: Job) -> None:
@@ -74,22 +99,8 @@ class Runtime(ABC):
         """The result of a call into the Redis library."""
 
     @abstractmethod
-    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
-        """Limits a job's I/O to the attempt timeout."""
+    async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
+        """Gives a job's I/O a `time_limit`, and raises `TimeoutError` at its end."""
 
     @abstractmethod
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T: ...
-
-    @abstractmethod
-    async def connect(self, connection: Any) -> None: ...
-
-    @abstractmethod
-    async def disconnect(self, connection: Any) -> None: ...
-
-    @abstractmethod
-    async def poll(self, connection: Any, seconds: float) -> Any:
-        """The next message of a subscribed connection, or None if none arrives in time."""
-
-    @abstractmethod
-    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
-        """The next reply. Raises `TimeoutError` once it is no longer wanted."""

@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import math
 import sys
+import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Hashable
 from contextvars import Context
-from typing import Any
+from typing import Any, cast
 
-from .._protocol.constants import ATTEMPT_TIMEOUT, MIN_BACKOFF
-from .base import READ_TICK, Job, Runtime, T
+from .._protocol.constants import MIN_BACKOFF
+from .base import Job, Runtime, T
 
 
 class TaskEvent:
@@ -39,7 +40,7 @@ class AsyncioRuntime(Runtime):
     is_async = True
 
     def __init__(self) -> None:
-        super().__init__()
+        self.mutex = threading.RLock()
         self._loop = asyncio.get_running_loop()
         # Background work serves all callers, and must not inherit the variables of one.
         self._context = Context()
@@ -49,11 +50,15 @@ class AsyncioRuntime(Runtime):
         self._shutdown_hooks: list[AsyncGenerator[None, None]] = []
 
     @staticmethod
+    def recover() -> None:
+        """The loop's thread can always take its own mutex again."""
+
+    @staticmethod
     def domain() -> Hashable:
         return id(asyncio.get_running_loop())
 
     @staticmethod
-    def caller() -> object:
+    def runner() -> object:
         try:
             return asyncio.current_task()
         except RuntimeError:
@@ -84,7 +89,7 @@ class AsyncioRuntime(Runtime):
             del self._starting[job]
             self.call_later(MIN_BACKOFF, lambda: self.start(job))
 
-    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         if not self._loop.is_closed():
             self._loop.call_later(seconds, function, context=self._context)
 
@@ -107,46 +112,26 @@ class AsyncioRuntime(Runtime):
     async def result(self, call: Any) -> Any:
         return await call
 
-    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
-        if sys.version_info >= (3, 11):
-            async with asyncio.timeout(ATTEMPT_TIMEOUT):
-                return await work
+    async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
+        # asyncio.timeout() would count the loop's lag, and discard a reply that has arrived.
+        task = cast("asyncio.Task[None]", asyncio.current_task())
+        has_expired = False
+
+        def expire() -> None:
+            nonlocal has_expired
+            has_expired = task.cancel()
+
+        cancel_limit = self.time_limit(seconds, expire, steps)
         try:
-            return await asyncio.wait_for(work, ATTEMPT_TIMEOUT)
-        except asyncio.TimeoutError:
-            raise TimeoutError from None
+            return await work
+        except asyncio.CancelledError:
+            if has_expired and (sys.version_info < (3, 11) or task.cancelling() == 1):
+                raise TimeoutError from None
+            raise
+        finally:
+            cancel_limit()
+            if sys.version_info >= (3, 11) and has_expired:
+                task.uncancel()
 
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
         return await context.run(self._loop.create_task, work)
-
-    async def connect(self, connection: Any) -> None:
-        try:
-            await connection.connect()
-        except Exception as error:
-            # redis-py 5.0 repeats the number of the cause where it means to give its text.
-            cause = error.__context__
-            if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
-                error.args = (f"{error} {cause.strerror}",)
-            raise
-        # With a socket timeout redis-py sets a timer per reply, and can swallow a cancellation.
-        connection.socket_timeout = None
-        if sys.version_info >= (3, 11) and (task := asyncio.current_task()) and task.cancelling():
-            raise asyncio.CancelledError
-
-    async def disconnect(self, connection: Any) -> None:
-        await connection.disconnect(nowait=True)
-
-    async def poll(self, connection: Any, seconds: float) -> Any:
-        return await connection.read_response(timeout=seconds)
-
-    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
-        # A timeout of read_response() would look like a reply of nil.
-        reading = asyncio.ensure_future(connection.read_response())
-        try:
-            while not reading.done():
-                if not is_wanted():
-                    raise TimeoutError
-                await asyncio.wait([reading], timeout=READ_TICK)
-            return reading.result()
-        finally:
-            reading.cancel()

@@ -7,6 +7,7 @@ the background, where neither a signal handler's exception nor a caller's deadli
 import contextlib
 import heapq
 import itertools
+import os
 import sys
 import threading
 import time
@@ -15,10 +16,15 @@ from contextvars import Context
 from typing import Any, cast
 
 from .._errors import logger
-from .base import READ_TICK, Job, Runtime, T
+from .base import Job, Runtime, T
 
 WORKER_IDLE = 5.0
 THREAD_RETRY = 0.1
+# How long the main thread blocks at a time. A signal just before it blocks does not wake it.
+SIGNAL_TICK = 0.1
+
+# One for each process and domain, so that `recover` need not know the session.
+_mutexes: "dict[Hashable, threading.RLock]" = {}
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
@@ -27,6 +33,9 @@ def run(work: Coroutine[Any, Any, T]) -> T:
         work.send(None)
     except StopIteration as end:
         return cast(T, end.value)
+    except BaseException:
+        ThreadRuntime.recover()
+        raise
     raise RuntimeError("a blocking call was suspended")
 
 
@@ -45,6 +54,11 @@ class ThreadEvent:
         return self._lock.acquire(timeout=min(max(seconds, 0), threading.TIMEOUT_MAX))
 
     async def wait(self, seconds: float) -> None:
+        if seconds > SIGNAL_TICK and threading.current_thread() is threading.main_thread():
+            end = time.monotonic() + seconds
+            while (seconds := end - time.monotonic()) > SIGNAL_TICK:
+                if self.block(SIGNAL_TICK):
+                    return
         self.block(seconds)
 
 
@@ -72,14 +86,14 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
 class Timers:
     """Calls functions later, from one thread that ends with the last timer."""
 
-    def __init__(self) -> None:
-        self._mutex = threading.RLock()
-        self._heap: list[tuple[float, int, Callable[[], None]]] = []
+    def __init__(self, mutex: "threading.RLock") -> None:
+        self._mutex = mutex
+        self._heap: list[tuple[float, int, Callable[[], object]]] = []
         self._order = itertools.count()
         self._changed = ThreadEvent()
         self._is_running = False
 
-    def add(self, seconds: float, function: Callable[[], None]) -> None:
+    def add(self, seconds: float, function: Callable[[], object]) -> None:
         with self._mutex:
             heapq.heappush(self._heap, (time.monotonic() + seconds, next(self._order), function))
             self._changed.set()
@@ -109,10 +123,10 @@ class Workers:
     `ThreadPoolExecutor` would keep its threads for ever, and make the process wait for them.
     """
 
-    def __init__(self, timers: Timers) -> None:
+    def __init__(self, mutex: "threading.RLock", timers: Timers) -> None:
         self.is_starved = False
         self._timers = timers
-        self._mutex = threading.RLock()
+        self._mutex = mutex
         self._jobs: dict[Job, None] = {}
         self._has_jobs = ThreadEvent()
         self._idle = 0
@@ -167,9 +181,19 @@ class ThreadRuntime(Runtime):
     is_async = False
 
     def __init__(self) -> None:
-        super().__init__()
-        self._timers = Timers()
-        self._workers = Workers(self._timers)
+        self.mutex = _mutexes.setdefault((os.getpid(), self.domain()), threading.RLock())
+        self._timers = Timers(self.mutex)
+        self._workers = Workers(self.mutex, self._timers)
+
+    @staticmethod
+    def recover() -> None:
+        # Python 3.14 can raise between the start of a `with` and its body, and then skips the end:
+        # python/cpython#148874. That also goes for the mutex under which `threading` lists threads.
+        own = _mutexes.get((os.getpid(), ThreadRuntime.domain()))
+        for mutex in own, getattr(threading, "_active_limbo_lock", None):
+            with contextlib.suppress(RuntimeError):
+                while mutex is not None:
+                    mutex.release()
 
     @staticmethod
     def domain() -> Hashable:
@@ -177,7 +201,7 @@ class ThreadRuntime(Runtime):
         return threading.Lock
 
     @staticmethod
-    def caller() -> object:
+    def runner() -> object:
         return threading.current_thread()
 
     def event(self) -> ThreadEvent:
@@ -186,7 +210,7 @@ class ThreadRuntime(Runtime):
     def start(self, job: Job) -> None:
         self._workers.add(job)
 
-    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         self._timers.add(seconds, function)
 
     def at_shutdown(self, job: Job) -> None:
@@ -198,24 +222,9 @@ class ThreadRuntime(Runtime):
     async def result(self, call: Any) -> Any:
         return call
 
-    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
+    async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
         # The socket has the timeout.
         return await work
 
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
         return context.run(run, work)
-
-    async def connect(self, connection: Any) -> None:
-        connection.connect()
-
-    async def disconnect(self, connection: Any) -> None:
-        connection.disconnect()
-
-    async def poll(self, connection: Any, seconds: float) -> Any:
-        return connection.read_response() if connection.can_read(seconds) else None
-
-    async def read_while(self, connection: Any, is_wanted: Callable[[], bool]) -> Any:
-        while not connection.can_read(READ_TICK):
-            if not is_wanted():
-                raise TimeoutError
-        return connection.read_response()

@@ -1,9 +1,13 @@
 """Requests whose caller waits for the reply."""
 
+import math
+
 from .._protocol.commands import Command, Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT, CANCELLATION_GRACE, GRACE
 from .._protocol.replies import explain
 from .._protocol.request import Priority, Request
+from .._runtime.allowance import Allowance
+from .._runtime.base import Event
 from .session import Session
 
 
@@ -21,27 +25,42 @@ async def exchange(session: Session, request: Request, until: float) -> None:
         if request.has_reply:
             return
         on_reply, request.on_reply = request.on_reply, wake
-    try:
+    async with _Lingering(request, replied):
         await session.transport.send_as_caller(request, until, replied.wait)
         if (left := until - session.runtime.now()) > 0:
             await replied.wait(left)
-    except GeneratorExit:
-        raise
-    except BaseException:
-        if request.priority is Priority.RELEASE:
-            # The program may end at once, and the background with it.
-            await replied.wait(CANCELLATION_GRACE)
-        raise
+
+
+class _Lingering:
+    """A cancelled release waits briefly: the program may end at once, and the background too."""
+
+    def __init__(self, request: Request, replied: Event) -> None:
+        self._request = request
+        self._replied = replied
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        is_cancelled = error is not None and not isinstance(error, GeneratorExit)
+        if is_cancelled and self._request.priority is Priority.RELEASE:
+            await self._replied.wait(CANCELLATION_GRACE)
 
 
 async def call(
     session: Session, holder: Holder, command: Command, is_single: bool = False
 ) -> Request:
     """Returns the request with a reply that is no error, or raises within a few seconds."""
-    until = session.runtime.now() + ATTEMPT_TIMEOUT + GRACE
-    request = Request(holder, command, Priority.RELEASE, until, is_single=is_single)
+    runtime, replied = session.runtime, session.runtime.event()
+    allowance = Allowance(runtime, runtime.now(), ATTEMPT_TIMEOUT + GRACE)
+    request = Request(
+        holder, command, Priority.RELEASE, math.inf, lambda _: replied.set(), is_single=is_single
+    )
     try:
-        await exchange(session, request, until)
+        async with _Lingering(request, replied):
+            await session.transport.send_as_caller(request, allowance.end, replied.wait)
+            while not request.has_reply and (left := allowance.end - runtime.now()) > 0:
+                await allowance.wait(replied, left)
     finally:
         request.cancel()
     if not request.has_reply:

@@ -1,6 +1,8 @@
 """Gets each request to a coordinator of a quorum, and moves to the next when one fails."""
 
 import dataclasses
+import functools
+import math
 from collections.abc import Awaitable, Callable, Sequence
 
 from .._adapter.connection import Connection
@@ -9,38 +11,54 @@ from .._protocol.constants import ATTEMPT_TIMEOUT, MAX_BACKOFF, backoff
 from .._protocol.info import state_of
 from .._protocol.request import Request
 from .._runtime.base import Runtime
-from .transport import Transport
+from .transport import COORDINATOR, Transport
+from .warnings import Warnings
 
 MIN_RENEWAL_TIMEOUT = 0.1
+# Less time than this is not worth another timer.
+TIMER_SLACK = 0.01
 
 
 class Coordinators:
     """Has the methods of `Transport` that leases use."""
 
     def __init__(
-        self, runtime: Runtime, topologies: Sequence[Topology], on_use: Callable[[], None]
+        self,
+        runtime: Runtime,
+        topologies: Sequence[Topology],
+        warnings: Warnings,
+        on_use: Callable[[], None],
     ) -> None:
         self.count = len(topologies)
         self.current = 0
         self._runtime = runtime
         self._library = topologies[0].library
         self._topologies = topologies
-        self._transports = [Transport(runtime, each, on_use) for each in topologies]
+        self._transports = [
+            Transport(runtime, each, COORDINATOR, warnings, on_use) for each in topologies
+        ]
+        # When each last answered.
+        self._answered = [-math.inf] * self.count
 
     @property
     def has_connections(self) -> bool:
         return any(transport.has_connections for transport in self._transports)
 
     def send(self, request: Request) -> None:
-        self.send_to(self.current, request)
+        timeout = None
+        if request.lease_ms:
+            # Leaves time to renew through another coordinator.
+            timeout = min(max(request.lease_ms / 4000, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT)
+        self.send_to(self.current, request, timeout)
 
-    def send_to(self, index: int, request: Request) -> None:
+    def send_to(self, index: int, request: Request, timeout: float | None = None) -> None:
         with self._runtime.mutex:
             now = self._runtime.now()
             if not request.is_wanted(now):
                 return
             request.sent = now
         is_over = False
+        limits: list[Callable[[], None]] = []
 
         def settle(reply: object) -> None:
             nonlocal is_over
@@ -49,17 +67,24 @@ class Coordinators:
                 if not is_over:
                     is_over = True
                     attempt.cancel()
+                    for cancel in limits:
+                        cancel()
                     request.sent = attempt.sent
                     self._settle(index, request, reply)
+
+        def expire(seconds: float) -> None:
+            # Waiting for a connection says nothing against a coordinator that answers others.
+            left = (attempt.sent or self._answered[index]) + seconds - self._runtime.now()
+            if left > TIMER_SLACK and not is_over:
+                limits.append(self._runtime.time_limit(left, lambda: expire(seconds)))
+            else:
+                settle(self._library.timeout("timeout waiting for a reply"))
 
         attempt = dataclasses.replace(
             request, is_single=True, sent=0.0, on_reply=lambda done: settle(done.reply)
         )
-        if request.lease_ms:
-            # Leaves time to renew through another coordinator.
-            seconds = min(max(request.lease_ms / 4000, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT)
-            timeout = self._library.timeout("timeout waiting for a reply")
-            self._runtime.call_later(seconds, lambda: settle(timeout))
+        if timeout is not None:
+            limits.append(self._runtime.time_limit(timeout, functools.partial(expire, timeout)))
         self._transports[index].send(attempt)
 
     async def send_as_caller(
@@ -94,8 +119,9 @@ class Coordinators:
             and isinstance(reply, list)
             and state_of(reply) == "unknown"
         ):
-            reply = self._library.errors.ResponseError("NOQUORUM too few nodes answered")
+            reply = self._library.error_reply("NOQUORUM too few nodes answered")
         if not isinstance(reply, Exception) or not self._library.is_transient(reply):
+            self._answered[index] = self._runtime.now()
             request.finish(reply)
             return
         self.move_on(index)

@@ -2,17 +2,30 @@
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 
+from .._adapter.borrowed import BorrowedClient
 from .._adapter.topology import Address, Sender, Topology
 from .._protocol.constants import IN_FLIGHT
 from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
+from .warnings import Warnings
 
 # Keeps many requests, each with its own back-off, from adding up to a storm of connections.
 RECONNECT_PAUSE = 0.25
 
 # Each request with its reply, or with the error of its attempt.
 Outcomes = list[tuple[Request, object]]
+# Connections, each with the time of its last use, the most recent one last. Lanes can share them.
+Idle = deque[tuple[Sender, float]]
+
+
+@dataclass(frozen=True)
+class Bounds:
+    connections: int
+    pipelines: bool = False
+    # So many of the connections are never taken by acquisitions.
+    reserve: int = 0
 
 
 class Lane:
@@ -21,20 +34,20 @@ class Lane:
         runtime: Runtime,
         topology: Topology,
         address: Address,
-        connections: int,
-        pipelines: bool,
+        bounds: Bounds,
+        idle: Idle,
+        warnings: Warnings,
         on_outcomes: Callable[[Address, Outcomes], None],
     ) -> None:
         self.address = address
         self._runtime = runtime
         self._topology = topology
-        self._connections = connections
-        self._batch_size = IN_FLIGHT // connections if pipelines else 1
+        self._bounds = bounds
+        self._batch_size = IN_FLIGHT // bounds.connections if bounds.pipelines else 1
+        self._warnings = warnings
         self._on_outcomes = on_outcomes
-        self._urgent: deque[Request] = deque()
-        self._ordinary: deque[Request] = deque()
-        # Each with the time of its last use, the most recent one last.
-        self._idle: deque[tuple[Sender, float]] = deque()
+        self._queues: dict[Priority, deque[Request]] = {each: deque() for each in Priority}
+        self._idle = idle
         self._busy = 0
         self._connect_after = 0.0
         self._epoch = topology.epoch
@@ -45,16 +58,16 @@ class Lane:
 
     def add(self, request: Request) -> None:
         with self._runtime.mutex:
-            queue = self._ordinary if request.priority is Priority.ACQUIRE else self._urgent
-            queue.append(request)
+            request.queued = self._runtime.now()
+            self._queues[request.priority].append(request)
         self._start_if_needed()
 
     async def drain(self) -> None:
         """Sends pipelines for as long as there are requests and a free connection."""
-        while self._reserve():
+        while first := self._reserve():
             outcomes: Outcomes = []
             try:
-                await self._send_pipeline(outcomes)
+                await self._send_pipeline(first.holder.borrowed, outcomes)
             finally:
                 # First, so that a caller's next request finds this connection free.
                 with self._runtime.mutex:
@@ -70,25 +83,32 @@ class Lane:
         for connection in unused:
             await connection.close()
 
-    def _has_work(self) -> bool:
-        return bool(self._urgent or self._ordinary) and self._busy < self._connections
+    def _next_queue(self, busy: int) -> deque[Request] | None:
+        """The most urgent requests that may be sent with so many connections in use."""
+        bounds = self._bounds
+        for priority, queue in self._queues.items():
+            if queue:
+                reserve = bounds.reserve if priority is Priority.ACQUIRE else 0
+                return queue if busy <= bounds.connections - reserve else None
+        return None
 
     def _start_if_needed(self) -> None:
-        if self._has_work():
+        if self._next_queue(self._busy + 1):
             self._runtime.start(self.drain)
 
-    def _reserve(self) -> bool:
+    def _reserve(self) -> Request | None:
+        """Counts one more connection as busy, if a request waits for it, and returns that."""
         with self._runtime.mutex:
-            if not self._has_work():
-                return False
+            if not (queue := self._next_queue(self._busy + 1)):
+                return None
             self._busy += 1
-            return True
+            return queue[0]
 
-    async def _send_pipeline(self, outcomes: Outcomes) -> None:
+    async def _send_pipeline(self, borrowed: BorrowedClient | None, outcomes: Outcomes) -> None:
         """Fills in the outcomes even if the task is cancelled, so that no request is forgotten."""
         connection, batch = None, []
         try:
-            connection = await self._connection()
+            connection = await self._connection(borrowed)
             epoch = self._epoch
             batch = self._take_batch()
             self._start_if_needed()
@@ -108,7 +128,7 @@ class Lane:
             else:
                 await connection.close()
 
-    async def _connection(self) -> Sender:
+    async def _connection(self, borrowed: BorrowedClient | None) -> Sender:
         if self._epoch != self._topology.epoch:
             self._epoch = self._topology.epoch
             await self.close_idle()
@@ -118,7 +138,7 @@ class Lane:
         if (pause := self._connect_after - self._runtime.now()) > 0:
             await self._runtime.sleep(pause)
         try:
-            return await self._topology.sender(self.address)
+            return await self._topology.sender(self.address, borrowed)
         except Exception:
             self._connect_after = self._runtime.now() + RECONNECT_PAUSE
             raise
@@ -127,16 +147,18 @@ class Lane:
         batch: list[Request] = []
         with self._runtime.mutex:
             now = self._runtime.now()
-            while len(batch) < self._batch_size and (queue := self._urgent or self._ordinary):
+            while len(batch) < self._batch_size and (queue := self._next_queue(self._busy)):
                 request = queue.popleft()
                 if request.is_wanted(now):
                     request.sent = now
                     batch.append(request)
+                    if request.lease_ms and not self._bounds.pipelines:
+                        self._warnings.note_renewal(now - request.queued, request.lease_ms / 1000)
         return batch
 
     def _take_all(self) -> list[Request]:
         with self._runtime.mutex:
-            requests = [*self._urgent, *self._ordinary]
-            self._urgent.clear()
-            self._ordinary.clear()
+            requests = [request for queue in self._queues.values() for request in queue]
+            for queue in self._queues.values():
+                queue.clear()
         return requests

@@ -3,7 +3,13 @@
 import weakref
 from typing import Protocol
 
+from .._protocol.commands import quote
 from .._runtime.base import Runtime
+from .warnings import Warnings
+
+DROPPED_LOCK = (
+    "lock %s is no longer renewed: nothing refers to its object; keep it until the release"
+)
 
 
 class Scheduled(Protocol):
@@ -11,26 +17,30 @@ class Scheduled(Protocol):
 
 
 class Scheduler:
-    def __init__(self, runtime: Runtime) -> None:
+    def __init__(self, runtime: Runtime, warnings: Warnings) -> None:
+        self._warnings = warnings
         self._runtime = runtime
-        # Weak, so that a lock which nobody can release any more expires.
-        self._groups: dict[float, set[weakref.ref[Scheduled]]] = {}
+        # Weak, so that a lock which nobody can release any more expires. Each has the key to warn
+        # of in that case, or None if it is meant to expire.
+        self._groups: dict[float, dict[weakref.ref[Scheduled], bytes | None]] = {}
 
-    def add(self, lease: Scheduled, due: float) -> None:
+    def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
         with self._runtime.mutex:
             if due not in self._groups:
                 self._runtime.call_later(due - self._runtime.now(), lambda: self._wake(due))
-                self._groups[due] = set()
-            self._groups[due].add(weakref.ref(lease))
+                self._groups[due] = {}
+            self._groups[due][weakref.ref(lease)] = renewed_key
 
     def remove(self, lease: Scheduled, due: float) -> None:
         with self._runtime.mutex:
             if group := self._groups.get(due):
-                group.discard(weakref.ref(lease))
+                group.pop(weakref.ref(lease), None)
 
     def _wake(self, due: float) -> None:
         with self._runtime.mutex:
-            group = self._groups.pop(due, set())
-        for reference in group:
+            group = self._groups.pop(due, {})
+        for reference, key in group.items():
             if lease := reference():
                 lease.on_due(due)
+            elif key is not None:
+                self._warnings.add(DROPPED_LOCK, quote(key))

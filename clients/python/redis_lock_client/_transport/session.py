@@ -4,43 +4,52 @@ redis-py gives no notice when a client is closed. So all clients with the same s
 session, which closes whatever is idle: a client per call leaves nothing behind.
 """
 
+import copy
 import os
 import weakref
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable, Sequence
 from typing import ClassVar
 
-from .._adapter.borrowed import may_change_keys, must_borrow
-from .._adapter.library import Client, Library, library_of
+from .._adapter.borrowed import BorrowedClient, must_borrow
+from .._adapter.library import Client, library_of
 from .._adapter.quorum import Quorum
-from .._adapter.topology import destination_of, topology_of
+from .._adapter.topology import Topology, destination_of, topology_of
+from .._adapter.wrappers import may_change_keys
 from .._protocol.commands import Holder, Name, QuorumHolder
+from .._protocol.constants import CONNECTION_IDLE, QUORUM_IDLE
 from .._runtime.base import Runtime
 from .coordinators import Coordinators
 from .local_queue import LocalQueue
 from .scheduler import Scheduler
 from .subscriber import Subscriber
-from .transport import Transport
+from .transport import SERVER, Transport
+from .ttl_limit import TtlLimit
 from .warnings import Warnings
 
-# Longer than the renewal interval of the default lease.
-CONNECTION_IDLE = 12.0
-SWEEP_INTERVAL = 3.0
+SWEEP_INTERVAL = 1.0
+# A sweep that begins this late shows a busy event loop.
+BUSY_LAG = 0.25
 
 
 class Session:
     transport: Transport | Coordinators
-    may_change_keys = False
+    borrowed: BorrowedClient | None = None
     _holder_class: ClassVar[type[Holder]] = Holder
+    _idle_time: ClassVar[float] = CONNECTION_IDLE
 
-    def __init__(self, runtime: Runtime, library: Library, encode: Callable[[Name], bytes]) -> None:
+    def __init__(self, runtime: Runtime, topology: Topology) -> None:
         self.runtime = runtime
-        self.library = library
-        self.encode = encode
-        self.scheduler = Scheduler(runtime)
+        self.library = topology.library
+        self.encode = topology.encode
         self.warnings = Warnings(runtime)
+        self.scheduler = Scheduler(runtime, self.warnings)
+        self.ttl_limit = TtlLimit(runtime)
         self._pid = os.getpid()
-        self._is_sweep_planned = False
-        runtime.at_shutdown(self.transport.close_idle)
+        self._sweep_at: float | None = None
+
+    @property
+    def may_change_keys(self) -> bool:
+        return self.borrowed is not None and self.borrowed.may_change_keys
 
     @property
     def is_inherited(self) -> bool:
@@ -48,7 +57,7 @@ class Session:
         return self._pid != os.getpid()
 
     def holder(self, key: Name, owner: Name = b"", ttl_ms: int = 0) -> Holder:
-        return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key)
+        return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key, self.borrowed)
 
     async def close_unused(self, deadline: float) -> None:
         await self._close_idle(0.0)
@@ -57,13 +66,15 @@ class Session:
         await self.transport.close_idle(seconds)
 
     def _plan_sweep(self) -> None:
-        if not self._is_sweep_planned:
-            self._is_sweep_planned = True
+        if self._sweep_at is None:
+            self._sweep_at = self.runtime.now() + SWEEP_INTERVAL
             self.runtime.call_later(SWEEP_INTERVAL, lambda: self.runtime.start(self._sweep))
 
     async def _sweep(self) -> None:
-        self._is_sweep_planned = False
-        await self._close_idle(CONNECTION_IDLE)
+        due, self._sweep_at = self._sweep_at, None
+        # A busy loop takes so long to open a connection that the next renewal could be too late.
+        if due is None or self.runtime.now() < due + BUSY_LAG:
+            await self._close_idle(self._idle_time)
         if self.transport.has_connections:
             self._plan_sweep()
 
@@ -73,12 +84,17 @@ class ServerSession(Session):
 
     transport: Transport
 
-    def __init__(self, runtime: Runtime, library: Library, client: Client, borrows: bool) -> None:
-        topology = topology_of(runtime, library, client, borrows)
-        self.transport = Transport(runtime, topology, on_use=self._plan_sweep)
+    def __init__(self, runtime: Runtime, topology: Topology) -> None:
+        super().__init__(runtime, topology)
+        self.transport = Transport(runtime, topology, SERVER, self.warnings, self._plan_sweep)
         self.subscriber = Subscriber(runtime, topology, self.transport)
-        self.may_change_keys = borrows and may_change_keys(library, client)
-        super().__init__(runtime, library, topology.encode)
+        runtime.at_shutdown(self.transport.close_idle)
+
+    def through(self, borrowed: BorrowedClient) -> "ServerSession":
+        """The session of a borrowed client. It shares this one's threads and connections."""
+        session = copy.copy(self)
+        session.borrowed = borrowed
+        return session
 
     async def close_unused(self, deadline: float) -> None:
         await self.subscriber.stop_if_unused(deadline)
@@ -93,15 +109,13 @@ class ServerSession(Session):
 class QuorumSession(Session):
     transport: Coordinators
     _holder_class = QuorumHolder
+    _idle_time = QUORUM_IDLE
 
-    def __init__(self, runtime: Runtime, library: Library, quorum: Quorum) -> None:
-        # Never borrowed: a client's own retry would find the lock that its first attempt took.
-        topologies = [
-            topology_of(runtime, library, client, borrows=False) for client in quorum.coordinators
-        ]
-        self.transport = Coordinators(runtime, topologies, on_use=self._plan_sweep)
+    def __init__(self, runtime: Runtime, topologies: Sequence[Topology]) -> None:
+        super().__init__(runtime, topologies[0])
+        self.transport = Coordinators(runtime, topologies, self.warnings, self._plan_sweep)
         self.local_queues: dict[bytes, LocalQueue] = {}
-        super().__init__(runtime, library, topologies[0].encode)
+        runtime.at_shutdown(self.transport.close_idle)
 
 
 # A session lives for as long as a lease, a waiter or its next sweep refers to it.
@@ -109,25 +123,37 @@ _servers: weakref.WeakValueDictionary[Hashable, ServerSession] = weakref.WeakVal
 _quorums: weakref.WeakValueDictionary[Hashable, QuorumSession] = weakref.WeakValueDictionary()
 
 
-def session_of(client: Client | Quorum, runtime: type[Runtime]) -> ServerSession | QuorumSession:
+def session_of(client: Client | Quorum, kind: type[Runtime]) -> ServerSession | QuorumSession:
     if not isinstance(client, Quorum):
-        return server_session_of(client, runtime)
-    library = client.library(runtime.is_async)
+        return server_session_of(client, kind)
+    library = client.library(kind.is_async)
     destinations = (destination_of(library, each) for each in client.coordinators)
-    key = (os.getpid(), runtime.domain(), *destinations)
-    return _quorums.get(key) or _quorums.setdefault(key, QuorumSession(runtime(), library, client))
+    key = (os.getpid(), kind.domain(), *destinations)
+    if session := _quorums.get(key):
+        return session
+    # Never borrowed: a client's own retry would find the lock that its first attempt took.
+    runtime = kind()
+    topologies = [topology_of(runtime, library, each) for each in client.coordinators]
+    return _quorums.setdefault(key, QuorumSession(runtime, topologies))
 
 
-def server_session_of(
-    client: Client, runtime: type[Runtime], may_borrow: bool = True
-) -> ServerSession:
-    library = library_of(client, runtime.is_async)
-    borrows = may_borrow and must_borrow(library, client)
-    key = (
-        os.getpid(),
-        runtime.domain(),
-        id(client) if borrows else destination_of(library, client),
-    )
-    return _servers.get(key) or _servers.setdefault(
-        key, ServerSession(runtime(), library, client, borrows)
-    )
+def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
+    shared = own_session_of(client, kind)
+    changes_keys = may_change_keys(shared.library, client)
+    if not changes_keys and not must_borrow(shared.library, client):
+        return shared
+    key = id(shared), id(client), changes_keys
+    if session := _servers.get(key):
+        return session
+    borrowed = BorrowedClient(shared.runtime, shared.library, client, changes_keys)
+    return _servers.setdefault(key, shared.through(borrowed))
+
+
+def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
+    """The session that takes nothing but its settings from the client."""
+    library = library_of(client, kind.is_async)
+    key = os.getpid(), kind.domain(), destination_of(library, client)
+    if session := _servers.get(key):
+        return session
+    runtime = kind()
+    return _servers.setdefault(key, ServerSession(runtime, topology_of(runtime, library, client)))

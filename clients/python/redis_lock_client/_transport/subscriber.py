@@ -14,6 +14,7 @@ from .._protocol.constants import (
     SUBSCRIBER_IDLE,
     backoff,
 )
+from .._protocol.replies import describe
 from .._runtime.base import Runtime
 from .transport import Transport
 
@@ -104,7 +105,7 @@ class Subscriber:
             if not is_subscribed and not self.is_refused:
                 self.is_refused = True
                 self._wake_all()
-                logger.warning("cannot subscribe, falling back to polling: %r", error)
+                logger.warning("cannot subscribe, falling back to polling: %s", describe(error))
             self._back_off(error)
         finally:
             if connection:
@@ -124,20 +125,22 @@ class Subscriber:
 
     async def _listen(self, connection: Connection, epoch: int) -> None:
         started = heard = now = self._runtime.now()
-        pinged = None
+        # Counted, not timed: a process that was blocked could not read the reply.
+        polls_since_ping = None
         while (self._listeners or now < self._linger_until) and epoch == self._topology.epoch:
             message = await connection.poll(TICK)
             now = self._runtime.now()
             if now > started + MAX_BACKOFF:
                 self._failures = 0
             if message is not None:
-                heard, pinged = now, None
+                heard, polls_since_ping = now, None
                 self._deliver(message)
-            elif pinged is not None:
-                if now > pinged + ATTEMPT_TIMEOUT:
+            elif polls_since_ping is not None:
+                polls_since_ping += 1
+                if polls_since_ping * TICK >= ATTEMPT_TIMEOUT:
                     raise self._topology.library.timeout("timeout waiting for a reply to PING")
             elif self._listeners and now > heard + PING_INTERVAL:
-                pinged = now
+                polls_since_ping = 0
                 await connection.write([(b"PING",)])
 
     def _deliver(self, message: object) -> None:

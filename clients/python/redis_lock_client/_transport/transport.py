@@ -1,25 +1,68 @@
 """Gets each request to the primary that has its key: routing, retries and lookups."""
 
-from collections.abc import Awaitable, Callable
+import contextlib
+import weakref
+from collections import deque
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 
+from .._adapter.borrowed import BorrowedClient
 from .._adapter.topology import Address, Topology
-from .._protocol.constants import CONNECTIONS, LOOKUP_INTERVAL, MAX_BACKOFF, backoff
+from .._protocol.constants import (
+    CONNECTIONS,
+    LOOKUP_INTERVAL,
+    MAX_BACKOFF,
+    QUORUM_CONNECTIONS,
+    QUORUM_RESERVE,
+    backoff,
+)
 from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
-from .lane import Lane, Outcomes
+from .lane import Bounds, Idle, Lane, Outcomes
+from .warnings import Warnings
 
 # Nodes that disagree about a slot would pass a request back and forth.
 MAX_REDIRECTIONS = 5
 
 
+# The name and the bounds of the lane for each priority.
+Plan = Mapping[Priority, tuple[str, Bounds]]
+
+
+def _plan(total: int, renewals: int, pipelines: bool) -> Plan:
+    """Keeps connections for renewals, unless there is only one."""
+    others = "others", Bounds(max(total - renewals, 1), pipelines)
+    kept = ("renewals", Bounds(renewals, pipelines)) if total > 1 else others
+    return dict.fromkeys(Priority, others) | {Priority.RENEWAL: kept}
+
+
+SERVER = _plan(CONNECTIONS, renewals=1, pipelines=True)
+# Each command of a quorum blocks its connection. A probe does until the slowest node has answered.
+COORDINATOR: Plan = dict.fromkeys(
+    Priority, ("requests", Bounds(QUORUM_CONNECTIONS, reserve=QUORUM_RESERVE))
+) | {Priority.PROBE: ("probes", Bounds(1))}
+
+
 class Transport:
-    def __init__(self, runtime: Runtime, topology: Topology, on_use: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        runtime: Runtime,
+        topology: Topology,
+        plan: Plan,
+        warnings: Warnings,
+        on_use: Callable[[], None],
+    ) -> None:
         self._runtime = runtime
         self._topology = topology
         self._library = topology.library
+        self._plan = plan
+        self._warnings = warnings
         self._on_use = on_use
-        # By server, and by what the lane is for.
-        self._lanes: dict[tuple[Address, str], Lane] = {}
+        # By server, source of connections and name. The lanes of the application's pools last only
+        # while they have work, since there may be a pool for each call.
+        self._lanes: weakref.WeakValueDictionary[Hashable, Lane] = weakref.WeakValueDictionary()
+        self._own_lanes: list[Lane] = []
+        # A renewal takes any idle connection: in a busy event loop a new one takes many turns.
+        self._idle: dict[Hashable, Idle] = {}
         self._unrouted: list[Request] = []
         self._wants_lookup = False
         self._is_looking_up = False
@@ -27,7 +70,7 @@ class Transport:
 
     @property
     def has_connections(self) -> bool:
-        return any(lane.has_connections for lane in self._lanes.copy().values())
+        return any(lane.has_connections for lane in self._own_lanes)
 
     def send(self, request: Request) -> None:
         request.needs_asking = False
@@ -44,18 +87,19 @@ class Transport:
     ) -> None:
         """Sends a request whose reply the caller relies on.
 
-        If the key may depend on the thread, all attempts are made here, and none after `until`
+        If only this thread can tell the key, all attempts are made here, and none after `until`
         but the first. A retry in the background could be granted another key.
         """
-        borrowed = self._topology.borrowed
+        borrowed: BorrowedClient | None = request.holder.borrowed
         if not borrowed or not borrowed.needs_callers_thread:
-            await self.send_even_without_threads(request)
+            self.send(request)
+            await self.drain_if_starved()
             return
         self._on_use()
         while not request.sent or self._runtime.now() < until:
             request.sent = self._runtime.now()
             try:
-                [reply] = await borrowed.send([request])
+                reply = await borrowed.execute(request)
             except BaseException as error:
                 if not isinstance(error, Exception) or not self._library.is_transient(error):
                     if request.is_single:
@@ -76,18 +120,28 @@ class Transport:
             if address := self._topology.address_of(request.holder.key):
                 self._topology.suspect(address, reply)
             self.request_lookup()
-            seconds = backoff(request.failures)
-            await pause(min(seconds, until - self._runtime.now()))
+            retry_at = min(self._runtime.now() + backoff(request.failures), until)
+            await pause(retry_at - self._runtime.now())
+            while (left := retry_at - self._runtime.now()) > 0:
+                await pause(left)
 
-    async def send_even_without_threads(self, request: Request) -> None:
+    async def send_cleanup(self, request: Request) -> None:
         """Like `send`, but also works where no thread can start, as in an `atexit` handler."""
-        self.send(request)
-        await self.drain_if_starved()
+        borrowed: BorrowedClient | None = request.holder.borrowed
+        if borrowed and not borrowed.is_thread_safe:
+            # No other thread can tell the database. If this fails, the place ends by its `keep`.
+            with contextlib.suppress(Exception):
+                await self.send_as_caller(request, 0.0, self._runtime.sleep)
+        else:
+            self.send(request)
+            await self.drain_if_starved()
 
     async def drain_if_starved(self) -> None:
         if self._runtime.is_starved():
             await self._look_up()
-            for lane in self._lanes.copy().values():
+            with self._runtime.mutex:
+                lanes = list(self._lanes.values())
+            for lane in lanes:
                 await lane.drain()
 
     def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
@@ -100,7 +154,7 @@ class Transport:
 
     async def close_idle(self, seconds: float = 0.0) -> None:
         """Closes the connections that have been unused for this long."""
-        lanes = self._lanes.copy().values()
+        lanes = self._own_lanes.copy()
         for lane in lanes:
             await lane.close_idle(seconds)
         if not self.has_connections:
@@ -109,19 +163,27 @@ class Transport:
                 self._topology.suspect(lane.address, None)
 
     def _lane(self, address: Address, request: Request) -> Lane:
-        borrowed = self._topology.borrowed
-        total = borrowed.share if borrowed else CONNECTIONS
-        if request.priority is Priority.RENEWAL and total > 1:
-            purpose, connections, pipelines = "renewals", 1, not borrowed
-        elif request.command[0] == "LOCK.QINFO":
-            # It holds up its connection until the slowest node has answered.
-            purpose, connections, pipelines = "probes", 1, False
-        else:
-            purpose, connections, pipelines = "others", max(total - 1, 1), not borrowed
-        if lane := self._lanes.get((address, purpose)):
+        borrowed: BorrowedClient | None = request.holder.borrowed
+        source: Hashable = None
+        plan, is_own = self._plan, not borrowed or not borrowed.is_thread_safe
+        if borrowed:
+            source = "spare" if is_own else borrowed.source
+            total = CONNECTIONS if is_own else borrowed.share
+            plan = _plan(total, total - min(total // 2, CONNECTIONS - 1), pipelines=False)
+        name, bounds = plan[request.priority]
+        with self._runtime.mutex:
+            if lane := self._lanes.get((address, source, name)):
+                return lane
+            idle: Idle = deque(maxlen=0)
+            if is_own:
+                idle = self._idle.setdefault((address, source), deque())
+            lane = Lane(
+                self._runtime, self._topology, address, bounds, idle, self._warnings, self._settle
+            )
+            if is_own:
+                self._own_lanes.append(lane)
+            self._lanes[address, source, name] = lane
             return lane
-        lane = Lane(self._runtime, self._topology, address, connections, pipelines, self._settle)
-        return self._lanes.setdefault((address, purpose), lane)
 
     def _settle(self, address: Address, outcomes: Outcomes) -> None:
         self._on_use()
@@ -142,9 +204,9 @@ class Transport:
     def _redirect(self, request: Request, error: Exception, target: Address) -> None:
         request.redirections += 1
         if request.redirections > MAX_REDIRECTIONS:
-            self._fail([(request, self._library.errors.TryAgainError(f"redirected to {error}"))])
+            self._fail([(request, self._library.error_reply(f"TRYAGAIN redirected to {error}"))])
             return
-        request.needs_asking = not isinstance(error, self._library.errors.MovedError)
+        request.needs_asking = not self._library.is_move(error)
         self._lane(target, request).add(request)
 
     def _fail(self, failures: list[tuple[Request, Exception]]) -> None:
@@ -173,7 +235,7 @@ class Transport:
                 if self._is_looking_up or not self._wants_lookup:
                     return
                 self._is_looking_up = True
-            cause = self._library.errors.ConnectionError("no primary is known for the key")
+            cause = self._library.unreachable("no primary is known for the key")
             try:
                 await self._runtime.sleep(self._next_lookup - self._runtime.now())
                 self._next_lookup = self._runtime.now() + LOOKUP_INTERVAL

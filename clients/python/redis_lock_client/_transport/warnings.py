@@ -1,7 +1,15 @@
 """Logs from a job of its own, so that a slow handler delays no renewal."""
 
+import math
+
 from .._errors import logger
+from .._protocol.replies import describe
 from .._runtime.base import Runtime
+
+BEHIND = (
+    "renewals are falling behind, locks may be lost: one waited %.1f s for a connection, with a"
+    " ttl of %g s; hold fewer locks in this process, or raise their ttl"
+)
 
 
 class Warnings:
@@ -10,25 +18,37 @@ class Warnings:
         self._pending: list[tuple[str, tuple[object, ...]]] = []
         self._is_logging = False
         self._is_outage = False
+        self._behind_until = -math.inf
 
-    def begin_outage(self, key: str, cause: Exception) -> None:
+    def begin_outage(self, cause: Exception) -> None:
         """Logs once for all waiters."""
         with self._runtime.mutex:
             if not self._is_outage:
                 self._is_outage = True
-                self.add("cannot reach the server, still waiting for lock %s: %r", key, cause)
+                self.add("cannot reach the server, still waiting: %s", describe(cause))
 
     def end_outage(self) -> None:
         self._is_outage = False
+
+    def note_renewal(self, waited: float, ttl: float) -> None:
+        """Logs once, until renewals have been on time for a whole lease."""
+        if waited > ttl / 6:
+            now = self._runtime.now()
+            if now > self._behind_until:
+                self.add(BEHIND, waited, ttl)
+            self._behind_until = now + ttl
 
     def add(self, message: str, *arguments: object) -> None:
         with self._runtime.mutex:
             self._pending.append((message, arguments))
             if not self._is_logging:
-                self._is_logging = True
                 self._runtime.start(self._log)
 
     async def _log(self) -> None:
+        with self._runtime.mutex:
+            if self._is_logging:
+                return
+            self._is_logging = True
         while True:
             with self._runtime.mutex:
                 pending, self._pending = self._pending, []

@@ -1,0 +1,48 @@
+"""Each private or undocumented name that the package relies on, and what happens without it.
+
+Tested with redis-py 5.0 to 8.2, valkey-py 6.2 and Python 3.10 to 3.14.
+"""
+
+from typing import Any
+
+# The key or the primary depends on these, so `require` fails without them.
+REQUIRED = {
+    "connection": "whether a client has a single connection, which may have selected a database",
+    "sentinel_manager": "the Sentinels of a pool",
+    "service_name": "the name under which Sentinel knows the primary",
+    "nodes_manager": "the nodes of a cluster",
+    "nodes_cache": "the nodes of a cluster",
+    "startup_nodes": "the nodes of a cluster",
+    "slots_cache": "the primary of each slot",
+    "remap_host_port": "the address under which a node can be reached",
+    "redis_connection": "the settings of a cluster's connections",
+    "valkey_connection": "the settings of a cluster's connections",
+}
+
+# Without one of these the package stays safe, and does what is stated.
+OPTIONAL = {
+    # redis-py and valkey-py.
+    "_execute_command": "is not examined, since no command can pass through it",
+    "_single_connection_client": "only the caller's thread uses a single connection",
+    "single_connection_lock": "only the caller's thread uses a single connection",
+    "lib_name": "a new connection may send CLIENT SETINFO",
+    "lib_version": "a new connection may send CLIENT SETINFO",
+    "driver_info": "a new connection may send CLIENT SETINFO",
+    # wrapt, with which most tracers wrap a method.
+    "_self_wrapper": "the wrapper counts as one that may change keys",
+    # Python. Cancellation also reads `gc.get_referents` of suspended coroutines.
+    "_delete": "a thread that began before gevent's patch ends with a KeyError in the log",
+    "_active_limbo_lock": "an interrupt while a thread starts may leave it locked",
+    "_children": "the clean-up of work inside `gather` is cancelled again",
+    "_fut_waiter": "a lost generator is looked for by polling",
+}
+
+
+def require(owner: object, name: str) -> Any:
+    try:
+        return getattr(owner, name)
+    except AttributeError:
+        raise TypeError(
+            f"this version of the Redis client is not supported: {type(owner).__name__} has no"
+            f" attribute {name!r}, which gives {REQUIRED[name]}"
+        ) from None

@@ -1,0 +1,58 @@
+"""Tells code that may change a command's key from tracers, which pass each command on as it is."""
+
+import functools
+from types import FunctionType, MethodType
+from typing import Any
+
+from .library import Library
+
+# Sentry, OpenTelemetry, Datadog, New Relic and Elastic.
+TRACERS = frozenset({"sentry_sdk", "opentelemetry", "ddtrace", "newrelic", "elasticapm"})
+
+
+def may_change_keys(library: Library, client: Any) -> bool:
+    """Whether commands pass through code that the package's own connections would skip."""
+    methods = [
+        client.__dict__.get("execute_command"),
+        _method_of(client.__class__, "execute_command"),
+        _method_of(client.__class__, "_execute_command"),
+    ]
+    if pool := getattr(client, "connection_pool", None):
+        methods.append(_method_of(pool.__class__, "get_connection"))
+        if isinstance(pool.connection_class, type):
+            methods.append(_method_of(pool.connection_class, "send_command"))
+    return not all(method is None or _keeps_keys(library, client, method) for method in methods)
+
+
+def _method_of(kind: type, name: str) -> object:
+    for base in kind.__mro__:
+        if (method := vars(base).get(name)) is not None:
+            return method
+    return None
+
+
+def _keeps_keys(library: Library, client: Any, method: Any) -> bool:
+    """Whether a method is the library's own, under nothing but tracers."""
+    # A wrapper can copy a function's name, module and `__class__`, but not its type and globals.
+    if type(method) is MethodType:
+        return method.__self__ is client and _keeps_keys(library, client, method.__func__)
+    if type(method) is FunctionType:
+        package = _package_of(method)
+        if package not in TRACERS:
+            return package == library.name
+        # Sentry keeps the method that it replaces in a closure.
+        inner = [cell.cell_contents for cell in method.__closure__ or ()]
+        others = (each for each in inner if callable(each) and not isinstance(each, type))
+        return all(each is method or _keeps_keys(library, client, each) for each in others)
+    # The others use wrapt.
+    wrapper = getattr(method, "_self_wrapper", None)
+    return _package_of(wrapper) in TRACERS and _keeps_keys(library, client, method.__wrapped__)
+
+
+def _package_of(function: Any) -> str:
+    if type(function) is functools.partial:
+        function = function.func
+    if type(function) is MethodType:
+        function = function.__func__
+    name: str = function.__globals__.get("__name__", "") if type(function) is FunctionType else ""
+    return name.partition(".")[0]

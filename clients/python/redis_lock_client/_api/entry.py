@@ -1,0 +1,129 @@
+"""One call's way into a lock object: by re-entry, or by an acquisition under the right owner."""
+
+import math
+
+from .._acquire.acquisition import Acquisition, busy, closed
+from .._acquire.quorum import QuorumAcquisition
+from .._acquire.server import ServerAcquisition
+from .._acquire.waiters import Waiters
+from .._errors import Deadlock, TimedDeadlock
+from .._lease.lease import Lease
+from .._protocol.constants import MIN_BACKOFF
+from .._protocol.settings import Settings
+from .._transport.session import QuorumSession, ServerSession
+from . import reentry
+from .callers import asking_caller
+from .holds import Hold, Holds
+from .scopes import Owner, scope_of
+
+
+class Entry:
+    def __init__(
+        self,
+        session: ServerSession | QuorumSession,
+        waiters: Waiters,
+        holds: Holds,
+        settings: Settings,
+        is_block: bool,
+    ) -> None:
+        self._session = session
+        self._waiters = waiters
+        self._holds = holds
+        self._settings = settings
+        self._is_block = is_block
+        self._caller = asking_caller(type(session.runtime))
+        self._deadline = session.runtime.now() + settings.wait
+
+    async def run(self) -> Hold:
+        session, settings, caller = self._session, self._settings, self._caller
+        try:
+            if settings.reentrant and (
+                lease := await reentry.find(caller.runner, session, settings)
+            ):
+                while not (hold := self._reenter(lease)):
+                    await self._wait_for_slot()
+                return hold
+            self._refuse_reentry()
+            self._holds.begin_asking(caller)
+            while not (hold := await self._try_to_hold()):
+                await self._wait_for_slot()
+            return hold
+        except Deadlock as error:
+            if settings.wait < math.inf:
+                raise TimedDeadlock(*error.args) from None
+            raise
+        finally:
+            self._holds.end_asking(caller)
+
+    def _reenter(self, lease: Lease) -> Hold | None:
+        """Returns None if a caller that has lost the lock is still inside this object."""
+        hold = Hold(lease, Owner(lease.holder.owner), self._caller, self._is_block)
+        with lease.session.runtime.mutex:
+            lease.check()
+            if self._holds.add(hold):
+                return hold
+        self._refuse_reentry()
+        return None
+
+    def _refuse_reentry(self) -> None:
+        self._holds.drop_inherited(self._caller)
+        if hold := self._holds.own():
+            if hold.lease.is_held:
+                raise self._acquired_already()
+            raise Deadlock(f"{self._settings.key!r} was lost: release it before acquiring it again")
+
+    def _acquired_already(self) -> Deadlock:
+        return Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
+
+    async def _try_to_hold(self) -> Hold | None:
+        """Returns None if a caller that has lost the lock is still inside this object."""
+        session, settings, runner = self._session, self._settings, self._caller.runner
+        scope = scope_of(self._caller) if self._is_block and not settings.owner else None
+        # The owner of a minimum hold outlasts its block, and would seem to wait for itself.
+        common_owner = None
+        if scope and not settings.hold_ms:
+            owner = common_owner = scope.owner_for(session.encode(settings.key), settings)
+        else:
+            owner = Owner(settings.owner) if settings.owner else Owner()
+        if scope and settings.wait and scope.has_hidden_deadlock(session, owner, settings):
+            raise self._acquired_already()
+        acquisition, hold = self._acquisition(owner), None
+        try:
+            self._waiters.add(acquisition)
+            hold = Hold(await acquisition.run(), owner, self._caller, self._is_block)
+            if not self._holds.add(hold):
+                await acquisition.abandon()
+                return None
+            hold.lease.keep_alive()
+            if settings.reentrant:
+                reentry.remember(runner, hold.lease, settings)
+            if scope:
+                hold.leave_scope = scope.enter(hold.lease, common_owner, bool(settings.mode))
+            return hold
+        except GeneratorExit:
+            raise
+        except BaseException:
+            # A signal can interrupt the steps after the grant, too.
+            if hold:
+                self._holds.drop_block(hold)
+                self._holds.forget(hold)
+                hold.lease.holds.clear()
+                hold.lease.stop()
+            await acquisition.abandon()
+            raise
+        finally:
+            owner.is_reusable &= acquisition.is_settled
+            self._waiters.remove(acquisition)
+
+    def _acquisition(self, owner: Owner) -> Acquisition:
+        if isinstance(self._session, QuorumSession):
+            return QuorumAcquisition(self._session, self._settings, owner.name, self._deadline)
+        return ServerAcquisition(self._session, self._settings, owner.name, self._deadline)
+
+    async def _wait_for_slot(self) -> None:
+        while self._holds:
+            if self._waiters.is_closed:
+                raise closed(self._settings)
+            if self._session.runtime.now() >= self._deadline:
+                raise busy(self._settings)
+            await self._session.runtime.sleep(MIN_BACKOFF)

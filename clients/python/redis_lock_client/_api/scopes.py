@@ -1,0 +1,98 @@
+"""Under which owner a thread or task asks.
+
+The nested `with` blocks of a thread or task share an owner, so that the server sees their
+deadlocks. A lock from `acquire()` may be handed to another thread, and has an owner to itself.
+"""
+
+import os
+import weakref
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+from .._lease.lease import Lease
+from .._protocol.commands import Name, default_owner
+from .._protocol.settings import Settings
+from .._transport.session import Session
+from .callers import Caller
+
+
+@dataclass(eq=False)
+class Owner:
+    name: Name = field(default_factory=default_owner)
+    # False once the server may have a stray place or grant, which would look like a deadlock.
+    is_reusable: bool = True
+
+
+@dataclass(eq=False)
+class Block:
+    # Weak, so that the lock of a block which was dropped without its end expires.
+    lease: weakref.ref[Lease]
+    # None if no other block may use its owner.
+    owner: Owner | None
+    may_be_share: bool
+
+
+@dataclass(eq=False)
+class Scope:
+    """The open blocks of one thread or task."""
+
+    caller: Caller
+    pid: int = field(default_factory=os.getpid)
+    owner: Owner = field(default_factory=Owner)
+    blocks: dict[bytes, list[Block]] = field(default_factory=dict)
+
+    def owner_for(self, key: bytes, settings: Settings) -> Owner:
+        # A signal can keep a block from being removed.
+        blocks = [
+            each for each in self.blocks.get(key, []) if (lease := each.lease()) and lease.holds
+        ]
+        if same_lock := [(block.owner, block.may_be_share) for block in blocks if block.owner]:
+            owner, is_share = same_lock[0]
+            has_room = settings.limit is None or len(same_lock) < settings.limit
+            # One more share is no deadlock, but an owner can have only one.
+            return Owner() if is_share and settings.mode and has_room else owner
+        if not self.owner.is_reusable:
+            self.owner = Owner()
+        return self.owner
+
+    def has_hidden_deadlock(self, session: Session, owner: Owner, settings: Settings) -> bool:
+        """Whether a new block would wait for an open one, without the server finding out."""
+        if session.may_change_keys:
+            return False
+        for block in self.blocks.get(session.encode(settings.key), []):
+            lease = block.lease()
+            if not lease or lease.session is not session or not lease.is_held:
+                continue
+            is_hidden = lease.holder.is_quorum or block.owner is not owner
+            if is_hidden and not (block.may_be_share and settings.mode):
+                return True
+        return False
+
+    def enter(self, lease: Lease, owner: Owner | None, may_be_share: bool) -> Callable[[], None]:
+        """Notes a block, and returns the function that ends it."""
+        key, block = lease.holder.key, Block(weakref.ref(lease), owner, may_be_share)
+        same_lock = self.blocks.setdefault(key, [])
+        same_lock.append(block)
+
+        def leave() -> None:
+            if block in same_lock:
+                same_lock.remove(block)
+            if not same_lock and self.blocks.get(key) is same_lock:
+                self.blocks.pop(key, None)
+
+        return leave
+
+
+# Not thread-local: web frameworks enter the blocks of unrelated requests on one pooled thread,
+# each in its own context.
+_scope: ContextVar[Scope | None] = ContextVar("redis_lock_scope", default=None)
+
+
+def scope_of(caller: Caller) -> Scope:
+    scope = _scope.get()
+    # A child task or process inherits the variable, but runs beside its parent.
+    if not scope or not scope.blocks or scope.caller is not caller or scope.pid != os.getpid():
+        scope = Scope(caller)
+        _scope.set(scope)
+    return scope
