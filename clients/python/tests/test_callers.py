@@ -112,3 +112,36 @@ def test_one_object_serves_one_event_loop_after_another(server):
 
     asyncio.run(main())
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("reentrant", [False, True])
+def test_requests_on_one_pooled_thread_take_turns_at_one_object(client, reentrant):
+    lock = Lock(client, "k", wait=0.2, reentrant=reentrant)
+    parent = contextvars.Context()
+    parent.run(lock.acquire)
+    parent.run(lock.release)
+    first, second = parent.copy(), parent.copy()
+    first.run(lock.__enter__)
+    with pytest.raises(LockBusy) as caught:
+        second.run(lock.__enter__)
+    assert not isinstance(caught.value, Deadlock)
+    assert (first.run(lambda: lock.held), second.run(lambda: lock.held)) == (True, False)
+    # The handler of the first request runs in yet another context.
+    contextvars.Context().run(lock.check)
+    contextvars.Context().run(lock.__exit__, None, None, None)
+    assert not client.exists("k")
+
+
+def test_requests_on_one_pooled_thread_get_a_share_each(server, client):
+    lock = Lock(client, "k", shared=True)
+    for _ in range(2):
+        contextvars.Context().run(lock.__enter__)
+    assert server.lock("k")["holders"] == 2
+    for _ in range(2):
+        contextvars.Context().run(lock.__exit__, None, None, None)
+    assert not client.exists("k")
+
+
+def test_a_context_that_is_copied_inside_a_block_is_nested(client):
+    with Lock(client, "k") as lock, pytest.raises(Deadlock):
+        contextvars.copy_context().run(lock.acquire)

@@ -41,6 +41,7 @@ def test_times_can_be_timedeltas(server, client):
         ("keep", math.nan, "seconds"),
         ("wait", math.nan, "seconds"),
         ("wait", timedelta(seconds=-1), "seconds"),
+        ("failover_timeout", -1, "seconds"),
         ("limit", 1.5, "holder"),
         ("shared", "false", "True or False"),
         ("limit", 0, "holder"),

@@ -1,11 +1,14 @@
 """Clients, settings and replies, for both kinds of driver."""
 
+import functools
 import importlib
 import json
 import os
 import sys
 
 from redis_lock_client import Deadlock, LockBusy, LockClosed, LockLost, QueueFull, Quorum
+
+from . import tracers
 
 OK = {"ok": True}
 ERRORS = {
@@ -28,13 +31,32 @@ def failure(error):
     return {"error": name, "text": f"{type(error).__name__}: {error}"}
 
 
+@functools.cache
+def prepare(flavour, kind):
+    """Patches the library as such an application does. No tracer has anywhere to send to."""
+    if flavour == "sentry":
+        tracers.start_sentry()
+    elif flavour == "opentelemetry":
+        tracers.start_opentelemetry()
+    elif flavour == "patched":
+        execute = kind.execute_command
+        kind.execute_command = lambda *arguments, **options: execute(*arguments, **options)
+
+
 def create_client(request):
     name = os.environ.get("LIBRARY", "redis")
-    module = importlib.import_module(f"{name}.asyncio" if request["client"] == "asyncio" else name)
+    flavour, _, runtime = request["client"].rpartition("-")
+    module = importlib.import_module(f"{name}.asyncio" if runtime == "asyncio" else name)
+    prepare(flavour, getattr(module, name.title()))
     host, port = request["host"], request["port"]
     if request["kind"] == "sentinel":
-        return module.Sentinel([(host, port)]).master_for("main")
+        sentinel = module.Sentinel([(host, port)])
+        return (sentinel.slave_for if request.get("replica_reads") else sentinel.master_for)("main")
     settings = {"password": request["password"]}
+    if flavour == "single":
+        settings.update(single_connection_client=True)
+    if request.get("replica_reads"):
+        settings.update(read_from_replicas=True)
     if request["tls_ca"]:
         settings.update(ssl=True, ssl_ca_certs=request["tls_ca"])
     if request.get("pool"):
@@ -67,9 +89,8 @@ def result_of_work(request):
 
 
 def settings_of(request):
-    times = [
-        name for name in ("ttl", "wait", "keep", "hold_at_least") if request.get(name) is not None
-    ]
+    names = "ttl", "wait", "keep", "hold_at_least", "failover_timeout"
+    times = [name for name in names if request.get(name) is not None]
     others = {
         name: request[name] for name in ("shared", "limit", "renew", "reentrant") if name in request
     }

@@ -30,6 +30,7 @@ class Work:
     is_waiting: bool = True
     was_held: bool = False
     is_ending: bool = False
+    release_error: Exception | None = None
     calls: asyncio.Queue = field(default_factory=asyncio.Queue)
     was_told: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -135,6 +136,10 @@ class Tasks:
         except asyncio.CancelledError:
             if work.is_waiting:
                 reply(request, {"error": "cancelled"})
+        except Exception as error:
+            if work.is_waiting:
+                raise
+            work.release_error = error
 
     async def cancel(self, request):
         work = self.work[request["acquire"]]
@@ -150,6 +155,8 @@ class Tasks:
         work.is_ending = True
         work.calls.put_nowait(None)
         await work.task
+        if work.release_error:
+            raise work.release_error
         return {"held": work.was_held}
 
     async def lost(self, request):

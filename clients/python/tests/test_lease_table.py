@@ -1,0 +1,196 @@
+"""Runs the lease table, whose format clients/conformance/README.md describes."""
+
+import asyncio
+import json
+import pathlib
+import random
+import re
+from dataclasses import dataclass
+
+import pytest
+import redis
+from scripted import FakeTimeLock, error_reply, run_with_fake_time, scripted_client
+
+from redis_lock_client import Deadlock, LockBusy, LockLost, QueueFull, Quorum
+
+TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
+TIMES = "ttl", "wait", "keep", "hold_at_least", "failover_timeout"
+ERRORS = {Deadlock: "deadlock", LockBusy: "busy", QueueFull: "queue-full", LockLost: "lost"}
+# For the rounding of floats, in seconds.
+EPSILON = 1e-6
+
+
+@dataclass
+class Sent:
+    text: str
+    time: float
+    reply: asyncio.Future
+
+
+class Case:
+    def __init__(self, case):
+        self.case = case
+        self.loop = asyncio.get_running_loop()
+        self.moments = {"start": self.loop.now()}
+        self.ids = []
+        self.rules = []
+        self.untaken = []
+        self.taken = {}
+        self.calls = {}
+        self.subscriber = self.channel = self.lock = None
+        self.is_told = False
+        self.changed = asyncio.Event()
+        client = scripted_client(self.on_command)
+        self.client = Quorum([client]) if case.get("quorum") else client
+
+    async def run(self):
+        for step in TABLE["openings"].get(self.case.get("opening"), []) + self.case["steps"]:
+            if "name" in step:
+                self.moments[step["name"]] = self.loop.now()
+            try:
+                await getattr(self, "do_" + step["do"])(step, self.since(step))
+            except AssertionError as error:
+                error.add_note(f"in {step}, with {[each.text for each in self.untaken]} untaken")
+                raise
+            await self.loop.until_idle()
+        assert [each.text for each in self.untaken] == []
+
+    def since(self, step):
+        start = self.moments[step["from"]] if "from" in step else self.loop.now()
+        return lambda ms: start + ms / 1000
+
+    def on_command(self, connection, words, reply):
+        if words[0] == "PING":
+            reply.set_result([b"pong", b""])
+        elif words[0] == "SUBSCRIBE" and self.case.get("subscription") == "refused":
+            reply.set_result(error_reply("NOPERM no permissions to access a channel"))
+        elif words[0] == "SUBSCRIBE":
+            self.subscriber, self.channel = connection, words[1].encode()
+            reply.set_result([b"subscribe", self.channel, 1])
+        else:
+            text = re.sub("redis-lock:[0-9a-f]{32}", "channel", " ".join(words))
+            sent = Sent(re.sub("[0-9a-f]{32}", self.name_id, text), self.loop.now(), reply)
+            for rule in self.rules:
+                if re.fullmatch(rule["request"], sent.text):
+                    return self.give(sent, rule)
+            self.untaken.append(sent)
+            self.changed.set()
+
+    def name_id(self, match):
+        if match[0] not in self.ids:
+            self.ids.append(match[0])
+        return f"id{self.ids.index(match[0]) + 1}"
+
+    def give(self, sent, answer):
+        if sent.reply.done():
+            return
+        if "reply" in answer:
+            sent.reply.set_result(answer["reply"])
+        elif "error" in answer:
+            sent.reply.set_result(error_reply(answer["error"]))
+        elif answer.get("broken"):
+            sent.reply.set_result(redis.ConnectionError("Connection closed by server."))
+
+    async def pass_time(self, until, is_done=lambda: False):
+        self.loop.catch_up()
+        timer = self.loop.call_at(until + EPSILON, self.changed.set)
+        while not is_done() and self.loop.now() < until:
+            self.changed.clear()
+            await self.changed.wait()
+        timer.cancel()
+        await self.loop.until_idle()
+
+    async def acquire(self, _step):
+        settings = {
+            name: value / 1000 if name in TIMES else value
+            for name, value in (TABLE["settings"] | self.case.get("settings", {})).items()
+            if value is not None
+        }
+        self.lock, self.is_told = FakeTimeLock(self.client, "k", owner="o", **settings), False
+        await self.lock.acquire()
+        # Where `async with` puts the cancellation of its work.
+        self.lock._lease().on_loss = lambda: setattr(self, "is_told", True)
+        return str(self.lock.token)
+
+    async def release(self, _step):
+        return "held" if await self.lock.release() else "lost"
+
+    async def extend(self, step):
+        await self.lock.extend(step["ms"] / 1000)
+        return "ok"
+
+    async def outcome(self, step):
+        try:
+            return await getattr(self, step["call"])(step)
+        except asyncio.CancelledError:
+            return "cancelled"
+        except Exception as error:
+            return next((name for kind, name in ERRORS.items() if isinstance(error, kind)), "error")
+        finally:
+            self.changed.set()
+
+    async def do_call(self, step, _at):
+        if step["call"] == "cancel":
+            self.calls["acquire"].cancel()
+        else:
+            self.calls[step["call"]] = asyncio.create_task(self.outcome(step))
+
+    async def do_request(self, step, at):
+        await self.pass_time(at(step.get("max", 10)), lambda: self.untaken)
+        assert self.untaken, "no request was sent"
+        sent = self.taken[None] = self.taken[step.get("name")] = self.untaken.pop(0)
+        assert re.fullmatch(step["request"], sent.text)
+        assert at(step.get("min", 0)) - EPSILON <= sent.time <= at(step.get("max", 10)) + EPSILON
+        if "ends" in step:
+            end = sent.time + int(sent.text.split()[3]) / 1000
+            assert at(step["ends"]) - EPSILON <= end <= at(step["ends"] + 2)
+        if "name" in step:
+            self.moments[step["name"]] = sent.time
+
+    async def do_answer(self, step, _at):
+        self.give(self.taken[step.get("to")], step)
+
+    async def do_rules(self, step, _at):
+        self.rules = step["rules"]
+
+    async def do_message(self, step, _at):
+        text = re.sub(r"id(\d)", lambda match: self.ids[int(match[1]) - 1], step["text"])
+        self.subscriber.expect().set_result([b"message", self.channel, text.encode()])
+
+    async def do_unsubscribe(self, _step, _at):
+        self.subscriber.expect().set_result(redis.ConnectionError("Connection closed by server."))
+
+    async def do_pass(self, step, at):
+        await self.pass_time(at(step["ms"]))
+
+    async def do_jump(self, step, at):
+        self.loop.jump(at(step["ms"]))
+
+    async def do_returned(self, step, at):
+        call = self.calls[step["call"]]
+        await self.pass_time(at(step.get("max", 10)), call.done)
+        assert call.done(), "the call has not returned"
+        assert call.result() == step["result"]
+
+    async def do_pending(self, step, _at):
+        assert not self.calls[step["call"]].done()
+
+    async def do_held(self, step, _at):
+        assert self.lock.held == step["held"]
+        assert self.is_told == step.get("told", self.is_told)
+
+    async def do_lost(self, step, at):
+        if "ms" in step:
+            await self.pass_time(at(step["ms"] - 3))
+            assert (self.lock.held, self.is_told) == (True, False)
+        await self.pass_time(at(step.get("ms", 0) + 2))
+        assert (self.lock.held, self.is_told) == (False, True)
+
+
+@pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"])
+def test_case(case):
+    async def main():
+        await Case(case).run()
+
+    random.seed(case["name"])
+    run_with_fake_time(main())
