@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.redislock.internal.runtime.Log;
+
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
@@ -18,7 +20,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
 
 /** A scheduled job runs once, and never nowhere in silence. */
 @Timeout(120)
@@ -77,17 +78,20 @@ class ShedLockProviderTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void aLeaseAboveTheLimitIsRenewedUpToItsEnd(boolean isQuorum) throws Exception {
-        server.call("CONFIG SET lock." + (isQuorum ? "quorum-max-ttl" : "max-ttl") + " 3000");
+    void aLeaseAboveTheLimitIsShortenedWithOneWarning(boolean isQuorum) throws Exception {
+        server.call("CONFIG SET lock." + (isQuorum ? "quorum-max-ttl" : "max-ttl") + " 20000");
         try (ServerProcess coordinator = server.startCoordinator();
                 RedisLocks quorum =
                         RedisLocks.quorum(List.of(Connections.open("jedis", coordinator.port)))) {
             ShedLockProvider limited = isQuorum ? new ShedLockProvider(quorum) : provider;
-            limited.lock(job(600, 0)).orElseThrow().unlock();
-            long start = System.nanoTime();
-            limited.lock(job(5, 0)).orElseThrow();
-            ServerProcess.waitUntil("it expires", () -> server.timeLeft(KEY) == -2);
-            assertEquals(6000, TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - start), 1010);
+            for (int run = 0; run < 2; run++) {
+                SimpleLock lock = limited.lock(job(600, 0)).orElseThrow();
+                assertEquals(15_000, server.timeLeft(KEY), 5000);
+                lock.unlock();
+            }
+            // Warnings are written in order.
+            Log.warn("test", "end");
+            warnings.await("test: end");
             assertEquals(1, warnings.count("a longer outage can start a second run"));
         }
     }

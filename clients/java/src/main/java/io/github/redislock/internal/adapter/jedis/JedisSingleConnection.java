@@ -58,7 +58,7 @@ final class JedisSingleConnection {
         } catch (JedisException refused) {
             throw new IllegalArgumentException(
                     "locks cannot share the only connection of this Jedis client, nor open another"
-                        + " like it: pass a client with a pool",
+                            + " like it: pass a client with a pool",
                     refused);
         } finally {
             pool.clear();

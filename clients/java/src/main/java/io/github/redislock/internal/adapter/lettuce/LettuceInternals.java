@@ -110,7 +110,7 @@ final class LettuceInternals {
             // Locks would stay with a primary that has been replaced.
             throw new LockException(
                     "redis-lock-client does not support this version of Lettuce: it cannot follow"
-                        + " the primary through "
+                            + " the primary through "
                             + writer.getClass().getName(),
                     null);
         }
