@@ -3,9 +3,11 @@
 usage: application.py TTL_MS KIND FIXED_ADDRESS ADDRESS...
 
 Each lock has a worker that finds its server as the Redis client does, and one that is tied to a
-fixed address, like a client behind a stale proxy. SIGUSR1 makes all holds short from then on.
+fixed address, like a client behind a stale proxy. SIGUSR1 makes all holds short from then on, and
+SIGUSR2 prints what each thread does.
 """
 
+import faulthandler
 import logging
 import os
 import random
@@ -94,6 +96,7 @@ def main(ttl_ms, kind, fixed, *addresses):
     logging.basicConfig(format="%(asctime)s %(message)s")
     threading.excepthook = fail
     signal.signal(signal.SIGUSR1, lambda *_: is_winding_down.set())
+    faulthandler.register(signal.SIGUSR2)
     workers = [(with_package, "roaming", connect(kind, addresses))]
     if kind == "quorum":
         workers.append((with_commands, "fixed", fixed))
@@ -104,7 +107,8 @@ def main(ttl_ms, kind, fixed, *addresses):
             threading.Thread(target=repeat, args=(*worker, key, int(ttl_ms) / 1000)).start()
     print("ready", flush=True)
     while True:
-        signal.pause()
+        # A signal that another thread receives would not end an endless wait.
+        time.sleep(1)
 
 
 if __name__ == "__main__":

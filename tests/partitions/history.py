@@ -103,8 +103,8 @@ def check(stage):
 
 
 def keep_logs(folder):
-    for log in sandbox.SCRATCH.glob("*/log"):
-        shutil.copy(log, folder / f"{log.parent.name}.log")
+    for log in [*sandbox.SCRATCH.glob("*/log"), *sandbox.SCRATCH.glob("*/holds")]:
+        shutil.copy(log, folder / f"{log.parent.name}.{log.name}")
 
 
 def main(folder, layout, seed, length):

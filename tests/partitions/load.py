@@ -1,6 +1,5 @@
 """The applications of a layout, and the holds that they have written down."""
 
-import signal
 import sys
 import time
 from pathlib import Path
@@ -59,6 +58,14 @@ class Load:
             if (status := application.poll()) is not None:
                 raise RuntimeError(f"the application on {host} exited with status {status}")
 
+    def wait_until_held(self, key):
+        start = time.monotonic()
+        wait_until(
+            f"{key} is held",
+            lambda: any(hold.key == key and hold.until > start for hold in self.holds()),
+            interval=0.25,
+        )
+
     def wait_for(self, what, wanted, timeout=120):
         """Waits until a grant from now on matches each of `wanted`, a list of fields of a hold."""
         start = time.monotonic()
@@ -73,6 +80,6 @@ class Load:
         except TimeoutError as error:
             raise TimeoutError(f"{error}. No grant for {missing()}") from None
 
-    def wind_down(self):
+    def signal(self, number):
         for application in self.applications.values():
-            application.send_signal(signal.SIGUSR1)
+            application.send_signal(number)

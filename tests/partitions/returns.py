@@ -14,7 +14,7 @@ from testkit import wait_until
 
 
 def wait_for_successor(stage, old):
-    """Returns the new primary and its replica, once it has granted the longest-held lock."""
+    """Returns the new primary and its replica, once its quiet time is over."""
     others = [server for server in stage.layout.servers if server is not old]
 
     def successor():
@@ -23,7 +23,9 @@ def wait_for_successor(stage, old):
     wait_until("a replica takes over, and the other follows it", successor, interval=0.2)
     new = successor()
     stage.tell(f"{new} has taken over")
-    stage.wait_for_grant(key="leader")
+    stage.wait_for_grant(key="busy")
+    # A long lease can outlast the failover, and is then renewed and not granted anew.
+    stage.load.wait_until_held("leader")
     return new, next(server for server in others if server is not new)
 
 

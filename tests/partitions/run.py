@@ -18,10 +18,13 @@ SHORT = [("sentinel", 0), ("sentinel", 1), ("cluster", 1), ("quorum3", 0), ("quo
 
 
 def seeds(text):
-    first, _, last = text.partition("-")
-    if not (numbers := range(int(first), int(last or first) + 1)):
-        raise ValueError(text)
-    return numbers
+    numbers = set()
+    for part in text.split(","):
+        first, _, last = part.partition("-")
+        if not (span := range(int(first), int(last or first) + 1)):
+            raise ValueError(part)
+        numbers.update(span)
+    return sorted(numbers)
 
 
 def run_history(layout, seed, length):
@@ -38,7 +41,7 @@ def run_history(layout, seed, length):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--layouts", nargs="+", choices=LAYOUTS, default=LAYOUTS)
-    parser.add_argument("--seeds", type=seeds, help="a long history for each, as in 7 or 1-25")
+    parser.add_argument("--seeds", type=seeds, help="a long history for each, as in 1-25 or 3,7")
     parser.add_argument("--jobs", type=int, default=8, help="histories side by side (default: 8)")
     options = parser.parse_args()
     sandbox.prepare()

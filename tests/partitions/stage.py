@@ -1,8 +1,13 @@
 """What the steps of a history act on."""
 
+import contextlib
+import itertools
+import signal
 import time
 
 from load import HOLDS, Load
+
+from testkit import ReplyError
 
 
 class Stage:
@@ -49,11 +54,21 @@ class Stage:
             for host in self.layout.clients
             for worker in workers
         ]
-        self.load.wait_for("every waiter is served", wanted, timeout)
+        try:
+            self.load.wait_for("every waiter is served", wanted, timeout)
+        except TimeoutError:
+            self._show_waiters(keys)
+            raise
         self.tell(f"every waiter for {names(keys)} was served")
 
+    def _show_waiters(self, keys):
+        self.load.signal(signal.SIGUSR2)
+        for server, key in itertools.product(self.layout.servers, keys):
+            with contextlib.suppress(ReplyError):
+                print(server, key, server.lock(key), server.call("LOCK.QUEUE", key))
+
     def serve_all_waiters(self, workers, timeout):
-        self.load.wind_down()
+        self.load.signal(signal.SIGUSR1)
         self.serve_waiters(HOLDS, workers, timeout)
 
 
