@@ -137,8 +137,12 @@ def test_a_dropped_lock_is_logged_unless_it_is_meant_to_expire(client, caplog):
 
 def test_a_try_in_a_quiet_time_is_logged(caplog):
     with temporary(Server, "--lock.max-ttl", 60_000) as server:
-        assert not Lock(redis.Redis(port=server.port), "job").try_acquire()
-    assert 'lock "job" was not granted: ResponseError: QUIET' in caplog.text
+        client = redis.Redis(port=server.port)
+        for key, hold in ("first", 0), ("second", 0), ("job", 1):
+            assert not Lock(client, key, hold_at_least=hold).try_acquire()
+    text = " is free but was not granted: QUIET"
+    logged = [each.partition(text)[0] for each in caplog.messages if text in each]
+    assert logged == ['lock "first"', 'lock "job"']
 
 
 def test_a_wait_with_a_limit_logs_the_cause_of_an_outage(server, client, caplog):

@@ -6,14 +6,7 @@ from .._errors import logger
 from .._lease.lease import Lease
 from .._protocol.commands import WITHDRAW, Command, Name, random_id
 from .._protocol.constants import MIN_BACKOFF
-from .._protocol.replies import (
-    Granted,
-    NotGranted,
-    code_of,
-    decode_acquire,
-    decode_notification,
-    describe,
-)
+from .._protocol.replies import Granted, NotGranted, code_of, decode_acquire, decode_notification
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
 from .._transport.session import ServerSession
@@ -111,12 +104,9 @@ class ServerAcquisition(Acquisition):
         if not request.has_reply:
             raise self._failure("no reply from the server")
         reply = decode_acquire(request.reply)
+        self._note_quiet(request.reply)
         if not isinstance(reply, Granted):
             self._was_sent = False
-            if isinstance(request.reply, Exception) and code_of(request.reply) == "QUIET":
-                # The caller hears "busy", although nobody may hold the lock.
-                key, cause = self._holder.quoted_key, describe(request.reply)
-                logger.warning("lock %s was not granted: %s", key, cause)
             raise busy(self._settings)
         if lease := await self._accept(reply.token, request.sent):
             return lease
@@ -134,6 +124,16 @@ class ServerAcquisition(Acquisition):
                 options = WITHDRAW
             elif not self._follow_limit(request.reply):
                 return request
+
+    def _note_quiet(self, reply: object) -> None:
+        """Logs a "busy" without a holder: for each scheduled job, and once for those that poll."""
+        warnings, settings = self.session.warnings, self._settings
+        is_quiet = isinstance(reply, Exception) and code_of(reply) == "QUIET"
+        was_quiet, warnings.is_quiet = warnings.is_quiet, is_quiet
+        is_news = not was_quiet or settings.hold_ms or settings.failover_timeout
+        if isinstance(reply, Exception) and is_quiet and is_news:
+            key = self._holder.quoted_key
+            logger.warning("lock %s is free but was not granted: %s", key, reply)
 
     async def _accept(self, token: int, sent: float) -> Lease | None:
         """Turns a grant into a lease that is still running, or releases it."""

@@ -14,6 +14,8 @@ BEHIND = (
 
 class Warnings:
     def __init__(self, runtime: Runtime) -> None:
+        # Whether the last try met a quiet time.
+        self.is_quiet = False
         self._runtime = runtime
         self._pending: list[tuple[str, tuple[object, ...]]] = []
         self._is_logging = False
