@@ -64,6 +64,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of the nodes"
 
+      # Longer than a restart takes, with the minute that a node may have to wait.
+      - alert: LockQuorumNoSpare
+        expr: |
+          redis_script_values{key="quorum_spare_nodes"} == 0
+            and ignoring (key) redis_script_values{key="quorum_nodes"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The quorum of {{ $labels.instance }} cannot lose another node: see LOCK.QINFO"
+
       - alert: LockLeaseLost
         expr: increase(redis_script_values{key="lock_lost_leases"}[10m]) > 0
         labels: {severity: warning}

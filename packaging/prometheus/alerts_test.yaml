@@ -25,6 +25,9 @@ tests:
       - {series: 'redis_script_values{instance="a", key="lock_deadlocks"}', values: "3x60"}
       - {series: 'redis_script_values{instance="a", key="lock_queue_full"}', values: "3x60"}
       - {series: 'redis_script_values{instance="a", key="quorum_unavailable"}', values: "3x60"}
+      # A node restarts.
+      - {series: 'redis_script_values{instance="a", key="quorum_nodes"}', values: "3x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_spare_nodes"}', values: "1x57 0 0 0"}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1h, exp_samples: []}
 
@@ -36,6 +39,8 @@ tests:
       - {series: 'redis_up{instance="down"}', values: "1x5 0x55"}
       - {series: 'redis_up{instance="coordinator"}', values: "1x60"}
       - {series: 'redis_script_values{instance="coordinator", key="quorum_unavailable"}', values: "0x60"}
+      - {series: 'redis_script_values{instance="coordinator", key="quorum_nodes"}', values: "0x60"}
+      - {series: 'redis_script_values{instance="coordinator", key="quorum_spare_nodes"}', values: "0x60"}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 1h, exp_samples: []}
 
@@ -56,6 +61,8 @@ tests:
       - {series: 'redis_script_values{instance="a", key="lock_deadlocks"}', values: "0+1x60"}
       - {series: 'redis_script_values{instance="a", key="lock_queue_full"}', values: "0+1x60"}
       - {series: 'redis_script_values{instance="a", key="quorum_unavailable"}', values: "0+1x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_nodes"}', values: "3x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_spare_nodes"}', values: "1x30 0x30"}
       - {series: 'redis_script_values{instance="c", key="lock_oldest_wait_ms"}', values: "0+60000x60"}
       - {series: 'redis_script_values{instance="a", key="lock_lost_leases"}', values: "0+1x60"}
       - {series: 'redis_script_values{instance="a", key="lock_slow_timeouts"}', values: "0+1x60"}
@@ -73,6 +80,7 @@ tests:
           - {labels: '{alertname="LockEvicted", instance="a"}', value: 1}
           - {labels: '{alertname="LockLost", instance="a"}', value: 1}
           - {labels: '{alertname="LockQuorumUnavailable", instance="a"}', value: 1}
+          - {labels: '{alertname="LockQuorumNoSpare", instance="a"}', value: 1}
           - {labels: '{alertname="LockLeaseTooShort", instance="a"}', value: 1}
           - {labels: '{alertname="LockLateWrites", instance="a"}', value: 1}
           - {labels: '{alertname="LockDeadlocks", instance="a"}', value: 1}

@@ -1,6 +1,6 @@
 """Checks the alerts and the dashboard's queries against real servers.
 
-The rules run unchanged, so this takes four minutes, nearly all of it waiting.
+The rules run unchanged, so this takes six minutes, nearly all of it waiting.
 """
 
 import contextlib

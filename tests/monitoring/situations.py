@@ -95,6 +95,19 @@ def crashed(server):
         yield
 
 
+def quorum_of_one(server):
+    server.call("LOCK.QUIET", "END")
+    server.call("CONFIG", "SET", "quorum.nodes", f"127.0.0.1:{server.port}")
+    while True:
+        yield
+
+
+def module_unloaded(server):
+    server.call("MODULE", "UNLOAD", "lock")
+    while True:
+        yield
+
+
 SETTINGS = {quiet: ("--lock.max-ttl", HOUR_MS)}
 
 ALERTS = {
@@ -107,4 +120,6 @@ ALERTS = {
     out_of_memory: ["LockGrantsRefused"],
     quiet: ["LockGrantsRefused", "LockServerQuiet"],
     crashed: ["LockServerDown"],
+    module_unloaded: ["LockModuleMissing"],
+    quorum_of_one: ["LockQuorumNoSpare"],
 }
