@@ -100,6 +100,7 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
 async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)> {
     loop {
         let end = lock.expires_at().ok_or_else(expired)?;
+        let timing = timing.within(lock.ttl());
         if Instant::now() + timing.margin * 2 < timing.term_at(end) {
             return Ok((lock, end));
         }

@@ -89,6 +89,7 @@ async fn run_locked(
         ));
     }
 
+    let timing = timing.within(lock.ttl());
     signals.listen(&[Signal::SIGCHLD, Signal::SIGWINCH])?;
     let job = Job::start(command(options, &lock)?, timing.kill_at(lease_end))?;
     let ending = Supervisor::new(job, &lock, timing).run(signals).await?;
@@ -114,10 +115,13 @@ fn command(options: &Options, lock: &LockGuard) -> Result<Command> {
 async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<()> {
     let lost = || Failure::new(status::LOST, "the lock was lost while the job ran");
     let end = lock.expires_at().ok_or_else(lost)?;
-    let deadline = timing.kill_at(end).min(Instant::now() + TIMEOUT);
+    let deadline = timing
+        .within(lock.ttl())
+        .kill_at(end)
+        .min(Instant::now() + TIMEOUT);
     let release = async {
         // After an operator's release without REQID, the server would confirm ours as a copy.
-        if !options.quorum && matches!(lock.extend(options.lease()).await, Err(Error::Lost)) {
+        if !options.quorum && matches!(lock.extend(lock.ttl()).await, Err(Error::Lost)) {
             return Err(Error::Lost);
         }
         lock.release().await

@@ -128,9 +128,11 @@ impl Options {
     }
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
-        let mut lock = Lock::new(&self.key)
-            .ttl(self.lease())
-            .failover_timeout(self.failover_timeout);
+        let mut lock = Lock::new(&self.key).failover_timeout(self.failover_timeout);
+        // Left alone, the package follows the server's limit.
+        if self.ttl.is_some() || self.lease() > DEFAULT_TTL {
+            lock = lock.ttl(self.lease());
+        }
         if let Some(wait) = self.wait() {
             lock = lock.wait(wait.saturating_sub(waited));
         }
@@ -145,7 +147,7 @@ impl Options {
     }
 
     /// The first lease covers the minimum hold, so that it holds even if this machine crashes.
-    pub(super) fn lease(&self) -> Duration {
+    fn lease(&self) -> Duration {
         self.ttl
             .unwrap_or(DEFAULT_TTL)
             .max(self.at_least.unwrap_or_default())

@@ -89,6 +89,7 @@ impl<'a> Supervisor<'a> {
             .lock
             .expires_at()
             .ok_or("the server no longer has it")?;
+        self.timing = self.timing.within(self.lock.ttl());
         self.job.set_deadline(self.timing.kill_at(end));
         Some(self.timing.term_at(end))
             .filter(|term_at| now < *term_at)

@@ -12,6 +12,7 @@ pub(super) struct Timing {
     pub(super) grace: Duration,
     /// From KILL to the end of the lease: for late timers, clock drift, and the job's exit.
     pub(super) margin: Duration,
+    is_grace_chosen: bool,
 }
 
 impl Timing {
@@ -19,6 +20,7 @@ impl Timing {
         if ttl < MIN_TTL {
             return Err(Failure::usage("--ttl must be at least 100ms"));
         }
+        let is_grace_chosen = grace.is_some();
         let grace = grace.unwrap_or(MAX_DEFAULT_GRACE.min(ttl / 5));
         // A renewal starts with two thirds of the lease left, and needs time before TERM is due.
         if grace > ttl / 3 {
@@ -27,7 +29,22 @@ impl Timing {
         Ok(Self {
             grace,
             margin: ttl / 10,
+            is_grace_chosen,
         })
+    }
+
+    /// Shortens the times for a lease that the server has limited. They never grow again, since the
+    /// present lease may still be a short one.
+    pub(super) fn within(self, ttl: Duration) -> Self {
+        if ttl / 10 >= self.margin {
+            return self;
+        }
+        let share = if self.is_grace_chosen { 3 } else { 5 };
+        Self {
+            grace: self.grace.min(ttl / share),
+            margin: ttl / 10,
+            ..self
+        }
     }
 
     pub(super) fn kill_at(self, lease_end: Instant) -> Instant {
@@ -46,6 +63,19 @@ fn before(end: Instant, duration: Duration) -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limited_lease_shortens_the_times_for_good() {
+        let seconds = Duration::from_secs;
+        for (chosen, limit, grace) in [(None, 10, 2), (Some(10), 9, 3), (Some(1), 10, 1)] {
+            let timing = Timing::new(seconds(30), chosen.map(seconds)).unwrap();
+            let timing = timing.within(seconds(limit)).within(seconds(30));
+            assert_eq!(
+                (timing.grace, timing.margin),
+                (seconds(grace), seconds(limit) / 10)
+            );
+        }
+    }
 
     #[test]
     fn term_and_kill_fall_between_the_renewal_and_the_end_of_the_lease() {

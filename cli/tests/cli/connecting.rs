@@ -194,6 +194,9 @@ on_servers! {
         redis_lock(node, &format!("release b --local --token {token}")).succeeds();
         redis_lock(node, "run --quorum --ttl 1h c -- true").fails(77, "lock.quorum-max-ttl");
 
+        node.call("CONFIG SET lock.quorum-max-ttl 10000");
+        redis_lock(node, "run --quorum c -- true").succeeds();
+
         let plain = Server::build(flavour).without_coordinator().start();
         for arguments in ["run --quorum a -- true", "show --quorum a", "release --quorum a --token 1"] {
             redis_lock(&plain, arguments).fails(77, "libredis_quorum.so");

@@ -4,7 +4,7 @@ use crate::support::{
     Expect, Wrapper, add_documented_user, login, redis_lock, redis_lock_at, urls, wait_for_waiters,
 };
 use std::thread;
-use testkit::{Proxy, Server, on_servers, wait_until};
+use testkit::{Proxy, Quorum, Server, on_servers, wait_until};
 
 on_servers! {
     [redis_8_8]
@@ -24,6 +24,15 @@ on_servers! {
                 });
             }
         });
+    }
+
+    fn a_silent_coordinator_does_not_skip_the_job(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let silent = Proxy::start();
+        silent.lead_to(quorum[0].port());
+        silent.cut_off_from_all_but(&[]);
+        let coordinators = urls([silent.port(), quorum[0].port()]);
+        redis_lock_at(&coordinators, "run --quorum -n job -- sh -c").arg("exit 3").exits(3);
     }
 
     fn the_time_for_a_failover_is_an_option(flavour) needs(own_config) {

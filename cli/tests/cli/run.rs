@@ -99,6 +99,21 @@ on_servers! {
         assert!((500_000..700_000).contains(&server.call("PTTL other").as_int()));
     }
 
+    fn the_default_lease_follows_the_limit_of_the_server(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().config("lock.max-ttl", "12000").start();
+        server.call("LOCK.QUIET END");
+        redis_lock(&server, "run --ttl 30s job -- true").fails(77, "lock.max-ttl");
+        redis_lock(&server, "run --at-least 20s job -- true").fails(77, "lock.max-ttl");
+        redis_lock(&server, "run --at-least 10s other -- true").succeeds();
+        // Under the times of a lease of 30 s, TERM would be due at once under this limit.
+        let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
+        server.call("CONFIG SET lock.max-ttl 8000");
+        let renewals = || server.info_number("lock", "lock_renewals");
+        let before = renewals();
+        wait_until("two renewals", || renewals() >= before + 2);
+        assert_eq!(holder.finish(), Some(0));
+    }
+
     fn jobs_share_a_lock_up_to_the_limit(flavour) {
         let server = Server::start(flavour);
         let _holders = [(); 2].map(|()| Wrapper::holding(&mut redis_lock(&server, "run --limit 2 job --")));
