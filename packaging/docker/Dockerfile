@@ -25,7 +25,9 @@ RUN rm -f /usr/local/lib/redis/modules/*.so \
   && install -d -o redis -g redis /usr/local/etc/redis \
   && ln -s redis-lock /usr/local/bin/redis-lock-top
 COPY --chown=redis:redis packaging/docker/lock.conf /usr/local/etc/redis/redis.conf
-CMD ["redis-server", "/usr/local/etc/redis/redis.conf"]
+COPY packaging/docker/entrypoint packaging/quorum.conf /usr/share/redis-lock/
+ENTRYPOINT ["/usr/share/redis-lock/entrypoint", "redis-server", "/usr/local/etc/redis/redis.conf"]
+CMD ["redis-server"]
 
 FROM valkey/valkey:8.1-bookworm AS valkey
 COPY --from=build /source/target/release/libredis_lock.so /source/target/release/libredis_quorum.so \
@@ -34,4 +36,6 @@ COPY --from=build /source/target/release/redis-lock /usr/local/bin/
 RUN install -d -o valkey -g valkey /usr/local/etc/valkey \
   && ln -s redis-lock /usr/local/bin/redis-lock-top
 COPY --chown=valkey:valkey packaging/docker/lock.conf /usr/local/etc/valkey/valkey.conf
-CMD ["valkey-server", "/usr/local/etc/valkey/valkey.conf"]
+COPY packaging/docker/entrypoint packaging/quorum.conf /usr/share/redis-lock/
+ENTRYPOINT ["/usr/share/redis-lock/entrypoint", "valkey-server", "/usr/local/etc/valkey/valkey.conf"]
+CMD ["valkey-server"]

@@ -15,9 +15,9 @@ services:
     # Each client that waits in the server has a connection of its own.
     ulimits:
       nofile: 65536
-    # It fails without the module, too.
+    # It fails without the module, too. With a password that REDISCLI_AUTH does not have, any reply counts.
     healthcheck:
-      test: [CMD, redis-cli, -e, LOCK.INFO, healthcheck]
+      test: [CMD-SHELL, "redis-cli LOCK.INFO healthcheck | grep -q -e ^state -e ^NOAUTH"]
       interval: 10s
 
 volumes:

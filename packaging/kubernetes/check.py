@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the values for Helm charts describe containers and volumes as Kubernetes wants them.
+"""Checks manifests, and the containers and volumes in values for Helm, against the schema of Kubernetes.
 
 usage: packaging/kubernetes/check.py FILE...
 """
@@ -29,4 +29,6 @@ def pod(values):
 
 for path in sys.argv[1:]:
     with open(path, encoding="utf-8") as file:
-        kubernetes_validate.validate(pod(yaml.safe_load(file)), "1.30", strict=True)
+        for document in yaml.safe_load_all(file):
+            manifest = document if "kind" in document else pod(document)
+            kubernetes_validate.validate(manifest, "1.30", strict=True)

@@ -17,6 +17,7 @@ master: &server
   extraVolumeMounts: *modules
 replica: *server
 
+# With a volume that has only a snapshot, first send CONFIG SET appendonly yes to the old server, or this one starts empty.
 commonConfiguration: |-
   loadmodule /modules/libredis_lock.so
   appendonly yes

@@ -15,6 +15,7 @@ extraVolumes:
   - {name: modules, emptyDir: {}}
 extraVolumeMounts: *modules
 
+# With a volume that has only a snapshot, first send CONFIG SET appendonly yes to the old server, or this one starts empty.
 valkeyConfig: |
   loadmodule /modules/libredis_lock.so
   appendonly yes
