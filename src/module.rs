@@ -121,10 +121,7 @@ impl Module for Locks {
                 self.settings_changed(ctx);
                 self.write_markers(ctx);
             }
-            Event::ReplicaInSync => {
-                self.check_replicas(ctx);
-                return false;
-            }
+            Event::ReplicasChanged => self.check_replicas(ctx),
             Event::Key(change, name, key) => return self.on_key(ctx, change, name, &key),
         }
         true
@@ -132,6 +129,10 @@ impl Module for Locks {
 
     fn on_key_event(&mut self, ctx: Context<'_>, event: &CStr, key: Str<'_>) -> bool {
         self.look_again(ctx, key, Change::of_event(event))
+    }
+
+    fn on_sync_request(&mut self, id: &[u8], offset: &[u8]) {
+        self.note_sync_request(id, offset);
     }
 
     fn reply(message: &Message) -> Result<Reply, Error> {

@@ -6,12 +6,13 @@
 //! [`Marker`] says so.
 //!
 //! A server that is promoted has what its primary sent it. That may lack the last grants, and the primary may go on
-//! granting for a while.
+//! granting for a while. A primary that was without its [replicas], as after any restart, may have been replaced.
 //!
 //! So plain locks are granted again when all that were granted under `lock.max-ttl` have run out, and votes in a
 //! quorum when those under `lock.quorum-max-ttl` have. After a planned failover a [proof] ends the wait sooner.
 
 mod proof;
+mod replicas;
 mod report;
 mod settings;
 mod state;
@@ -22,6 +23,7 @@ use super::clock::{clocks, steady_clock};
 use super::error::Error;
 use super::locks::Locks;
 use super::marker::Marker;
+use lock::failover::trusts_own_file;
 use lock::lease::Ttl;
 use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
@@ -35,7 +37,8 @@ impl Locks {
         self.quiet.locks_marker = Marker::find(ctx, "quiet-locks");
         self.quiet.votes_marker = Marker::find(ctx, "quiet-votes");
         self.quiet.safe_file = forgets_nothing(ctx).then_some(SafeFile {
-            has_all_locks: !self.quiet.locks_marker.is_on_disk(),
+            has_all_locks: !self.quiet.locks_marker.is_on_disk()
+                && trusts_own_file(self.quiet.needed_replicas, ctx.is_in_cluster()),
             has_all_votes: !self.quiet.votes_marker.is_on_disk(),
         });
         if proof::is_linked(ctx) {
@@ -55,6 +58,7 @@ impl Locks {
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest(now);
         if longest > 0 && !ctx.is_replica() {
+            self.quiet.failover.isolation.begin_as_primary();
             let ms = timing(ctx, longest).quiet_ms;
             if has_needed_replicas(ctx) {
                 self.engine.quiet.begin(ms, passed_ms, now);
@@ -84,6 +88,9 @@ impl Locks {
         self.quiet.safe_file = None;
         if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
             self.engine.quiet.resume(steady_clock().as_millis());
+        }
+        if self.review_replicas(ctx) {
+            ctx.ask_replicas_to_acknowledge();
         }
         if self.quiet.replicas != Replicas::Irrelevant {
             self.note_majority(ctx);
@@ -148,12 +155,16 @@ impl Locks {
             );
         }
         self.quiet.replicas = replicas;
+        self.review_replicas(ctx);
         self.note_majority(ctx);
     }
 }
 
 /// Ends all quiet times: somebody knows that this server has forgotten nothing, and that no other one grants.
 pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
+    locks.quiet.failover.isolation.reset();
+    locks.quiet.failover.isolation.vouched_for();
+    locks.review_replicas(ctx);
     locks.engine.end_quiet();
     locks.end_quiet_of_votes();
     locks.remove_markers(ctx);

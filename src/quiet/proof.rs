@@ -30,12 +30,9 @@ impl Locks {
     pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
         self.quiet.send_proof_until = None;
         self.quiet.failover.demoted(OldPrimary {
-            end: Position {
-                id: replication_id(ctx, c"master_replid"),
-                offset: number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
-            },
+            end: position(ctx),
             highest_token: self.engine.fence.highest(),
-            is_quiet: self.engine.quiet.left(clocks()) > 0,
+            is_quiet: self.engine.quiet.left_without_doubt(clocks()) > 0,
             has_max_ttl: self.engine.max_ttl.millis() > 0,
             is_in_transaction: ctx.is_in_transaction(),
         });
@@ -107,7 +104,6 @@ impl Locks {
                 id: replication_id(ctx, c"master_replid2"),
                 offset: first_own_byte.saturating_sub(1),
             },
-            quiet: self.engine.quiet,
         };
         let fence = &mut self.engine.fence;
         let verdict = self.quiet.failover.accept(proof, new, fence, clocks());
@@ -126,11 +122,19 @@ pub(super) fn is_linked(ctx: Context<'_>) -> bool {
         .is_some_and(|status| status == "up")
 }
 
+/// Where this server's history ends.
+pub(super) fn position(ctx: Context<'_>) -> Position {
+    Position {
+        id: replication_id(ctx, c"master_replid"),
+        offset: number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
+    }
+}
+
 fn replication_id(ctx: Context<'_>, field: &CStr) -> ReplicationId {
     let text = ctx.info(c"replication", field).unwrap_or_default();
     ReplicationId::parse(&text).unwrap_or(ReplicationId::NONE)
 }
 
-fn number(ctx: Context<'_>, field: &CStr) -> Option<u64> {
+pub(super) fn number(ctx: Context<'_>, field: &CStr) -> Option<u64> {
     ctx.info(c"replication", field)?.parse().ok()
 }

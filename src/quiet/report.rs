@@ -2,7 +2,7 @@
 
 use crate::clock::clocks;
 use lock::failover::Rejection;
-use lock::quiet::Quiet;
+use lock::quiet::{Doubt, Quiet};
 use module_api::Context;
 use std::mem::{self, discriminant};
 
@@ -15,6 +15,7 @@ pub(crate) enum Reason {
     Promoted = 2,
     LacksReplicas = 3,
     StoodStill = 4,
+    MayBeReplaced = 5,
 }
 
 #[derive(Default)]
@@ -49,7 +50,17 @@ impl Report {
     }
 
     /// The cause of a quiet time, and its remedy.
-    fn explain(&self, reason: Reason) -> String {
+    fn explain(&self, reason: Reason, quiet: Quiet) -> String {
+        if reason == Reason::MayBeReplaced {
+            return "it was without its replicas, and those that are back may have followed another primary meanwhile. \
+                    If you know that no other server was a primary, LOCK.QUIET END ends the wait."
+                .to_owned();
+        }
+        if reason == Reason::LacksReplicas && !quiet.is_suspended() {
+            return "it has lost the replicas of min-replicas-to-write. That ends when they are back, unless they may \
+                    have followed another primary."
+                .to_owned();
+        }
         let cause = if reason == Reason::StoodStill {
             "it stood still and may have been replaced. That ends by itself."
         } else if self.was_promoted {
@@ -78,8 +89,12 @@ impl Report {
             Reason::NotQuiet
         } else if quiet.is_suspended() {
             Reason::LacksReplicas
+        } else if matches!(quiet.doubt, Some(Doubt::Replaced { .. })) {
+            Reason::MayBeReplaced
         } else if quiet.is_looking_around(now) {
             Reason::StoodStill
+        } else if quiet.doubt.is_some() {
+            Reason::LacksReplicas
         } else if self.was_promoted {
             Reason::Promoted
         } else {
@@ -89,26 +104,34 @@ impl Report {
 
     /// The line of `LOCK.DOCTOR`, if this server is quiet.
     pub(crate) fn advice(&self, quiet: Quiet) -> Option<String> {
-        let (left, reason) = (quiet.left(clocks()), self.reason(quiet));
+        let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {
-            let why = self.explain(reason);
-            format!("This server grants no locks now: it is quiet for {left} ms more, since {why}")
+            let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
+            format!("This server grants no locks now: it is quiet{time}, since {why}")
         })
     }
 
     /// Writes to the log when a quiet time begins, ends, or has another reason.
     pub(super) fn log(&mut self, ctx: Context<'_>, quiet: Quiet) {
-        let (left, reason) = (quiet.left(clocks()), self.reason(quiet));
+        let reason = self.reason(quiet);
         if mem::replace(&mut self.logged, reason) == reason {
             return;
         }
         if reason != Reason::NotQuiet {
-            let why = self.explain(reason);
-            ctx.log(&format!(
-                "redis-lock: grants no locks for {left} ms, since {why}"
-            ));
+            let (time, why) = (time_left(quiet, ""), self.explain(reason, quiet));
+            ctx.log(&format!("redis-lock: grants no locks{time}, since {why}"));
         } else if !ctx.is_replica() {
             ctx.log("redis-lock: grants locks again");
         }
+    }
+}
+
+/// Empty while only the replicas can tell how long it will take.
+fn time_left(quiet: Quiet, suffix: &str) -> String {
+    let now = clocks();
+    if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_without_doubt(now) == 0 {
+        String::new()
+    } else {
+        format!(" for {} ms{suffix}", quiet.left(now))
     }
 }

@@ -5,6 +5,7 @@ use crate::marker::Marker;
 use lock::failover::Failover;
 use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
+use module_api::SyncRequests;
 
 /// What is known of quiet times besides that of plain locks, which the engine keeps.
 #[derive(Default)]
@@ -18,6 +19,7 @@ pub(crate) struct QuietTimes {
     /// On disk while this server is a replica or does not vote.
     pub(super) votes_marker: Marker,
     pub(super) failover: Failover,
+    pub(super) sync_requests: SyncRequests,
     pub(super) send_proof_until: Option<SteadyMillis>,
     /// Once set, the module cannot be unloaded.
     pub(crate) listens_to_cluster: bool,

@@ -13,11 +13,21 @@ use std::mem;
 
 /// A server that did nothing for more than this, in microseconds, was paused, moved to another
 /// machine, or out of memory. Sentinels take longer to replace one.
-const STOOD_STILL_US: u64 = 2_000_000;
+pub(crate) const STOOD_STILL_US: u64 = 2_000_000;
 
 /// For how many milliseconds it then grants nothing. Servers look at their replicas once a second,
 /// but one that has just been moved can be slow.
 const LOOK_AROUND_MS: u64 = 5_000;
+
+/// Why a primary that was without its replicas grants nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// It does not know that its replicas follow it now. It renews nothing either, since another primary may be waiting
+    /// for the leases to end.
+    Unconfirmed,
+    /// They follow it, but may have followed another primary, whose leases last until then.
+    Replaced { until: SteadyMillis },
+}
 
 /// Whether and until when a server grants nothing.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +39,8 @@ pub struct Quiet {
     worked_at: Option<UnixMicros>,
     /// The end of the part that is due to standing still.
     looks_around_until: Option<SteadyMillis>,
+    /// It lasts until it is set to `None`, whatever else ends.
+    pub doubt: Option<Doubt>,
 }
 
 impl Quiet {
@@ -46,6 +58,11 @@ impl Quiet {
     /// Whether the server stood still a moment ago, so that what it knows of its replicas may be stale.
     pub fn is_looking_around(self, now: Now) -> bool {
         self.stood_still(now) || Some(now.steady.as_millis()) < self.looks_around_until
+    }
+
+    /// Whether the server's count of its replicas cannot be trusted, so that no lease may become longer.
+    pub fn is_unconfirmed(self, now: Now) -> bool {
+        self.doubt == Some(Doubt::Unconfirmed) || self.stood_still(now)
     }
 
     fn stood_still(self, now: Now) -> bool {
@@ -81,6 +98,18 @@ impl Quiet {
 
     /// How many milliseconds are left. 0: it is over.
     pub fn left(self, now: Now) -> u64 {
+        let of_doubt = match self.doubt {
+            None => 0,
+            Some(Doubt::Unconfirmed) => 1,
+            Some(Doubt::Replaced { until }) => {
+                until.0.saturating_sub(now.steady.as_millis().0).max(1)
+            }
+        };
+        self.left_without_doubt(now).max(of_doubt)
+    }
+
+    /// The same, if there were no [`Doubt`].
+    pub fn left_without_doubt(self, now: Now) -> u64 {
         let steady = now.steady.as_millis().0;
         let left = self.until.map_or(0, |until| until.0.saturating_sub(steady));
         let left = left.max(self.suspended_ms);
@@ -93,7 +122,12 @@ impl Quiet {
 
     /// When to [end](Self::end) it.
     pub fn until(self) -> Option<SteadyMillis> {
-        self.until.filter(|_| !self.is_suspended())
+        self.until.filter(|_| !self.is_open_ended())
+    }
+
+    /// Whether something else than time has to end it.
+    pub fn is_open_ended(self) -> bool {
+        self.is_suspended() || self.doubt.is_some()
     }
 
     /// Ends it. Returns whether there was one to end.
@@ -104,7 +138,7 @@ impl Quiet {
 }
 
 /// Adds the margin for clock drift and for the precision of leases.
-fn with_drift(ms: u64) -> u64 {
+pub(crate) fn with_drift(ms: u64) -> u64 {
     ms.saturating_add(ms / 100 + 2)
 }
 

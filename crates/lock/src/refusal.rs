@@ -23,6 +23,9 @@ pub enum Refusal {
          not know all that are held"
     )]
     Quiet(u64),
+    /// With the server's own code, which it has answered until a moment ago.
+    #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
+    Unconfirmed,
     /// Client packages read the limit from this text.
     #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]
     TtlOverMax(u64),

@@ -39,7 +39,7 @@ pub enum Topic {
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
-    /// Replicas that are in sync.
+    /// Replicas that come and go.
     Replicas,
     /// Whether the server is a replica.
     Role,
@@ -228,11 +228,7 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
             Event::PrimaryLinkUp
         }
         raw::REDISMODULE_EVENT_CONFIG => Event::SettingsChanged,
-        raw::REDISMODULE_EVENT_REPLICA_CHANGE
-            if step == raw::REDISMODULE_SUBEVENT_REPLICA_CHANGE_ONLINE =>
-        {
-            Event::ReplicaInSync
-        }
+        raw::REDISMODULE_EVENT_REPLICA_CHANGE => Event::ReplicasChanged,
         raw::REDISMODULE_EVENT_KEY => {
             let change = match step {
                 raw::REDISMODULE_SUBEVENT_KEY_DELETED => KeyChange::Deleted,

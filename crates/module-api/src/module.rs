@@ -61,6 +61,9 @@ pub trait Module: Default + Stated {
         false
     }
 
+    /// A replica asks to go on with this history from this offset. See [`SyncRequests`](crate::SyncRequests).
+    fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
+
     /// A descriptor is ready that [`EventLoop::watch`](crate::EventLoop::watch) was told of.
     fn on_ready(&mut self, _fd: RawFd) {}
 
@@ -199,7 +202,8 @@ pub enum Event<'e> {
     ModuleLoaded,
     /// This replica is in sync with its primary.
     PrimaryLinkUp,
-    ReplicaInSync,
+    /// A replica of this server is in sync, or one that was has left.
+    ReplicasChanged,
     BecameReplica,
     BecamePrimary,
     SettingsChanged,

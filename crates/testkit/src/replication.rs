@@ -30,6 +30,11 @@ impl ReplicationStream {
         }
     }
 
+    /// Tells the server how far this replica is.
+    pub fn acknowledge(&mut self, offset: u64) {
+        self.connection.send(format!("REPLCONF ACK {offset}"));
+    }
+
     /// The next command. It waits until there is one.
     pub fn read(&mut self) -> Words {
         self.connection.read().to_words()

@@ -7,6 +7,7 @@
 //! - `cluster`: replicas that take over in a cluster, and slots that leave a server in its quiet time.
 //! - `quiet`: what is answered meanwhile.
 //! - `proof`: which failovers end it early. `make test-failover` repeats those that must not.
+//! - `returns`: a primary that loses its replicas and gets one back.
 //! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
 //!
 //! After how many seconds a sentinel tells the old primary, and what `WAIT` did before Redis 7.0.12, is the servers'
@@ -18,4 +19,5 @@ mod failures;
 mod inherited;
 mod proof;
 mod quiet;
+mod returns;
 mod site;

@@ -24,7 +24,7 @@ impl<C: Client> Engine<C> {
         let mut asked = request.asked;
         let owner = asked.owner;
         let steady = now.steady.as_millis();
-        self.check_ttl(asked.ttl)?;
+        self.check_request(request, now)?;
         if request.watch {
             self.check_watches(asked.ttl, &[lock], caller)?;
         }
@@ -121,6 +121,16 @@ impl<C: Client> Engine<C> {
         Ok(Outcome::Granted(token))
     }
 
+    /// Refuses what no state of the lock would allow. In a quiet time a request may queue, and only a re-entry by token
+    /// makes a lease longer.
+    fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
+        self.check_ttl(request.asked.ttl)?;
+        if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {
+            self.check_confirmed(now)?;
+        }
+        Ok(())
+    }
+
     /// The token that an earlier copy of this request was granted. An error if that request is over.
     fn earlier_grant(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Result<Option<Token>, Refusal> {
         match asked
@@ -161,7 +171,7 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller<Client = C>,
     ) -> Result<Outcome, Refusal> {
         let asked = &request.asked;
-        self.check_ttl(asked.ttl)?;
+        self.check_request(request, now)?;
         if request.watch {
             self.check_watches(asked.ttl, locks, caller)?;
         }

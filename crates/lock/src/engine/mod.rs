@@ -125,6 +125,15 @@ impl<C: Client> Engine<C> {
         }
     }
 
+    /// Makes sure that no other primary is waiting for the leases of this one to end.
+    fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
+        if self.quiet.is_unconfirmed(now) {
+            Err(Refusal::Unconfirmed)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Makes sure that the watchdog may renew the leases of these locks for a client.
     fn check_watches(
         &mut self,

@@ -48,6 +48,7 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller<Client = C>,
     ) -> Result<Done, Refusal> {
         self.check_ttl(lease.ttl)?;
+        self.check_confirmed(now)?;
         if lease.watch {
             self.check_watches(lease.ttl, &[lock], caller)?;
         }

@@ -4,8 +4,10 @@ use super::{Engine, SLICE};
 use crate::delivery::Answer;
 use crate::keyspace::Keyspace;
 use crate::queue::{Client, TimedOut};
+use crate::quiet::Doubt;
 use crate::time::{Now, SteadyMillis};
 use crate::wakeup::Wakeup;
+use std::mem;
 
 impl<C: Client> Engine<C> {
     /// When something is to be done next.
@@ -17,7 +19,7 @@ impl<C: Client> Engine<C> {
             .and_at(renewal)
             .and_at(grants.map(SteadyMillis::as_micros));
         let may_resume =
-            !self.waits.held_back.is_empty() && grants.is_none() && !self.quiet.is_suspended();
+            !self.waits.held_back.is_empty() && grants.is_none() && !self.quiet.is_open_ended();
         Wakeup {
             at_once: waits.at_once
                 || may_resume
@@ -66,6 +68,13 @@ impl<C: Client> Engine<C> {
     /// Ends the quiet time: those who wait are granted what is free, in order.
     pub fn end_quiet(&mut self) {
         if self.quiet.end() {
+            self.waits.mark_all();
+        }
+    }
+
+    /// Holds back grants while this primary may have been replaced, or lets them go on.
+    pub fn set_doubt(&mut self, doubt: Option<Doubt>) {
+        if mem::replace(&mut self.quiet.doubt, doubt).is_some() && doubt.is_none() {
             self.waits.mark_all();
         }
     }

@@ -40,7 +40,7 @@ impl<C: Client> Engine<C> {
         let lock = name.as_lock();
         let owner = watch.owner.as_owner();
         let wall = now.wall.as_millis();
-        let accepts_writes = keys.accepts_writes(lock);
+        let accepts_writes = keys.accepts_writes(lock) && !self.quiet.is_unconfirmed(now);
         // What is no lock any more is a lost lock too.
         let (renewal, deadline) = match keys.state(lock, Asker::of(owner), wall) {
             Ok(state) => (

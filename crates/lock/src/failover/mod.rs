@@ -1,14 +1,17 @@
-//! Ends the quiet time after a planned failover, on proof that no lock is missing.
+//! Decides whether a primary knows every lock.
 //!
+//! One that was without its replicas [may not](isolation). After a planned failover, a proof ends the quiet time.
 //! A primary that is not quiet knows every lock. If its successor has its whole replication history, and no third
 //! server can have granted in between, the successor knows them too. `docs/design/failover.md` has the argument.
 
+mod isolation;
 #[cfg(test)]
 mod model;
 mod proof;
 mod rejection;
 mod rule;
 
+pub use isolation::{Isolation, Replication};
 pub use proof::{Position, Proof, ReplicationId};
 pub use rejection::Rejection;
 
@@ -24,6 +27,7 @@ const MAX_CLOCK_OFFSET_MS: u64 = 500;
 /// What a server remembers of its last change of role. It is never stored, because a file can be loaded twice.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Failover {
+    pub isolation: Isolation,
     /// Whether this server has been in sync with a primary since it started.
     has_synced: bool,
     /// When this primary last had its majority.
@@ -54,6 +58,7 @@ struct Promotion {
 pub struct OldPrimary {
     pub end: Position,
     pub highest_token: u64,
+    /// Leaving aside a [doubt](crate::quiet::Doubt): a primary loses its replicas in every failover.
     pub is_quiet: bool,
     pub has_max_ttl: bool,
     /// The writes of a transaction count towards the offset only when it ends.
@@ -66,7 +71,6 @@ pub struct NewPrimary {
     pub id: ReplicationId,
     /// How far it had replicated when it was promoted.
     pub inherited: Position,
-    pub quiet: Quiet,
 }
 
 /// The settings that say how soon a third server could grant. They are the same on all servers.
@@ -95,7 +99,8 @@ impl Timing {
 impl Failover {
     /// This primary has the replicas that it needs to write. Call it several times a second while that is so.
     pub fn saw_majority(&mut self, quiet: Quiet, now: Now) {
-        if quiet.is_looking_around(now) && Rule::FreshMajority.applies() {
+        let may_be_stale = quiet.is_looking_around(now) || self.isolation.is_in_doubt();
+        if may_be_stale && Rule::FreshMajority.applies() {
             return;
         }
         self.majority_at = Some(now);
@@ -121,7 +126,9 @@ impl Failover {
     }
 
     /// This server was told to follow another one. It may have been a replica already.
-    pub fn demoted(&mut self, old: OldPrimary) {
+    pub fn demoted(&mut self, mut old: OldPrimary) {
+        old.is_quiet |= self.isolation.has_strangers() && Rule::NoStrangers.applies();
+        self.isolation.reset();
         self.promotion = None;
         if let Some(majority_at) = self.majority_at.take() {
             self.demotion = Some(Demotion::of(old, majority_at));
@@ -155,7 +162,7 @@ impl Failover {
 
     /// Decides whether the quiet time may end. If so, later tokens are above those of the old primary.
     pub fn accept(
-        &self,
+        &mut self,
         proof: &Proof,
         new: NewPrimary,
         fence: &mut Fence,
@@ -168,7 +175,6 @@ impl Failover {
         let missing = proof.end.offset.saturating_sub(new.inherited.offset);
         Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
 
-        Rule::Awake.require(!new.quiet.is_looking_around(now), Rejection::StoodStill)?;
         Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
         // The two spans overlap, so their sum covers the gap without a comparison of clocks.
         let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
@@ -188,8 +194,16 @@ impl Failover {
         Rule::Tokens.require(
             fence.highest() >= proof.highest_token,
             Rejection::TokenAhead,
-        )
+        )?;
+        self.isolation.vouched_for();
+        Ok(())
     }
+}
+
+/// Whether a primary that starts with all of its own writes knows every lock. If its replicas could elect another one,
+/// it does not: they connect anew, and it has never seen them.
+pub fn trusts_own_file(needed_replicas: u64, is_in_cluster: bool) -> bool {
+    needed_replicas == 0 || is_in_cluster || !Rule::RestartedPrimary.applies()
 }
 
 impl Demotion {

@@ -24,8 +24,6 @@ pub enum Rejection {
     OtherHistory,
     #[error("this server lacks the last {0} bytes that the old primary wrote")]
     MissingWrites(u64),
-    #[error("this server stood still, and may have been replaced")]
-    StoodStill,
     #[error("this server does not have the replicas of min-replicas-to-write yet")]
     NoMajority,
     #[error(
@@ -45,9 +43,7 @@ impl Rejection {
     /// The error code, which says whether a fresh proof may succeed.
     pub fn code(self) -> &'static str {
         match self {
-            Self::NotFollowing | Self::StoodStill | Self::NoMajority | Self::Clocks(_) => {
-                "TRYAGAIN"
-            }
+            Self::NotFollowing | Self::NoMajority | Self::Clocks(_) => "TRYAGAIN",
             _ => "NOPROOF",
         }
     }

@@ -14,12 +14,22 @@ pub(super) enum Rule {
     Addressee,
     SameHistory,
     WholeHistory,
-    Awake,
     Majority,
     ShortGap,
     LagMargin,
     Clocks,
     Tokens,
+    NoStrangers,
+    LostMajority,
+    Stall,
+    OwnHistory,
+    NoOldSnapshot,
+    ShortBreak,
+    FreshAcknowledgement,
+    WholeQuietTime,
+    ThirdServer,
+    UnseenServer,
+    RestartedPrimary,
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! For each rule, a history that goes wrong without it.
 
 use super::world::Step::{
-    self, Acquire, AcquireAndFollow, Cut, Fetch, Follow, Freeze, Present, Promote, Release,
-    Restore, Sync, Thaw, Wait,
+    self, Acquire, AcquireAndFollow, Cut, Disconnect, Fetch, Follow, Freeze, LateAcks, Present,
+    Promote, Recover, Release, Renew, Restart, Restore, Save, Sync, Thaw, Wait,
 };
 use super::world::{LAG, Layout, QUIET, TTL};
 use crate::failover::rule::Rule;
@@ -28,7 +28,86 @@ pub(super) fn hand_over(old: usize, new: usize) -> Vec<Step> {
     ]
 }
 
-pub(super) fn all() -> Vec<(Rule, Layout, Vec<Step>)> {
+type Example = (Rule, Layout, Vec<Step>);
+
+pub(super) fn all() -> Vec<Example> {
+    [of_proofs(), of_returns()].concat()
+}
+
+/// Server 0 is replaced by server 1, and gets a replica back.
+fn of_returns() -> Vec<Example> {
+    let mut all = Vec::new();
+    let mut add = |rule, parts: &[&[Step]]| all.push((rule, THREE, parts.concat()));
+    let replaced = &[Promote(1), Follow(2, 1)];
+    let granted = &[Wait(QUIET), Acquire(1)];
+    let returned = &[Follow(2, 0), Wait(2_000), Acquire(0)];
+
+    // The other primary has granted the lock.
+    add(Rule::LostMajority, &[replaced, granted, returned]);
+    add(Rule::ThirdServer, &[replaced, granted, returned]);
+    add(
+        Rule::RestartedPrimary,
+        &[replaced, granted, &[Recover(0)], returned],
+    );
+    add(
+        Rule::ShortBreak,
+        &[
+            &[Save(2)],
+            replaced,
+            granted,
+            &[Wait(LAG + 1_000), Restore(2)],
+            returned,
+        ],
+    );
+    add(
+        Rule::FreshAcknowledgement,
+        &[replaced, granted, &[LateAcks(0), Acquire(0)]],
+    );
+    let woken = &[Thaw(0), Follow(2, 0), Wait(5_000), Acquire(0)];
+    add(Rule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
+
+    // It has only renewed the lease, which expires at the old primary.
+    let held = &[Acquire(0), Sync(1), Sync(2)];
+    let renewed = &[Wait(TTL - 2_000), Renew(1)];
+    add(Rule::OwnHistory, &[held, replaced, renewed, returned]);
+    add(
+        Rule::NoOldSnapshot,
+        &[&[Save(2)], held, replaced, renewed, &[Restore(2)], returned],
+    );
+    let vouched = &[
+        Follow(2, 0),
+        Promote(2),
+        Follow(0, 2),
+        Fetch(0),
+        Present(2),
+        Wait(2_000),
+        Acquire(2),
+    ];
+    add(Rule::NoStrangers, &[held, replaced, renewed, vouched]);
+
+    // The replica changes sides once more.
+    let wavered = &[
+        Wait(LAG + 1_000),
+        Follow(2, 0),
+        Wait(2_000),
+        Follow(2, 1),
+        Wait(2 * QUIET),
+    ];
+    add(
+        Rule::WholeQuietTime,
+        &[replaced, wavered, &[Acquire(1)], returned],
+    );
+
+    // Since its restart, server 0 has had one replica.
+    let restarted = &[Cut(1), Restart(0), Wait(QUIET + 1_000)];
+    add(
+        Rule::UnseenServer,
+        &[restarted, replaced, granted, returned],
+    );
+    all
+}
+
+fn of_proofs() -> Vec<Example> {
     let mut all = Vec::new();
     let mut add = |rule, layout, parts: &[&[Step]]| all.push((rule, layout, parts.concat()));
     let carry = &[Fetch(0), Present(1), Acquire(1)];
@@ -67,9 +146,26 @@ pub(super) fn all() -> Vec<(Rule, Layout, Vec<Step>)> {
         THREE,
         &[with_old, planned, &[Wait(LAG), Acquire(2)]],
     );
-    let with_new = &[Promote(2), Follow(1, 2), Wait(QUIET), Acquire(2)];
-    add(Rule::SameHistory, THREE, &[with_new, planned]);
-    add(Rule::Synced, THREE, &[with_new, &[Restore(1)], planned]);
+    let held = &[
+        Acquire(0),
+        Sync(1),
+        Sync(2),
+        Save(1),
+        Disconnect(1),
+        Disconnect(2),
+    ];
+    let with_new = &[Promote(2), Follow(1, 2), Wait(TTL - 1_000), Renew(2)];
+    let expired = &[Wait(1_000), Acquire(1)];
+    add(
+        Rule::SameHistory,
+        THREE,
+        &[held, with_new, planned, expired],
+    );
+    add(
+        Rule::Synced,
+        THREE,
+        &[held, with_new, &[Restore(1)], planned, expired],
+    );
 
     // Of five servers it needs neither.
     let rival = &[Promote(2), Follow(3, 2), Follow(4, 2)];
@@ -92,7 +188,7 @@ pub(super) fn all() -> Vec<(Rule, Layout, Vec<Step>)> {
     );
     let frozen = &[Promote(1), Follow(0, 1), Follow(3, 1), Freeze(1)];
     add(
-        Rule::Awake,
+        Rule::Stall,
         FIVE,
         &[frozen, &[Fetch(0)], rival, grant, &[Thaw(1)], carry],
     );

@@ -23,7 +23,7 @@ fn run(layout: Layout, steps: &[Step]) -> Result<u64, Violation> {
 /// One step, or a few that often come together.
 fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
     let (at, other) = (random.usize(..servers), random.usize(..servers));
-    let step = match random.u8(..26) {
+    let step = match random.u8(..31) {
         0 | 1 => return hand_over(other, at),
         2 | 3 => return vec![Step::Fetch(other), Step::Present(at)],
         4..=6 => return (0..servers).map(Step::Acquire).collect(),
@@ -46,6 +46,10 @@ fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
         22 => Step::Restore(at),
         23 => Step::Restart(at),
         24 => Step::Fetch(at),
+        25 => Step::Disconnect(at),
+        26 => Step::LateAcks(at),
+        27 => Step::Recover(at),
+        28 | 29 => return (0..servers).map(Step::Renew).collect(),
         _ => Step::Present(at),
     };
     vec![step]
@@ -105,6 +109,52 @@ fn planned_failovers_in_a_row_are_all_accepted() {
             steps.extend([Step::Fetch(old), Step::Present(new)]);
         }
         assert_eq!(run(layout, &steps), Ok(3));
+    }
+}
+
+#[test]
+fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
+    use Step::{Cut, Disconnect, Follow, Restore, Sync, Wait};
+    let two = Layout {
+        servers: 2,
+        ..THREE
+    };
+    let restart = |at| [Disconnect(at), Restore(at), Wait(QUIET), Follow(at, 0)];
+    let histories: [(Layout, &[Step]); 5] = [
+        (THREE, &[restart(1), restart(2)].concat()),
+        (two, &restart(1)),
+        (
+            THREE,
+            &[
+                Disconnect(1),
+                Disconnect(2),
+                Cut(1),
+                Cut(2),
+                Wait(TTL),
+                Sync(1),
+            ],
+        ),
+        (THREE, &[Cut(1), Cut(2), Wait(2 * QUIET), Sync(1)]),
+        // The replica that stayed clears the doubt that the other one raised.
+        (
+            THREE,
+            &[
+                Cut(1),
+                Cut(2),
+                Wait(QUIET),
+                Restore(2),
+                Follow(2, 0),
+                Wait(2_000),
+                Sync(1),
+            ],
+        ),
+    ];
+    for (layout, steps) in histories {
+        let mut world = World::new(layout);
+        for step in steps {
+            assert_eq!(world.step(*step), Ok(()));
+        }
+        assert!(!world.is_quiet(0), "{steps:?}");
     }
 }
 

@@ -1,14 +1,15 @@
 //! One lock on servers that replicate as Redis does. `Failover`, `Quiet` and `Fence` are the code that ships.
 //!
-//! The model assumes what the quiet time assumes: no replica returns to an older primary, and nobody renews while two
-//! primaries accept writes.
+//! The model assumes what `docs/failures.md` lists. Each assumption is marked where it is made.
 
 use crate::failover::{
-    Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, ReplicationId, Timing,
+    Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
+    ReplicationId, Timing, trusts_own_file,
 };
 use crate::fence::{Fence, Token};
 use crate::quiet::Quiet;
 use crate::time::{Now, SteadyMillis, UnixMicros};
+use std::mem;
 
 pub(super) const TTL: u64 = 12_000;
 pub(super) const LAG: u64 = 2_000;
@@ -40,6 +41,10 @@ pub(super) enum Step {
     /// Cuts a replica off from its primary, until it syncs or follows.
     Cut(usize),
     Sync(usize),
+    /// Closes a replica's connection. It opens another when it next syncs.
+    Disconnect(usize),
+    /// Acknowledgements that were held up in the network reach a primary.
+    LateAcks(usize),
     Freeze(usize),
     Thaw(usize),
     Save(usize),
@@ -47,6 +52,8 @@ pub(super) enum Step {
     Restore(usize),
     /// Restarts as a primary, from the last backup.
     Restart(usize),
+    /// Restarts a primary from an append-only file that has all of its writes.
+    Recover(usize),
     Fetch(usize),
     /// Presents the proof that was fetched last.
     Present(usize),
@@ -86,6 +93,13 @@ impl Data {
     }
 }
 
+/// A replica's connection, as its primary sees it. It stays when the replica leaves without a word.
+#[derive(Clone, Copy)]
+struct Ack {
+    time: u64,
+    offset: u64,
+}
+
 #[derive(Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
 struct Server {
@@ -96,8 +110,14 @@ struct Server {
     data: Data,
     inherited: Data,
     backup: Data,
-    newest_history: u64,
-    acked_at: [Option<u64>; 5],
+    is_connected: bool,
+    /// Whether a restart has hidden that it was part of another history than that of its backup.
+    has_forgotten: bool,
+    acks: [Option<Ack>; 5],
+    /// Whether it writes to its replicas to have them acknowledge.
+    asks_replicas: bool,
+    /// The last acknowledgement that this primary had from its majority before it lost that.
+    last_contact: Option<Ack>,
     /// As counted last, which can be before a freeze.
     has_majority: bool,
     failover: Failover,
@@ -112,6 +132,8 @@ pub(super) struct World {
     histories: u64,
     /// What the last client to be granted the lock believes, in true time.
     holder: Option<Hold>,
+    /// The history in which the lock was last renewed.
+    renewed_in: Option<ReplicationId>,
     proof: Option<Proof>,
     pub(super) accepted_proofs: u64,
 }
@@ -124,6 +146,7 @@ impl World {
             time: 1_000_000,
             histories: 0,
             holder: None,
+            renewed_in: None,
             proof: None,
             accepted_proofs: 0,
         };
@@ -155,6 +178,8 @@ impl World {
                 self.servers[at].is_cut = false;
                 self.sync(at);
             }
+            Step::Disconnect(at) => self.disconnect(at),
+            Step::LateAcks(at) => self.deliver_late_acks(at),
             Step::Freeze(at) => self.servers[at].is_frozen = true,
             Step::Thaw(at) => self.thaw(at),
             Step::Save(at) => self.servers[at].backup = self.servers[at].data,
@@ -163,6 +188,7 @@ impl World {
                 self.restore(at);
                 self.begin_history(at);
             }
+            Step::Recover(at) => self.recover(at),
             Step::Fetch(at) => self.fetch(at),
             Step::Present(at) => self.present(at),
         }
@@ -184,6 +210,9 @@ impl World {
         let end = self.time + ms;
         while self.time < end {
             self.time = end.min(self.time + CRON);
+            for server in &mut self.servers {
+                server.data.offset += u64::from(mem::take(&mut server.asks_replicas));
+            }
             for at in 0..self.layout.servers {
                 self.sync(at);
                 self.count_replicas(at);
@@ -194,10 +223,29 @@ impl World {
     fn count_replicas(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if server.is_primary && !server.is_frozen {
-            let acks = server.acked_at.iter().flatten();
-            let good = acks.filter(|time| self.time - **time <= LAG).count();
+            let acks = server.acks.iter().flatten();
+            let good = acks.filter(|ack| self.time - ack.time <= LAG).count();
             server.has_majority = good >= self.layout.servers / 2;
             self.cron(at);
+        }
+    }
+
+    fn disconnect(&mut self, at: usize) {
+        self.servers[at].is_connected = false;
+        if let Some(primary) = self.servers[at].follows {
+            self.servers[primary].acks[at] = None;
+            self.count_replicas(primary);
+        }
+    }
+
+    /// Assumption: not before the primary has noticed the silence, or it would accept writes beside its successor.
+    fn deliver_late_acks(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        if !server.has_majority {
+            for ack in server.acks.iter_mut().flatten() {
+                ack.time = self.time;
+            }
+            self.count_replicas(at);
         }
     }
 
@@ -211,10 +259,35 @@ impl World {
         }
     }
 
+    fn timing(&self) -> Timing {
+        Timing {
+            quiet_ms: TTL + LAG,
+            lag_ms: LAG,
+            needed_replicas: self.layout.servers as u64 / 2,
+        }
+    }
+
     fn cron(&mut self, at: usize) {
-        let now = self.now(at);
+        let (now, timing) = (self.now(at), self.timing());
         let server = &mut self.servers[at];
         server.quiet.heartbeat(true, now);
+        let seen = Replication {
+            end: server.data.position(),
+            acknowledged: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
+            needed: self.layout.servers / 2,
+            has_majority: server.has_majority,
+            is_in_cluster: false,
+        };
+        server.quiet.doubt = server.failover.isolation.review(&seen, || timing, now);
+        server.asks_replicas = server.quiet.doubt.is_some() && seen.has_enough_connections();
+        if server.quiet.doubt.is_none() && server.has_majority {
+            let mut offsets = seen.acknowledged;
+            offsets.sort_unstable();
+            server.last_contact = Some(Ack {
+                time: self.time,
+                offset: offsets[offsets.len() - seen.needed],
+            });
+        }
         if server.has_majority {
             if server.quiet.is_suspended() {
                 server.quiet.resume(now.steady.as_millis());
@@ -227,7 +300,7 @@ impl World {
         self.servers[at].has_majority && !self.servers[at].is_frozen
     }
 
-    fn is_quiet(&self, at: usize) -> bool {
+    pub(super) fn is_quiet(&self, at: usize) -> bool {
         self.servers[at].quiet.left(self.now(at)) > 0
     }
 
@@ -272,11 +345,16 @@ impl World {
             .filter(|token| *token == holder.token && self.accepts_writes(at))
     }
 
+    /// Assumption: nobody renews while two primaries would let them.
     fn renew(&mut self, at: usize) {
-        let writers = self.servers.iter().filter(|server| server.has_majority);
-        if writers.count() == 1
+        let renews = |at: &usize| {
+            let server = &self.servers[*at];
+            server.has_majority && !server.quiet.is_unconfirmed(self.now(*at))
+        };
+        if (0..self.layout.servers).filter(renews).eq([at])
             && let Some(token) = self.held_token(at)
         {
+            self.renewed_in = Some(self.servers[at].data.position().id);
             self.lease(at, token, TTL);
         }
     }
@@ -290,24 +368,20 @@ impl World {
     fn promote(&mut self, at: usize) {
         if !self.servers[at].is_primary {
             self.begin_history(at);
-            let timing = Timing {
-                quiet_ms: TTL + LAG,
-                lag_ms: LAG,
-                needed_replicas: self.layout.servers as u64 / 2,
-            };
-            let now = self.now(at);
+            let (now, timing) = (self.now(at), self.timing());
             self.servers[at].failover.promoted(timing, now);
         }
     }
 
     fn begin_history(&mut self, at: usize) {
         self.histories += 1;
+        self.drop_replicas(at);
         let server = &mut self.servers[at];
         server.is_primary = true;
         server.follows = None;
         server.inherited = server.data;
         server.data.history = self.histories;
-        server.newest_history = self.histories;
+        server.failover.isolation.begin_as_primary();
         if self.layout.unprotected != Some(at) {
             server.quiet.begin_suspended(TTL + LAG);
         }
@@ -317,9 +391,11 @@ impl World {
         if at == primary {
             return;
         }
-        let is_quiet = self.is_quiet(at);
+        let is_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        self.drop_replicas(at);
         let server = &mut self.servers[at];
         if server.follows.replace(primary) != Some(primary) {
+            server.is_connected = false;
             server.failover.demoted(OldPrimary {
                 end: server.data.position(),
                 highest_token: server.fence.highest(),
@@ -331,9 +407,18 @@ impl World {
         server.is_primary = false;
         server.is_cut = false;
         server.has_majority = false;
-        server.acked_at = Default::default();
+        server.last_contact = None;
+        server.asks_replicas = false;
         server.quiet = Quiet::default();
         self.sync(at);
+    }
+
+    /// Ends the connections of all who follow this server.
+    fn drop_replicas(&mut self, at: usize) {
+        self.servers[at].acks = Default::default();
+        for replica in &mut self.servers {
+            replica.is_connected &= replica.follows != Some(at);
+        }
     }
 
     /// A replica catches up with the server that it follows, which may be a replica too.
@@ -341,31 +426,62 @@ impl World {
         let Some(from) = self.servers[at].follows else {
             return;
         };
+        let now = self.now(from);
         let [replica, source] = self
             .servers
             .get_disjoint_mut([at, from])
             .expect("two servers");
-        let is_reachable = !(replica.is_cut || replica.is_frozen || source.is_frozen);
-        if !is_reachable || source.data.history < replica.newest_history {
+        // Assumption: within a quiet time, no replica returns from a backup that has all that its majority confirmed.
+        let is_disguised = replica.has_forgotten
+            && replica.data.history == source.data.history
+            && source.last_contact.is_some_and(|contact| {
+                replica.data.offset >= contact.offset && self.time < contact.time + QUIET
+            });
+        if replica.is_cut || replica.is_frozen || source.is_frozen || is_disguised {
             return;
         }
+        if !mem::replace(&mut replica.is_connected, true) {
+            let from = Some(replica.data.position());
+            source.failover.isolation.asked_to_sync(from, now);
+        }
+        // A chained sync hides as much as a backup does.
+        replica.has_forgotten = !source.is_primary
+            && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
-        replica.newest_history = source.data.history;
         replica.failover.synced();
         if source.is_primary {
-            source.acked_at[at] = Some(self.time);
+            source.acks[at] = Some(Ack {
+                time: self.time,
+                offset: source.data.offset,
+            });
             self.count_replicas(from);
         }
     }
 
     fn restore(&mut self, at: usize) {
+        self.drop_replicas(at);
         let server = &mut self.servers[at];
         *server = Server {
             data: server.backup,
             backup: server.backup,
-            newest_history: server.newest_history,
+            has_forgotten: server.has_forgotten || server.data.history != server.backup.history,
             ..Server::default()
         };
+    }
+
+    /// The marker of a server that was quiet leads to the same quiet time as a restart from a backup.
+    fn recover(&mut self, at: usize) {
+        if !self.servers[at].is_primary {
+            return;
+        }
+        let was_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        let data = self.servers[at].data;
+        self.restore(at);
+        self.servers[at].data = data;
+        self.begin_history(at);
+        if !was_quiet && trusts_own_file(self.timing().needed_replicas, false) {
+            self.servers[at].quiet.end();
+        }
     }
 
     /// A real server notices its successor sooner, unless it is still loading that server's data.
@@ -380,12 +496,16 @@ impl World {
         let Some(proof) = self.proof.filter(|_| self.is_quiet(at)) else {
             return;
         };
+        // Assumption: of more than three servers, no third primary renews during a planned failover.
+        let is_third = |id| id != proof.end.id && id != proof.successor;
+        if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
+            return;
+        }
         let now = self.now(at);
         let server = &mut self.servers[at];
         let new = NewPrimary {
             id: server.data.position().id,
             inherited: server.inherited.position(),
-            quiet: server.quiet,
         };
         if server
             .failover
@@ -394,6 +514,10 @@ impl World {
         {
             server.quiet.end();
             self.accepted_proofs += 1;
+            // Assumption: a primary that somebody vouches for has had two replicas, if there are two.
+            if self.layout.servers > 2 {
+                server.failover.isolation.saw_replicas(2);
+            }
         }
     }
 }

@@ -1,0 +1,72 @@
+//! Gives [`lock::failover::Isolation`] what this primary sees of its replicas.
+
+use super::proof::{number, position};
+use super::settings::timing;
+use super::state::Replicas;
+use crate::clock::clocks;
+use crate::locks::Locks;
+use lock::failover::{Position, Replication, ReplicationId};
+use module_api::Context;
+use std::ffi::CString;
+
+impl Locks {
+    /// Looks whether this primary may have been replaced. Returns whether it has to hear from its replicas.
+    pub(super) fn review_replicas(&mut self, ctx: Context<'_>) -> bool {
+        let seen = self.replication(ctx);
+        let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
+        let doubt = if let Some(seen) = &seen {
+            let longest = self.engine.max_ttl.longest(now.steady.as_millis());
+            isolation.review(seen, || timing(ctx, longest), now)
+        } else {
+            // A demotion resets it, after it has looked at it.
+            if !ctx.is_replica() {
+                isolation.reset();
+            }
+            None
+        };
+        self.engine.set_doubt(doubt);
+        let requests = &mut self.quiet.sync_requests;
+        requests.listen::<Self>(ctx, doubt.is_some());
+        doubt.is_some() && seen.is_some_and(|seen| seen.has_enough_connections())
+    }
+
+    /// A replica has sent `PSYNC id offset`, where the offset is that of the first byte that it lacks.
+    pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
+        let from = || {
+            Some(Position {
+                id: ReplicationId::parse(str::from_utf8(id).ok()?)?,
+                offset: (str::from_utf8(offset).ok()?.parse::<u64>().ok()?).checked_sub(1)?,
+            })
+        };
+        let isolation = &mut self.quiet.failover.isolation;
+        isolation.asked_to_sync(from(), clocks());
+    }
+
+    /// `None` unless this is a primary with the settings that promise one holder.
+    fn replication(&self, ctx: Context<'_>) -> Option<Replication> {
+        let is_protected =
+            self.quiet.replicas == Replicas::Needed && self.engine.max_ttl.millis() > 0;
+        if !is_protected || ctx.is_replica() {
+            return None;
+        }
+        let needed = self.quiet.needed_replicas;
+        Some(Replication {
+            has_majority: number(ctx, c"min_slaves_good_slaves")? >= needed,
+            end: position(ctx),
+            acknowledged: acknowledged_offsets(ctx),
+            needed: usize::try_from(needed).ok()?,
+            is_in_cluster: ctx.is_in_cluster(),
+        })
+    }
+}
+
+/// Reads lines such as `slave0:ip=10.0.0.2,port=6379,state=online,offset=42,lag=0`.
+fn acknowledged_offsets(ctx: Context<'_>) -> Vec<u64> {
+    let line = |index| ctx.info(c"replication", &CString::new(format!("slave{index}")).ok()?);
+    let offset = |line: String| {
+        let field = |name| line.split(',').find_map(|field| field.strip_prefix(name));
+        field("state=").filter(|state| *state == "online")?;
+        field("offset=")?.parse().ok()
+    };
+    (0_u32..).map_while(line).filter_map(offset).collect()
+}

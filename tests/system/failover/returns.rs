@@ -1,0 +1,226 @@
+//! A primary loses its replicas and gets one back. It pauses if that one may have followed another primary.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use testkit::waiters::LONG;
+use testkit::{
+    Flavour, Proxy, Reply, Server, ServerBuilder, on_every_server, on_servers, wait_for, wait_until,
+};
+
+use super::site::ask;
+
+const MAY_BE_REPLACED: u64 = 5;
+
+fn build(flavour: Flavour, max_ttl: i64) -> ServerBuilder {
+    Server::build(flavour)
+        .without_follower()
+        .config("lock.max-ttl", &max_ttl.to_string())
+        .config("min-replicas-to-write", "1")
+        .config("min-replicas-max-lag", "2")
+}
+
+/// A primary that grants, and replicas that reach it through the network.
+struct Servers<const REPLICAS: usize> {
+    network: Proxy,
+    old: Server,
+    replicas: [Server; REPLICAS],
+}
+
+impl<const REPLICAS: usize> Servers<REPLICAS> {
+    fn start(build: impl Fn() -> ServerBuilder) -> Self {
+        let (network, old) = (Proxy::start(), build().start().into_new_node());
+        network.lead_to(old.port());
+        let address = format!("127.0.0.1 {}", network.port());
+        let replicas = [(); REPLICAS].map(|()| build().config("replicaof", &address).start());
+        let servers = Self {
+            network,
+            old,
+            replicas,
+        };
+        servers.acquire_everywhere("first");
+        servers
+    }
+
+    /// Returns when the primary knows that all replicas have the lock.
+    fn acquire_everywhere(&self, key: &str) {
+        let mut connection = self.old.raw();
+        wait_until("a grant", || {
+            matches!(
+                connection.call(("LOCK.ACQUIRE", key, "a", 1_000)),
+                Reply::Int(_)
+            )
+        });
+        let all = i64::try_from(REPLICAS).unwrap();
+        wait_until("the replicas to have it", || {
+            connection.call(("WAIT", all, 100)) == all
+        });
+        // The module looks at the acknowledgements with the next turn of the cron.
+        let uptime = || self.old.info_number("server", "uptime_in_seconds");
+        let acknowledged_at = uptime();
+        wait_until("a second to pass", || uptime() > acknowledged_at + 1);
+    }
+
+    fn cut(&self) {
+        self.network.cut_off_from_all_but(&[]);
+        wait_until("the primary to refuse writes", || {
+            !accepts_writes(&self.old)
+        });
+    }
+}
+
+impl Servers<2> {
+    /// Promotes the first replica, and has the second follow it.
+    fn replace(&self) {
+        let [new, other] = &self.replicas;
+        assert_eq!(new.call("REPLICAOF NO ONE"), "OK");
+        follow(other, new);
+    }
+}
+
+fn accepts_writes(server: &Server) -> bool {
+    server.call("DEL nothing").error_code() != Some("NOREPLICAS")
+}
+
+fn follow(replica: &Server, primary: &Server) {
+    assert_eq!(
+        replica.call(("REPLICAOF", "127.0.0.1", i64::from(primary.port()))),
+        "OK"
+    );
+    wait_until("a replica", || {
+        replica.is_linked() && accepts_writes(primary)
+    });
+}
+
+fn assert_pauses(server: &Server) {
+    assert_eq!(
+        ask(server, "LOCK.ACQUIRE k b 1000").error_code(),
+        Some("QUIET")
+    );
+    wait_until("the reason", || {
+        server.info_number("lock", "lock_quiet_reason") == MAY_BE_REPLACED
+    });
+    let why = "may have followed another primary meanwhile";
+    assert!(format!("{:?}", server.call("LOCK.DOCTOR")).contains(why));
+    wait_until("a line in the log", || server.log().contains(why));
+}
+
+/// A stall of the machine ends within the tests' deadline, and a quiet time for leases of `LONG` does not.
+fn assert_grants(server: &Server, key: &str) {
+    wait_until("a grant", || {
+        matches!(
+            server.call(("LOCK.ACQUIRE", key, "b", 1_000)),
+            Reply::Int(_)
+        )
+    });
+}
+
+fn comes_back_from_another_primary(build: impl Fn() -> ServerBuilder) {
+    let servers = Servers::<2>::start(build);
+    servers.cut();
+    servers.replace();
+    follow(&servers.replicas[1], &servers.old);
+    assert_eq!(servers.old.call("CONFIG RESETSTAT"), "OK");
+    assert_pauses(&servers.old);
+    assert_eq!(servers.old.call("LOCK.QUIET END"), "OK");
+    assert_grants(&servers.old, "k");
+}
+
+on_servers! {
+    [valkey_8_1, valkey_9_0, valkey_9_1]
+
+    /// The statistics count this kind of full sync as a partial one, too.
+    fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext) {
+        comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
+    }
+}
+
+on_every_server! {
+    fn a_replica_comes_back_from_another_primary(flavour) needs(replicaof, plaintext) {
+        comes_back_from_another_primary(|| build(flavour, LONG));
+    }
+
+    fn a_waiter_is_granted_when_the_leases_of_the_other_primary_are_over(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, 3_000));
+        servers.cut();
+        servers.replace();
+        let left_other_primary = Instant::now();
+        follow(&servers.replicas[1], &servers.old);
+        assert!(ask(&servers.old, "LOCK.ACQUIRE k b 1000 BLOCK 0").as_int() > 0);
+        assert!(left_other_primary.elapsed() > Duration::from_secs(3 + 4));
+    }
+
+    /// It resyncs partially, as if it had never been away.
+    fn a_replica_comes_back_from_an_old_snapshot(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, LONG));
+        assert_eq!(servers.replicas[1].call("SAVE"), "OK");
+        servers.acquire_everywhere("later");
+        servers.cut();
+        servers.replace();
+        let Servers { network, old, replicas: [_new, other] } = servers;
+        let stopped = other.kill();
+        old.call("CLIENT KILL TYPE replica");
+        network.heal();
+        let _other = stopped.start();
+        assert_pauses(&old);
+        assert_eq!(old.info_number("stats", "sync_partial_ok"), 1);
+    }
+
+    fn a_primary_restarts_with_all_of_its_writes(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, LONG).aof());
+        servers.cut();
+        servers.replace();
+        let old = servers.old.kill().start();
+        follow(&servers.replicas[1], &old);
+        assert_eq!(old.call("LOCK.ACQUIRE k b 1000").error_code(), Some("QUIET"));
+    }
+
+    /// The network delivers what the replicas sent before they left. The server counts them again.
+    fn late_acknowledgements_allow_no_grant_and_no_renewal(flavour) needs(replicaof, plaintext) {
+        let old = build(flavour, LONG).start().into_new_node();
+        let [mut replica, _other] = [(); 2].map(|()| old.replication_stream());
+        let acknowledged = old.info_number("replication", "master_repl_offset");
+        let mut acknowledge = || replica.acknowledge(acknowledged);
+        wait_until("a grant", || {
+            acknowledge();
+            matches!(old.call(("LOCK.ACQUIRE", "held", "a", LONG)), Reply::Int(_))
+        });
+        wait_until("the primary to refuse writes", || !accepts_writes(&old));
+        let requests = ["DEL nothing", "LOCK.ACQUIRE k b 1000", "LOCK.RENEW held a 1000"];
+        let replies = wait_for("the server to accept writes", || {
+            acknowledge();
+            Some(old.raw().pipeline(requests)).filter(|replies| replies[0] == 0)
+        });
+        assert!(matches!(replies[1].error_code(), Some("NOREPLICAS" | "QUIET")), "{replies:?}");
+        assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
+    }
+
+    fn breaks_of_the_links_and_rolling_restarts_cost_no_pause(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, LONG));
+        assert_eq!(servers.old.call("CLIENT KILL TYPE replica"), 2);
+        assert_grants(&servers.old, "closed");
+        servers.cut();
+        servers.network.heal();
+        assert_grants(&servers.old, "silent");
+        servers.cut();
+        servers.old.call("CLIENT KILL TYPE replica");
+        servers.network.heal();
+        assert_grants(&servers.old, "silent, then closed");
+        let _replicas = servers.replicas.map(|replica| {
+            let replica = replica.kill().start();
+            wait_until("both replicas", || servers.old.call("WAIT 2 100") == 2 && replica.is_linked());
+            replica
+        });
+        assert_grants(&servers.old, "restarted");
+    }
+
+    fn the_only_replica_can_restart_without_a_pause(flavour) needs(replicaof, plaintext) {
+        let Servers { network: _network, old, replicas: [replica] } = Servers::start(|| build(flavour, LONG));
+        let stopped = replica.kill();
+        wait_until("the primary to refuse writes", || !accepts_writes(&old));
+        let _ = fs::remove_file(stopped.dir().join("dump.rdb"));
+        let _replica = stopped.start();
+        assert_grants(&old, "k");
+        assert_eq!(old.info_number("stats", "sync_full"), 2);
+    }
+}
