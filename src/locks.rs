@@ -4,6 +4,7 @@ use super::deprecated::state::Deprecated;
 use super::events::Listening;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
+use super::memory::Changes;
 use super::quiet::QuietTimes;
 use super::waiter::Waiter;
 use lock::engine::Engine;
@@ -32,6 +33,8 @@ pub(crate) struct Locks {
     pub(crate) quiet: QuietTimes,
     /// What this server remembers as a node of a quorum.
     pub(crate) node: Node,
+    /// Whether more of the node's promises are over than the cron had time to forget.
+    pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
     pub(crate) listening: Listening,
@@ -39,6 +42,7 @@ pub(crate) struct Locks {
     /// an event.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,
+    pub(crate) changes: Changes,
     /// When the module was loaded.
     pub(crate) loaded_at: Now,
 }

@@ -52,6 +52,7 @@ impl Module for Locks {
     }
 
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
+        self.store_token_ceiling(ctx);
         let needs = self.needs();
         self.listening.start::<Self>(ctx, needs);
         while let Some((db, key)) = ctx.next_expired() {
@@ -63,7 +64,10 @@ impl Module for Locks {
         let wakeup = self.engine.next_wakeup().and_at(calls).and_at(marker);
         let wakeup = wakeup.and_at(self.engine.announcements.next_due());
         Wakeup {
-            at_once: wakeup.at_once || self.has_idle_subscriptions || self.node.has_calls(),
+            at_once: wakeup.at_once
+                || self.has_idle_subscriptions
+                || self.has_expired_promises
+                || self.node.has_calls(),
             wall: wakeup.expiry.map(|at| at.0),
             monotonic: wakeup.steady.map(|at| at.0),
         }
@@ -74,6 +78,9 @@ impl Module for Locks {
         let now = clocks();
         self.engine.time_out(now);
         self.node.run_timers(now, SLICE);
+        if self.has_expired_promises {
+            self.forget_expired_promises(now);
+        }
         self.publish_calls(ctx);
         self.remove_markers(ctx);
         let is_done = self.run_engine(ctx, now);
@@ -204,6 +211,17 @@ impl Locks {
         }
     }
 
+    /// Frees what this node remembers of expired locks, for a millisecond. The alarm goes on with the rest.
+    fn forget_expired_promises(&mut self, now: Now) {
+        let end = now.steady.0.saturating_add(AT_ONCE_US);
+        loop {
+            self.has_expired_promises = self.node.give_back(now, SLICE);
+            if !self.has_expired_promises || steady_clock().0 >= end {
+                return;
+            }
+        }
+    }
+
     /// Looks at the settings, those of the server too.
     fn settings_changed(&mut self, ctx: Context<'_>) {
         let now = steady_clock().as_millis();
@@ -211,6 +229,7 @@ impl Locks {
         self.eviction.check(ctx);
         self.note_max_clients(ctx);
         self.note_max_memory(ctx);
+        self.changes.note(ctx);
         self.configure_monitor();
         self.check_replicas(ctx);
     }
@@ -226,7 +245,8 @@ impl Locks {
                 .writes_paused(now.steady.as_millis());
         }
         self.engine.give_back(now);
-        self.node.give_back(now, SLICE);
+        self.forget_expired_promises(now);
+        self.changes.note(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
         // Without replicas that it needs, it would notice nothing in that time.
         let can_be_replaced = self.engine.max_ttl.millis() > 0

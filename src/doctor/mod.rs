@@ -34,7 +34,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx).into_iter().collect();
     lines.extend(advice::advice(&facts));
-    lines.extend(locks.quiet.report.advice(locks.engine.quiet));
+    lines.extend(locks.quiet_advice());
     lines.extend(locks.deprecated.missing_coordinator(ctx));
 
     let startup = Startup::read(ctx);

@@ -2,8 +2,8 @@
 //!
 //! A server that starts may have forgotten locks. With `appendfsync always` it has forgotten none, if it finds its
 //! file. The settings are looked at while the module is loaded, since a setting that is changed later says nothing
-//! about what was on disk before. The file of a replica, or of a server that was still quiet, is not enough: a
-//! [`Marker`] says so.
+//! about what was on disk before. The file of a replica, of a server that was still quiet, or one that was not kept up
+//! to date is not enough: [a marker](files) says so.
 //!
 //! A server that is promoted has what its primary sent it. That may lack the last grants, and the primary may go on
 //! granting for a while. A primary that was without its [replicas], as after any restart, may have been replaced.
@@ -11,6 +11,7 @@
 //! So plain locks are granted again when all that were granted under `lock.max-ttl` have run out, and votes in a
 //! quorum when those under `lock.quorum-max-ttl` have. After a planned failover a [proof] ends the wait sooner.
 
+mod files;
 mod proof;
 mod replicas;
 mod report;
@@ -22,25 +23,14 @@ pub(crate) use state::{QuietTimes, Replicas};
 use super::clock::{clocks, steady_clock};
 use super::error::Error;
 use super::locks::Locks;
-use super::marker::Marker;
-use lock::failover::trusts_own_file;
 use lock::lease::Ttl;
-use lock::quiet::Quiet;
-use lock::time::SteadyMillis;
 use module_api::Context;
-use settings::{forgets_nothing, has_needed_replicas, has_replicas, timing};
-use state::SafeFile;
+use settings::{has_needed_replicas, has_replicas, timing};
 
 impl Locks {
     /// The module is loaded, in most cases while the server starts.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
-        self.quiet.locks_marker = Marker::find(ctx, "quiet-locks");
-        self.quiet.votes_marker = Marker::find(ctx, "quiet-votes");
-        self.quiet.safe_file = forgets_nothing(ctx).then_some(SafeFile {
-            has_all_locks: !self.quiet.locks_marker.is_on_disk()
-                && trusts_own_file(self.quiet.needed_replicas, ctx.is_in_cluster()),
-            has_all_votes: !self.quiet.votes_marker.is_on_disk(),
-        });
+        self.find_files(ctx);
         if proof::is_linked(ctx) {
             self.quiet.failover.synced();
         }
@@ -98,37 +88,19 @@ impl Locks {
         self.send_proof(ctx);
         self.remove_markers(ctx);
         self.quiet.report.log(ctx, self.engine.quiet);
+        self.quiet.report.log_votes(ctx, self.quiet.votes);
     }
 
-    /// Records on disk that this server may lack locks, if its next start would trust the append-only file.
-    pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
-        for (marker, quiet) in self.markers() {
-            if may_lack_locks(ctx, quiet) && forgets_nothing(ctx) {
-                marker.write(ctx);
-            }
-        }
+    /// The lines of `LOCK.DOCTOR` on quiet times.
+    pub(crate) fn quiet_advice(&self) -> impl Iterator<Item = String> {
+        let report = &self.quiet.report;
+        let advice = report.advice(self.engine.quiet).into_iter();
+        advice.chain(report.advice_on_votes(self.quiet.votes))
     }
 
-    /// Removes the markers of quiet times that are over.
-    pub(crate) fn remove_markers(&mut self, ctx: Context<'_>) {
-        for (marker, quiet) in self.markers() {
-            if marker.is_on_disk() && !may_lack_locks(ctx, quiet) {
-                marker.remove(ctx);
-            }
-        }
-    }
-
-    /// When the marker of plain locks is to be removed, so that a restart right after a grant has no pause.
-    pub(crate) fn marker_due(&self) -> Option<SteadyMillis> {
-        let until = self.engine.quiet.until();
-        until.filter(|_| self.quiet.locks_marker.is_on_disk())
-    }
-
-    fn markers(&mut self) -> [(&mut Marker, Quiet); 2] {
-        [
-            (&mut self.quiet.locks_marker, self.engine.quiet),
-            (&mut self.quiet.votes_marker, self.quiet.votes),
-        ]
+    /// For how many milliseconds this server does not vote.
+    pub(crate) fn votes_left_ms(&self) -> u64 {
+        self.quiet.votes.left(clocks())
     }
 
     fn end_quiet_of_votes(&mut self) {
@@ -175,7 +147,8 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
 /// After a quiet time it begins with its clock as the highest token: it has forgotten the tokens of locks that are
 /// gone, and a coordinator's clock can be behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
-    if locks.quiet.votes.left(clocks()) > 0 {
+    locks.quiet.report.is_node = true;
+    if locks.votes_left_ms() > 0 {
         return Err(Error::MayNotVote);
     }
     locks.end_quiet_of_votes();
@@ -188,9 +161,4 @@ pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
         return Err(Error::TtlOverMax(locks.quorum_max_ttl_ms));
     }
     Ok(())
-}
-
-/// Whether locks may be held that this server does not have.
-fn may_lack_locks(ctx: Context<'_>, quiet: Quiet) -> bool {
-    ctx.is_replica() || quiet.left(clocks()) > 0
 }

@@ -25,12 +25,16 @@ pub(crate) struct Report {
     rejection: Option<Rejection>,
     /// What the last line in the log says.
     logged: Reason,
+    /// Whether a coordinator has spoken to this server. No other server has a reason to mention votes.
+    pub(super) is_node: bool,
+    has_logged_no_votes: bool,
 }
 
 impl Report {
     pub(super) fn promoted(&mut self) {
         *self = Self {
             was_promoted: true,
+            is_node: self.is_node,
             ..Self::default()
         };
     }
@@ -103,11 +107,35 @@ impl Report {
     }
 
     /// The line of `LOCK.DOCTOR`, if this server is quiet.
-    pub(crate) fn advice(&self, quiet: Quiet) -> Option<String> {
+    pub(super) fn advice(&self, quiet: Quiet) -> Option<String> {
         let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {
             let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
             format!("This server grants no locks now: it is quiet{time}, since {why}")
+        })
+    }
+
+    /// The line of `LOCK.DOCTOR`, if this is a node of a quorum that does not vote.
+    pub(super) fn advice_on_votes(&self, votes: Quiet) -> Option<String> {
+        Some(format!("This node {}", self.no_votes(votes)?))
+    }
+
+    /// Writes to the log when a node finds that it does not vote, and when it does again.
+    pub(super) fn log_votes(&mut self, ctx: Context<'_>, votes: Quiet) {
+        let no_votes = self.no_votes(votes);
+        if mem::replace(&mut self.has_logged_no_votes, no_votes.is_some()) != no_votes.is_some() {
+            let text = no_votes.as_deref().unwrap_or("votes again");
+            ctx.log(&format!("redis-lock: this node {text}"));
+        }
+    }
+
+    fn no_votes(&self, votes: Quiet) -> Option<String> {
+        let left = votes.left(clocks());
+        (self.is_node && left > 0).then(|| {
+            format!(
+                "does not vote for {left} ms more, since it may have forgotten locks of its quorum. Stop no other node \
+                 until then. If all nodes are new, LOCK.QUIET END ends the wait."
+            )
         })
     }
 

@@ -2,6 +2,7 @@
 
 use super::report::Report;
 use crate::marker::Marker;
+use crate::token_ceiling::TokenCeiling;
 use lock::failover::Failover;
 use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
@@ -14,10 +15,13 @@ pub(crate) struct QuietTimes {
     pub(super) votes: Quiet,
     /// Set while the server starts, if an append-only file would have every write.
     pub(super) safe_file: Option<SafeFile>,
-    /// On disk while this server is a replica or grants nothing.
+    /// Whether the settings have every write on disk before it is answered.
+    pub(super) is_durable: bool,
+    /// On disk while the append-only file may lack plain locks.
     pub(super) locks_marker: Marker,
-    /// On disk while this server is a replica or does not vote.
+    /// On disk while the append-only file may lack votes.
     pub(super) votes_marker: Marker,
+    pub(super) token_ceiling: TokenCeiling,
     pub(super) failover: Failover,
     pub(super) sync_requests: SyncRequests,
     pub(super) send_proof_until: Option<SteadyMillis>,

@@ -63,6 +63,8 @@ const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
     highest: u64,
+    /// The highest token that a coordinator chose.
+    highest_voted: u64,
     /// Made with the first token of a quorum.
     by_lock: Option<ByLock>,
 }
@@ -125,6 +127,22 @@ impl Fence {
     pub fn voted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.observe(token, now);
         self.by_lock().note(lock, token, now);
+        if !Self::is_forged(token, now) {
+            self.highest_voted = self.highest_voted.max(token.0);
+        }
+    }
+
+    /// The highest token of a vote since the start, or 0.
+    pub fn highest_voted(&self) -> u64 {
+        self.highest_voted
+    }
+
+    /// Makes all votes higher than those of before a restart.
+    pub fn vote_above(&mut self, highest: u64) {
+        if highest > 0 {
+            let by_lock = self.by_lock();
+            by_lock.floor = by_lock.floor.max(highest);
+        }
     }
 
     fn by_lock(&mut self) -> &mut ByLock {

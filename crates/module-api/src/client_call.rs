@@ -23,13 +23,25 @@ pub enum Called {
     Unanswered,
 }
 
+/// Whether a full server refuses a command that needs memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Memory {
+    Checked,
+    Ignored,
+}
+
 impl<'c> Context<'c> {
+    /// Whether the command comes from a script or a function.
+    pub fn is_in_script(self) -> bool {
+        self.has_flag(raw::REDISMODULE_CTX_FLAGS_LUA)
+    }
+
     /// Whether the command comes from a connection. One in a script does not, nor one of another module: then the
     /// server makes up a client, and does not tell for which connection it runs.
     pub fn has_connection(self) -> bool {
         // Some servers keep the clients of scripts and of modules among the connections, so a number
         // alone does not tell. A connection may be blocked except in a transaction.
-        let is_made_up = self.has_flag(raw::REDISMODULE_CTX_FLAGS_LUA)
+        let is_made_up = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();
         // SAFETY: without a struct to fill in, the server only says whether a connection with this number exists.
@@ -70,8 +82,12 @@ impl<'c> Context<'c> {
     /// Runs a command with these arguments, as the user that the client has, and answers with what it answers. Its
     /// effects are replicated as those of the command itself. The state of the module must not be borrowed, because the
     /// command can be one of its own: see [`Reply::After`](crate::Reply::After).
-    pub fn answer_by(self, command: &CStr, args: &Args<'_>) -> Called {
+    pub fn answer_by(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         assert_closed();
+        let format = match memory {
+            Memory::Checked => c"!0CSMEv",
+            Memory::Ignored => c"!0CSEv",
+        };
         let (words, count) = args.as_raw();
         let before = IS_RUNNING.0.replace(true);
         defer! { IS_RUNNING.0.set(before) }
@@ -85,7 +101,7 @@ impl<'c> Context<'c> {
             let reply = api!(RedisModule_Call(
                 self.as_raw(),
                 command.as_ptr(),
-                c"!0CSMEv".as_ptr(),
+                format.as_ptr(),
                 words,
                 count
             ));

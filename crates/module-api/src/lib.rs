@@ -46,7 +46,7 @@ pub use alloc::ServerAlloc;
 pub use args::{Arg, Args};
 pub use blocked::Blocked;
 pub use call::{Value, call};
-pub use client_call::Called;
+pub use client_call::{Called, Memory};
 pub use clock::{monotonic_clock, wall_clock};
 pub use command::Command;
 pub use context::Context;

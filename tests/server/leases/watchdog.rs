@@ -675,7 +675,7 @@ on_every_server! {
     /// The server does not tell a module whose script it is. A watch that would never end is worse
     /// than none, so whoever asks for one is told, and is granted nothing.
     fn a_script_is_refused_a_watch(flavour) needs(cross_slot) {
-        let server = Server::start(flavour);
+        let server = Server::start(flavour).into_new_node();
         assert!(server.call("LOCK.ACQUIRE r o 600000").as_int() > 0);
         let before = (server.info("lock"), server.snapshot());
         for command in [

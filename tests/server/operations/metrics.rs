@@ -10,7 +10,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without the buckets of histograms.
-const FIELDS: [&str; 40] = [
+const FIELDS: [&str; 41] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -26,6 +26,7 @@ const FIELDS: [&str; 40] = [
     "queue_full",
     "quiet_ms",
     "quiet_reason",
+    "quorum_votes_in_ms",
     "reentries",
     "refusals",
     "refused_votes",
@@ -764,11 +765,11 @@ on_every_server! {
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // Their tests need a server that evicts, one that is promoted, and one that is short of memory.
-        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "request_window_ms"]);
+        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
     fn the_section_is_shown_wherever_modules_are(flavour) {
-        let server = Server::start(flavour);
+        let server = Server::start(flavour).into_new_node();
         server.call("LOCK.ACQUIRE k o 100000");
         server.call("LOCK.RELEASE k o");
         let own = fields(&server, "lock");
@@ -829,7 +830,7 @@ on_every_server! {
     }
 
     fn counters_count_since_the_module_was_loaded(flavour) {
-        let server = Server::start(flavour);
+        let server = Server::start(flavour).into_new_node();
         let mut waiter = server.raw();
         server.call("LOCK.ACQUIRE k o 100000");
         waiter.send("LOCK.ACQUIRE k w 100000 BLOCK 0");
@@ -844,6 +845,7 @@ on_every_server! {
         unload(&server);
         assert!(fields(&server, "everything").is_empty());
         assert_eq!(server.call(("MODULE", "LOAD", module_path().to_str().unwrap())), "OK");
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
         let after = fields(&server, "lock");
         let initial = |name: &str| if name == "request_window_ms" { 30_000 } else { 0 };
         assert!(after.iter().all(|(name, value)| *value == initial(name)), "{after:?}");

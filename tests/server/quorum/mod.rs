@@ -8,6 +8,7 @@ mod health;
 mod locking;
 mod nodes;
 mod relay;
+mod restarts;
 mod settings;
 mod setup;
 mod sidecar;

@@ -601,6 +601,23 @@ on_every_server! {
         there_and_back(|| Server::build(flavour).aof(), Server::kill);
     }
 
+    fn a_full_server_cuts_no_script_and_no_transaction_in_half(flavour) needs(cross_slot) {
+        let server = Server::start(flavour);
+        let token = server.call("LOCK.ACQUIRE guard o 100000").as_int();
+        let guarded = format!("LOCK.GUARD guard {token} SET guarded v");
+        assert_eq!(server.call("RPUSH jobs 1 2 3 4 5"), 5);
+        server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1");
+        assert_eq!(server.call(&*guarded).error_code(), Some("OOM"));
+        for request in ["LOCK.ACQUIRE a o 100000", "LOCK.RACQUIRE b o 100000", "LOCK.MACQUIRE 1 c o 100000", &guarded] {
+            let script = format!("redis.call('LPOP', 'jobs') return redis.call('{}')", request.replace(' ', "','"));
+            let reply = server.call(("EVAL", &*script, 0));
+            assert_eq!(reply.error_code(), None, "{request}: {reply:?}");
+        }
+        assert_eq!(server.call("EXISTS a b c guarded"), 4);
+        server.raw().pipeline(["MULTI", "LOCK.ACQUIRE d o 100000", "LPOP jobs", "EXEC"]);
+        assert_ne!(server.call("EXISTS d"), server.call("EXISTS jobs"), "the job is locked, or still in the list");
+    }
+
     /// A full server grants no more, but those who hold locks can keep them and give them back.
     fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(databases) {
         let server = Server::start(flavour);

@@ -8,6 +8,7 @@
 //! - `quiet`: what is answered meanwhile.
 //! - `proof`: which failovers end it early. `make test-failover` repeats those that must not.
 //! - `returns`: a primary that loses its replicas and gets one back.
+//! - `files`: which append-only files a start trusts.
 //! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
 //!
 //! After how many seconds a sentinel tells the old primary, and what `WAIT` did before Redis 7.0.12, is the servers'
@@ -16,6 +17,7 @@
 mod cluster;
 mod cut;
 mod failures;
+mod files;
 mod inherited;
 mod proof;
 mod quiet;

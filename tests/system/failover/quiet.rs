@@ -104,15 +104,6 @@ on_every_server! {
         }
     }
 
-    /// The server looks at its settings while it starts, and they may not be those of before.
-    fn a_file_that_lacks_locks_is_not_noticed(flavour) needs(replicaof, plaintext) {
-        let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
-        assert_eq!(server.call("SET other v"), "OK");
-        assert_eq!(server.call("CONFIG SET appendfsync no"), "OK");
-        let server = server.kill().start();
-        assert!(server.call("LOCK.ACQUIRE k b 1000").as_int() > 0);
-    }
-
     /// For a failover that lost nothing.
     fn the_quiet_time_can_be_ended(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).config("lock.max-ttl", "100000").start();

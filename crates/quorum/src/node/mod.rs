@@ -35,7 +35,7 @@ use lock::rules::{LockState, Remainder};
 use lock::time::{Now, SteadyMillis};
 use promises::Promises;
 use queue::{Queue, Room};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// A lock at the moment when a message arrives.
@@ -109,7 +109,8 @@ impl Memory {
 #[derive(Debug, Default)]
 pub struct Node {
     ended: EndedAttempts,
-    locks: HashMap<Rc<[u8]>, Memory>,
+    /// A hash table would keep its memory when the locks have expired, and stall the server when it grows.
+    locks: BTreeMap<Rc<[u8]>, Memory>,
     /// When the last promise about a lock ends.
     ends: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
     /// When to look whether a request has to be called.
@@ -224,7 +225,7 @@ impl Node {
 
     /// Notes that somebody has deleted all keys. Clients that wait ask again by themselves.
     pub fn flushed(&mut self) {
-        self.locks = HashMap::new();
+        self.locks = BTreeMap::new();
         self.ends = BTreeSet::new();
         self.due = BTreeSet::new();
     }
@@ -260,21 +261,19 @@ impl Node {
         self.calls.drain(..count).collect()
     }
 
-    /// Forgets the promises about up to `count` locks that are over. To be called now and then.
-    pub fn give_back(&mut self, now: Now, count: usize) {
+    /// Forgets the promises about up to `count` locks that are over. To be called now and then. True if more may be.
+    pub fn give_back(&mut self, now: Now, count: usize) -> bool {
         let now = now.steady.as_millis();
         for _ in 0..count {
-            let Some((until, key)) = self.ends.first() else {
-                return;
+            let Some((_, key)) = self.ends.first().filter(|(until, _)| *until < now) else {
+                return false;
             };
-            if *until >= now {
-                return;
-            }
             let key = Rc::clone(key);
             self.change(&key, |memory| {
                 memory.promises = Promises::default();
             });
         }
+        true
     }
 
     /// Changes what the node remembers about a lock, and keeps the timers in step.

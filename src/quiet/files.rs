@@ -1,0 +1,94 @@
+//! What a server leaves beside its append-only file, so that its next start knows how far to trust that.
+
+use super::settings::forgets_nothing;
+use super::state::SafeFile;
+use crate::clock::clocks;
+use crate::locks::Locks;
+use crate::marker::{Marker, beside_aof};
+use crate::token_ceiling::TokenCeiling;
+use lock::failover::trusts_own_file;
+use lock::quiet::Quiet;
+use lock::time::SteadyMillis;
+use module_api::Context;
+
+impl Locks {
+    /// Reads what the last run has left.
+    pub(super) fn find_files(&mut self, ctx: Context<'_>) {
+        let quiet = &mut self.quiet;
+        quiet.locks_marker = Marker::find(beside_aof(ctx, "quiet-locks"));
+        quiet.votes_marker = Marker::find(beside_aof(ctx, "quiet-votes"));
+        let (ceiling, highest) = TokenCeiling::read(ctx, beside_aof(ctx, "tokens"));
+        quiet.token_ceiling = ceiling;
+        self.engine.fence.vote_above(highest.unwrap_or(0));
+        quiet.is_durable = forgets_nothing(ctx);
+        quiet.safe_file = quiet.is_durable.then_some(SafeFile {
+            has_all_locks: !quiet.locks_marker.is_on_disk()
+                && trusts_own_file(quiet.needed_replicas, ctx.is_in_cluster()),
+            has_all_votes: !quiet.votes_marker.is_on_disk() && highest.is_some(),
+        });
+    }
+
+    /// Records on disk that the append-only file may lack locks. That is so for a file that is not kept up to date,
+    /// too: the next start may have other settings.
+    pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
+        self.quiet.is_durable = forgets_nothing(ctx);
+        let is_durable = self.quiet.is_durable;
+        for (marker, quiet) in self.markers() {
+            let has_file = is_durable || ctx.has_aof() || marker.has_folder();
+            if has_file && file_may_lack_locks(ctx, is_durable, quiet) {
+                marker.write(ctx);
+            }
+        }
+    }
+
+    /// Removes the markers once the append-only file has every lock.
+    pub(crate) fn remove_markers(&mut self, ctx: Context<'_>) {
+        let is_durable = self.quiet.is_durable;
+        for (marker, quiet) in self.markers() {
+            if marker.is_on_disk()
+                && !file_may_lack_locks(ctx, is_durable, quiet)
+                && !awaits_rewrite(ctx)
+            {
+                marker.remove(ctx);
+            }
+        }
+    }
+
+    /// When the marker of plain locks is to be removed, so that a restart right after a grant has no pause.
+    pub(crate) fn marker_due(&self) -> Option<SteadyMillis> {
+        let until = self.engine.quiet.until();
+        until.filter(|_| self.quiet.locks_marker.is_on_disk())
+    }
+
+    /// To be called before the reply to a vote leaves the server.
+    pub(crate) fn store_token_ceiling(&mut self, ctx: Context<'_>) {
+        if self.quiet.is_durable {
+            let highest = self.engine.fence.highest_voted();
+            self.quiet.token_ceiling.raise_above(ctx, highest);
+        }
+    }
+
+    fn markers(&mut self) -> [(&mut Marker, Quiet); 2] {
+        [
+            (&mut self.quiet.locks_marker, self.engine.quiet),
+            (&mut self.quiet.votes_marker, self.quiet.votes),
+        ]
+    }
+}
+
+fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: Quiet) -> bool {
+    !is_durable || ctx.is_replica() || quiet.left(clocks()) > 0
+}
+
+/// After a full sync, or when it is switched on, the file stays the old one until a rewrite has succeeded. The server
+/// does not tell that rewrite from others.
+fn awaits_rewrite(ctx: Context<'_>) -> bool {
+    let is = |field, value| {
+        ctx.info(c"persistence", field)
+            .is_some_and(|text| text == value)
+    };
+    !ctx.has_aof()
+        || is(c"aof_rewrite_in_progress", "1")
+        || is(c"aof_rewrite_scheduled", "1")
+        || is(c"aof_last_bgrewrite_status", "err")
+}

@@ -1,0 +1,58 @@
+//! A start with `appendfsync always` trusts the append-only file, unless the server knew that it was out of date.
+
+use testkit::waiters::LONG;
+use testkit::{Flavour, Server, ServerBuilder, on_every_server, wait_until};
+
+fn build(flavour: Flavour) -> ServerBuilder {
+    let server = Server::build(flavour).without_follower();
+    server.config("lock.max-ttl", &LONG.to_string())
+}
+
+fn start(flavour: Flavour) -> Server {
+    let server = build(flavour).aof().start().into_new_node();
+    assert_eq!(server.call("SET other v"), "OK");
+    server
+}
+
+fn assert_waits(server: &Server, case: &str) {
+    assert_eq!(
+        server.call("LOCK.ACQUIRE k b 1000").error_code(),
+        Some("QUIET"),
+        "{case}"
+    );
+    assert_eq!(
+        server.call("LOCK.NODE VOTE v o 1000 5 7").error_code(),
+        Some("NOVOTE"),
+        "{case}"
+    );
+}
+
+on_every_server! {
+    fn a_file_that_was_not_kept_up_to_date_is_not_trusted(flavour) needs(own_config) {
+        for setting in ["appendonly no", "appendfsync everysec", "no-appendfsync-on-rewrite yes"] {
+            let server = start(flavour);
+            assert_eq!(server.call(format!("CONFIG SET {setting}")), "OK");
+            assert_waits(&server.kill().start(), setting);
+        }
+    }
+
+    fn a_file_that_a_run_with_other_settings_left_alone_is_not_trusted(flavour) needs(own_config) {
+        let without_file = build(flavour).dir_of(start(flavour).kill()).start().into_new_node();
+        assert_waits(&build(flavour).aof().dir_of(without_file.kill()).start(), "appendonly no in the file");
+    }
+
+    fn a_file_is_trusted_again_once_it_is_rewritten(flavour) needs(own_config) {
+        let server = start(flavour);
+        let marker = server.dir().join("appendonlydir/appendonly.aof.quiet-locks");
+        for setting in ["appendonly no", "rdb-key-save-delay 60000000", "appendonly yes"] {
+            assert_eq!(server.call(format!("CONFIG SET {setting}")), "OK");
+        }
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        assert!(marker.exists(), "the first rewrite is under way");
+        for setting in ["appendonly no", "rdb-key-save-delay 0", "appendonly yes"] {
+            assert_eq!(server.call(format!("CONFIG SET {setting}")), "OK");
+        }
+        wait_until("the marker to go", || !marker.exists());
+        assert!(server.kill().start().call("LOCK.ACQUIRE k b 1000").as_int() > 0);
+    }
+}
