@@ -15,8 +15,14 @@ on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
 .PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls bench package clean
 
+DAILY := run quorum build cli check test lint test-clients package clean
+# Prints the targets that are daily (1), or the others (0).
+list = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / && (index(" $(DAILY) ", " " $$1 " ") > 0) == $(1) \
+  { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
 help: ## List what can be made
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@echo "Every day:"; $(call list,1)
+	@echo; echo "Now and then:"; $(call list,0)
 
 run: ## Build the module, start a server with it and play a short tour on it
 	scripts/install-deps
@@ -41,9 +47,12 @@ top: cli
 check: servers ## Run the unit tests, and the quick tests on one server
 	scripts/test unit server $(call on,default)
 
-test: servers ## Run the quick tests on every server, and the slow tests on three
-	scripts/test unit server docs cli $(call on,all)
-	scripts/test system $(call on,full)
+test: servers ## Run the tests on the oldest and the newest Redis and the newest Valkey
+	scripts/test unit server docs cli system $(call on,full unsupported)
+
+.PHONY: test-servers
+test-servers: servers ## Run the quick tests on the other servers
+	scripts/test server docs cli $(call on,quick)
 
 test-system: servers ## Run the slow tests on every server
 	scripts/test system $(call on,all)
@@ -80,11 +89,14 @@ lint: ## Check format, code and types in every language, and the licences, with 
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo fmt --manifest-path tests/interop/rslock/Cargo.toml --check
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
+	rustfmt --edition 2024 --check tests/partitions/checker.rs
+	mkdir -p $(TARGET)/partitions
+	clippy-driver --edition 2024 -D warnings --emit metadata --out-dir $(TARGET)/partitions tests/partitions/checker.rs
 	scripts/fuzz --lint
 	python3 benches/run.py --check
 	scripts/repeated-sentences
 	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
-	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/*
+	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/* packaging/docker/entrypoint
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources
 
@@ -184,7 +196,7 @@ bench-smoke: servers ## Run every benchmark for one tiny round
 
 instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 
-.PHONY: checksums test-package test-oldest test-upgrade sbom lint-package
+.PHONY: checksums test-package test-arm64 test-oldest test-upgrade sbom lint-package
 
 # TARGETS="aarch64-unknown-linux-gnu x86_64-unknown-linux-musl" packs for other machines than this one.
 package: ## Pack the module and the command into dist/, for distributions and as a tarball
@@ -196,12 +208,17 @@ checksums: ## Write the checksums of what is in dist/
 	cd dist && $(SHA256SUM) redis-lock* >SHA256SUMS
 
 test-package: ## Unpack and try what make package made for this machine
-	scripts/install-deps --package
+	scripts/install-deps --test-package
 	cd dist && $(SHA256SUM) --check SHA256SUMS
 	scripts/test-package dist
 
+test-arm64: ## Pack for ARM64, and run that under qemu-user in Debian's arm64 Redis
+	scripts/install-deps --test-arm64
+	$(MAKE) --no-print-directory package TARGETS=aarch64-unknown-linux-gnu
+	scripts/test-arm64 dist/redis-lock_*_arm64.deb
+
 test-oldest: servers ## Load the tarball in a Debian 11 and take a lock there, as root
-	scripts/install-deps --package
+	scripts/install-deps --test-package
 	scripts/fetch-servers valkey-9.1.2
 	scripts/test-oldest dist/redis-lock-*-$(shell uname -m)-unknown-linux-gnu.tar.gz .servers/valkey-9.1.2/valkey-server
 
@@ -247,6 +264,20 @@ test-runbooks: servers $(RELEASES)/ed93e7a/$(LIBRARY) $(TARGET)/runbooks/redis #
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
 	  $(RELEASES)/ed93e7a $(abspath $(TARGET))/debug/redis-lock --on $(ON)
 
+# These two need root. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
+.PHONY: test-partitions gaps
+test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-partitions gaps: export PYTHONPATH = tools:clients/python:$(abspath $(TARGET))/runbooks
+test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
+	scripts/install-deps --partitions
+	$(MAKE) --no-print-directory build
+	python3 tests/partitions/run.py $(if $(SEEDS),--seeds $(SEEDS)) $(if $(LAYOUTS),--layouts $(LAYOUTS))
+
+gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a server, beside etcd, as root
+	scripts/install-deps --partitions --bench
+	$(MAKE) --no-print-directory build
+	python3 tests/partitions/gaps.py
+
 sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \
 	  cargo install --quiet --locked --root .tools --version 0.5.10 cargo-cyclonedx
@@ -260,6 +291,7 @@ lint-package: ## Check the files under packaging/ and .github/ with the tools th
 	.tools/actionlint
 	.tools/zizmor --offline --quiet .github
 	.tools/docker-compose --file packaging/docker/compose.yaml config --quiet
+	.tools/docker-compose --file packaging/docker/quorum.yaml config --quiet
 	.tools/kubernetes-validate/bin/python packaging/kubernetes/check.py packaging/kubernetes/*.yaml
 	promtool check rules packaging/prometheus/alerts.yaml
 	promtool test rules packaging/prometheus/alerts_test.yaml
