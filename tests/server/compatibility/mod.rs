@@ -12,6 +12,7 @@ mod node_commands;
 mod settings;
 mod stored_data;
 mod upgrade;
+mod words;
 
 use std::env;
 use std::fs;

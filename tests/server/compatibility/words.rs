@@ -1,0 +1,37 @@
+//! The words of errors that client packages match. All other texts after an error's code may change.
+
+use testkit::{Quorum, Reply, Server, on_every_server};
+
+fn assert_says(reply: &Reply, code: &str, words: &str) {
+    assert_eq!(reply.error_code(), Some(code), "{reply:?}");
+    assert!(format!("{reply:?}").contains(words), "{reply:?}");
+}
+
+on_every_server! {
+    fn a_refused_ttl_names_the_limit(flavour) {
+        let server = Server::start(flavour);
+        assert!(server.call("LOCK.ACQUIRE k a 90000").as_int() > 0);
+        assert_eq!(server.call("CONFIG SET lock.max-ttl 50000"), "OK");
+        for request in ["LOCK.ACQUIRE k b 90000 REQID r QUEUE 1000", "LOCK.RENEW k a 90000"] {
+            assert_says(&server.call(request), "ERR", "lock.max-ttl allows: 50000 ms");
+        }
+    }
+
+    fn a_ttl_that_nodes_refuse_names_their_limit(flavour) {
+        let quorum = Quorum::start(flavour, 3);
+        assert_eq!(quorum[0].call("LOCK.QACQUIRE k a 60000").items().len(), 2);
+        quorum.set("lock.quorum-max-ttl", "50000");
+        for request in ["LOCK.QACQUIRE other b 60000", "LOCK.QRENEW k a 60000"] {
+            assert_says(&quorum[0].call(request), "NOQUORUM", "lock.quorum-max-ttl allows: 50000 ms");
+        }
+    }
+
+    /// These are the server's own.
+    fn a_missing_module_and_a_full_server_say_so(flavour) needs(plaintext, own_config) {
+        let server = Server::build(flavour).without_follower().without_module().start();
+        let mut only = server.raw();
+        assert_says(&only.call("LOCK.ACQUIRE k a 1000"), "ERR", "unknown command 'LOCK.ACQUIRE'");
+        assert_eq!(only.call("CONFIG SET maxclients 1"), "OK");
+        assert_says(&server.raw().read(), "ERR", "max number of clients");
+    }
+}
