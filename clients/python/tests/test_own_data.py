@@ -1,5 +1,6 @@
 """The application's connection and its files stay its own."""
 
+import asyncio
 import os
 import pathlib
 import subprocess
@@ -8,9 +9,10 @@ import threading
 
 import pytest
 import redis
+import redis.asyncio
 import valkey
 
-from redis_lock_client import Lock, LockBusy, LockLost
+from redis_lock_client import AsyncLock, Lock, LockBusy, LockLost
 from testkit import wait_until
 
 PACKAGE = pathlib.Path(__file__).parents[1]
@@ -79,6 +81,18 @@ def test_a_single_connection_gives_up_its_place_on_the_callers_thread(server):
             Lock(client, "k").acquire()
         assert holder.inspect().waiters == 0
     assert threads == {threading.current_thread()}
+
+
+def test_a_stall_leaves_an_asyncio_connection_in_its_database(server):
+    async def main():
+        settings = {"single_connection_client": True, "socket_timeout": None}
+        async with redis.asyncio.Redis(port=server.port, **settings) as client:
+            await client.execute_command("SELECT", 3)
+            server.call("CLIENT", "PAUSE", 3000, "WRITE")
+            async with AsyncLock(client, "k"):
+                assert list(server.info("keyspace")) == ["db3"]
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("file", ["valkey/valkey.conf", "valkey/__init__.py", "valkey.py"])

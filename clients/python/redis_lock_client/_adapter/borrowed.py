@@ -45,6 +45,7 @@ class BorrowedClient:
             self.share = min(self.share, pool.max_connections // 2)
         # Where a `SpareConnection` last found a lock of this client.
         self.database: int | None = None
+        self._has_one_connection = must_borrow(library, client)
         self._runtime = runtime
         self._library = library
         self._client = client
@@ -55,6 +56,9 @@ class BorrowedClient:
         context = request.holder.context.copy()
         work = self._runtime.in_context(context, self._execute(request, connection))
         try:
+            if self._has_one_connection:
+                # A cancelled command disconnects it, and the application would lose its database.
+                return await work
             return await self._runtime.attempt(work, ATTEMPT_TIMEOUT, CONNECT_STEPS)
         except self._library.errors.ResponseError as error:
             return error
