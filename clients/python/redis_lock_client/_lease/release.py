@@ -52,11 +52,15 @@ class Release:
 
     def start(self) -> None:
         """Releases in the background, once the minimum hold is over."""
-        transport = self._session.transport
-        if hold_ms := self._term.hold_ms(self._runtime.now()):
-            self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
-        else:
+        transport, holder, term = self._session.transport, self._holder, self._term
+        if not (hold_ms := term.hold_ms(self._runtime.now())):
             transport.send(self._request())
+            return
+        if not holder.is_quorum:
+            # The process may end before the timer. A late copy only keeps the lock for longer.
+            command = holder.renew(self._token, hold_ms)
+            transport.send(Request(holder, command, Priority.RELEASE, term.hold_until))
+        self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
 
     def _request(self) -> Request:
         expires = self._runtime.now() + self._term.ttl_ms / 1000
