@@ -93,7 +93,7 @@ def is_selected(scenario, target, options):
     is_newest = target.version.name == NEWEST
     if options.long:
         return is_newest or scenario.load is not Load.FULL
-    if scenario.load is Load.FULL or scenario.reach is Reach.NONE:
+    if scenario.load is Load.FULL:
         return False
     if scenario.reach is Reach.VARIANTS:
         return True

@@ -40,7 +40,7 @@ def connections(coordinator):
     return int(coordinator.info("clients")["connected_clients"]) - 1
 
 
-@scenario(load=Load.URGENT, reach=Reach.NONE)
+@scenario(load=Load.URGENT, reach=Reach.PACKAGES)
 def many_locks_are_renewed_side_by_side(trial):
     """Over four connections, one round of renewals would take longer than the lease."""
     quorum, driver, set_distance = distant_quorum(trial, nodes=1)
@@ -56,7 +56,7 @@ def many_locks_are_renewed_side_by_side(trial):
     assert locks.release() == 150
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def overload_is_logged_and_idle_connections_close(trial):
     quorum, driver, set_distance = distant_quorum(trial, nodes=1)
     idle = connections(quorum.first)
@@ -70,7 +70,7 @@ def overload_is_logged_and_idle_connections_close(trial):
     wait_until("they close", lambda: connections(quorum.first) <= idle, 2 * QUORUM_IDLE_S)
 
 
-@scenario(load=Load.URGENT, reach=Reach.NONE)
+@scenario(load=Load.URGENT, reach=Reach.PACKAGES)
 def try_passes_a_silent_coordinator(trial):
     quorum = Quorum(trial, nodes=1)
     driver = warm_driver(trial, quorum)

@@ -15,7 +15,6 @@ class Load(enum.Enum):
 class Reach(enum.IntEnum):
     """The targets on which CI runs a scenario. The long run takes all."""
 
-    NONE = 0
     # One client of each package, for logic that its clients share. They take turns.
     PACKAGES = 1
     # Each client in its newest version, and one of the wrapped ones.

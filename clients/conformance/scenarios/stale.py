@@ -27,7 +27,7 @@ from .steps import (
 )
 
 
-@scenario(needs="cluster", reach=Reach.NONE)
+@scenario(needs="cluster")
 def slot_stays_half_moved(trial):
     """The old node answers ASK, and the new one serves only a request that follows ASKING."""
     cluster = trial.start(Cluster)
@@ -53,7 +53,7 @@ def slot_stays_half_moved(trial):
     assert hold(driver, "k", wait=0).release()
 
 
-@scenario(reach=Reach.NONE)
+@scenario()
 def subscriber_is_silent(trial):
     """Its connection stays open, and the waiters would poll only after minutes."""
     server = trial.server(*ANY_KEEP)
@@ -68,7 +68,7 @@ def subscriber_is_silent(trial):
     pass_on(requests)
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def sentinel_names_a_demoted_primary(trial):
     sentinel = trial.start(Sentinel, *ANY_KEEP)
     primary = sentinel.primary
@@ -88,7 +88,7 @@ def sentinel_names_a_demoted_primary(trial):
     survives(trial.driver(sentinel), primary, sentinel.replica, fail_over)
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel")
 def old_primary_is_back_while_sentinel_is_silent(trial):
     """It grants every lock until Sentinel demotes it, so a client must not return on its own."""
     sentinel = trial.start(Sentinel)
@@ -123,13 +123,13 @@ def notified_at_once(trial, deployment, primary):
     assert hold(driver, "k").guard("INCR", ["{k}n"]).field("reply") == 1
 
 
-@scenario(needs="sentinel", reach=Reach.NONE)
+@scenario(needs="sentinel")
 def client_reads_from_a_replica_under_sentinel(trial):
     sentinel = trial.start(Sentinel, *ANY_KEEP)
     notified_at_once(trial, sentinel, sentinel.primary)
 
 
-@scenario(needs="cluster", reach=Reach.NONE)
+@scenario(needs="cluster", reach=Reach.PACKAGES)
 def client_reads_from_a_replica_in_a_cluster(trial):
     cluster = trial.start(Cluster, *ANY_KEEP)
     primary = cluster.owner_of("k")

@@ -24,7 +24,7 @@ from .steps import (
 OUTAGE = "cannot reach the server, still waiting"
 
 
-@scenario(reach=Reach.NONE)
+@scenario()
 def busy_process_keeps_its_lock(trial):
     """The event loop is blocked again and again, each time for longer than an attempt may take."""
     server = trial.server()
@@ -49,7 +49,7 @@ def try_goes_on(driver, stalled):
     return patient
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def try_outlasts_a_stall_if_told_to(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -59,14 +59,14 @@ def try_outlasts_a_stall_if_told_to(trial):
     assert patient.release()
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def try_outlasts_a_stall_of_all_coordinators(trial):
     """Its own abandoned attempts are granted first, and must not pass for another holder."""
     quorum = Quorum(trial, nodes=1)
     assert try_goes_on(warm_driver(trial, quorum), quorum.coordinators).token()
 
 
-@scenario(unless="patient-release", reach=Reach.NONE)
+@scenario(unless="patient-release", reach=Reach.PACKAGES)
 def release_returns_in_time_and_goes_on(trial):
     server = trial.server()
     proxy = trial.proxy(server)
@@ -102,7 +102,7 @@ def logs_each_outage(trial, servers, is_waiting):
         time.sleep(0.5)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def each_outage_is_logged_once(trial):
     server = trial.server("--appendonly", "yes", "--appendfsync", "always")
     occupy(server, "k")
@@ -110,7 +110,7 @@ def each_outage_is_logged_once(trial):
     logs_each_outage(trial, [server], lambda: server.lock("k")["waiters"] == 3)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def each_outage_of_all_coordinators_is_logged_once(trial):
     quorum = Quorum(trial, nodes=1)
     quorum.occupy("k")
@@ -119,7 +119,7 @@ def each_outage_of_all_coordinators_is_logged_once(trial):
     logs_each_outage(trial, quorum.coordinators, quorum.has_waiter)
 
 
-@scenario(reach=Reach.NONE)
+@scenario(reach=Reach.PACKAGES)
 def work_that_a_loss_ends_reports_the_loss(trial):
     server = trial.server()
     request = trial.driver(server).run("k", ttl=3000, work=4000)

@@ -1,7 +1,9 @@
 import { Lease } from "../lease/lease.js";
+import { messageOf, warn } from "../protocol/errors.js";
 import {
   CANCELLATION_GRACE,
   type Command,
+  codeOf,
   decodeAcquire,
   decodeNotification,
   type Holder,
@@ -95,8 +97,13 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
 
   async #lastRequest(): Promise<Lease> {
     const priority = this.wasSent ? "release" : "acquire";
-    const command = this.#command(this.#id, WITHDRAW);
-    let reply = await this.#send(command, priority, this.end);
+    // To QUEUE 0 a quiet server says nil, as if somebody held the lock.
+    const isTry = this.settings.wait === 0;
+    const command = this.#command(this.#id, isTry ? [] : WITHDRAW);
+    const request = this.#newRequest(this.#id, command, priority, this.end);
+    let reply = await this.send(request);
+    // Without QUEUE 0, a copy that is still on its way could be granted.
+    const needsWithdrawal = isTry && (!reply || request.attempts > 1);
     if (!reply && this.clock.now() > this.end + STALL) {
       // The event loop was blocked, so the server may have had no chance to reply.
       this.end = this.clock.now() + CANCELLATION_GRACE;
@@ -107,7 +114,8 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     const result = decodeAcquire(reply);
     if (result.kind === "failed") throw result.error;
     if (result.kind !== "granted") {
-      this.wasSent = false;
+      this.wasSent = needsWithdrawal;
+      if (codeOf(reply.error) === "QUIET") this.#noteQuiet(reply.error);
       throw this.busy();
     }
     const lease = await this.#accept(result.token, reply.sent);
@@ -115,9 +123,19 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     return lease;
   }
 
+  /** A scheduled job must not be skipped in silence, and a loop of tries must not flood the log. */
+  #noteQuiet(error: unknown): void {
+    const { key, holdAtLeast, failoverTimeout } = this.settings;
+    const isJob = holdAtLeast > 0 || failoverTimeout !== undefined;
+    if (this.session.hasLoggedQuiet && !isJob) return;
+    this.session.hasLoggedQuiet = true;
+    warn(`lock ${JSON.stringify(key)} is free but was not granted: ${messageOf(error)}`);
+  }
+
   /** Turns a grant into a lease that is still running, or releases it. */
   async #accept(token: number, sent: number): Promise<Lease | undefined> {
     const holder = this.#holder;
+    this.session.hasLoggedQuiet = false;
     const lease = await this.runningLease(holder, token, sent, holder.ttl);
     if (lease) return lease;
     if (!(await this.#send(holder.release(token), "release", this.end)))

@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster, Redis } from "ioredis";
 import { createClient, createClientPool, createCluster, createSentinel } from "redis";
-import { acquire, type Client, type Lock, withLock } from "../index.js";
+import { acquire, type Client, type Lock, tryAcquire, withLock } from "../index.js";
 import { Clock } from "../transport/clock.js";
 import { FakeClock, settle } from "./leases/fakes.js";
 import { Server } from "./server.js";
@@ -74,6 +74,23 @@ test("a reply that came during a blocked event loop goes before the deadline", a
   const reply = clock.before(clock.now() + 1, redis.ping());
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
   assert.equal(await reply, "PONG");
+});
+
+test("a quiet time that turns tries away is logged once, and for each job", async (t) => {
+  const quiet = await Server.start("--lock.max-ttl", "600000");
+  const client = new Redis(quiet.port);
+  t.after(() => {
+    client.disconnect();
+    return quiet.stop();
+  });
+  const logged: unknown[] = [];
+  process.on("warning", ({ message }) =>
+    logged.push(/"(.*)" is free but .*QUIET/.exec(message)?.[1]),
+  );
+  assert.equal(await tryAcquire(client, "first"), null);
+  assert.equal(await tryAcquire(client, "second"), null);
+  assert.equal(await tryAcquire(client, "job", { holdAtLeast: 1000 }), null);
+  assert.deepEqual(logged, ["first", "job"]);
 });
 
 /** The client as a version of its library would be that no longer has the name. */

@@ -10,6 +10,8 @@ import { Transport } from "./transport.js";
 /** The session to a single server, the primary under Sentinel, or a cluster. */
 export class ServerSession extends Session {
   readonly adapter: Adapter;
+  /** Whether a try was turned away by a quiet time, and nothing was granted since. */
+  hasLoggedQuiet = false;
   override readonly subscriber: Subscriber;
   protected readonly pools: readonly [Router];
   readonly #transport: Transport;
