@@ -155,6 +155,7 @@ def run_scenarios(report, runs, jobs):
     with ThreadPoolExecutor(max(1, jobs // 3)) as few:
         submit(few, Load.URGENT)
     with ThreadPoolExecutor(1) as alone:
+        submit(alone, Load.ALONE)
         submit(alone, Load.FULL)
 
 

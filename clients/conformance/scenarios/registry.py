@@ -9,6 +9,7 @@ class Load(enum.Enum):
     LIGHT = "mostly waits"
     HEAVY = "keeps a core busy for seconds, so few run at once"
     URGENT = "needs the driver to react within a second, so it runs after the crowd"
+    ALONE = "needs the whole machine"
     FULL = "runs alone, only in the long run, and only on the newest versions"
 
 

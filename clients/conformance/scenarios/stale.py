@@ -88,7 +88,7 @@ def sentinel_names_a_demoted_primary(trial):
     survives(trial.driver(sentinel), primary, sentinel.replica, fail_over)
 
 
-@scenario(needs="sentinel")
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def old_primary_is_back_while_sentinel_is_silent(trial):
     """It grants every lock until Sentinel demotes it, so a client must not return on its own."""
     sentinel = trial.start(Sentinel)
@@ -123,7 +123,7 @@ def notified_at_once(trial, deployment, primary):
     assert hold(driver, "k").guard("INCR", ["{k}n"]).field("reply") == 1
 
 
-@scenario(needs="sentinel")
+@scenario(needs="sentinel", reach=Reach.PACKAGES)
 def client_reads_from_a_replica_under_sentinel(trial):
     sentinel = trial.start(Sentinel, *ANY_KEEP)
     notified_at_once(trial, sentinel, sentinel.primary)
