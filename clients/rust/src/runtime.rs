@@ -86,3 +86,21 @@ impl Alarm {
         Some(users)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_leaves_time_to_read_after_a_blocked_runtime() {
+        let limit = Duration::from_secs(1);
+        let mut call = pin!(timeout_while_running(limit, std::future::pending::<()>()));
+        assert!(call.as_mut().now_or_never().is_none());
+        tokio::time::advance(limit * 5).await;
+        let unblocked = Instant::now();
+        call.await;
+        assert_eq!(unblocked.elapsed(), Duration::from_millis(900));
+    }
+}

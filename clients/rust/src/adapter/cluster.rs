@@ -240,3 +240,12 @@ impl Adapter for ClusterAdapter {
             .unwrap_or(0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn slots_are_those_of_the_server() {
+        let keys = ["k", "{k}n", "a{k}{b}", "{}k", "123456789"];
+        assert_eq!(keys.map(super::slot), [7629, 7629, 7629, 2865, 12739]);
+    }
+}
