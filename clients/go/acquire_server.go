@@ -94,8 +94,9 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 			a.cause = err
 		}
 		a.transport.diagnose(a.key)
+		// One broken connection is no outage. The pause gives the diagnosis time.
 		if sleep(ctx, a.pauses.next(), a.listener.wakeUp) && !isLast && (failedBefore || err == errNoReply) {
-			a.transport.outageOf(a.key).report(ctx, began, cmp.Or(a.transport.cause(a.key), err)) // One broken connection is no outage.
+			a.transport.outageOf(a.key).report(ctx, began, cmp.Or(a.transport.cause(a.key), err))
 		}
 	case err != nil:
 		return nil, err

@@ -37,7 +37,8 @@ type leaseCase struct {
 
 type step struct {
 	Do, Name, From, To, Call, Request, Error, Text, Result string
-	Ms, Min, Max, Ends                                     *time.Duration // In milliseconds.
+	Time                                                   *time.Duration `json:"ms"` // All four count milliseconds.
+	Min, Max, Ends                                         *time.Duration
 	Reply                                                  json.RawMessage
 	Broken, Held                                           bool
 	Told                                                   *bool
@@ -125,13 +126,13 @@ func (r *runner) take(s step) {
 	if s.From != "" {
 		from = r.times[s.From]
 	}
-	at := func(ms *time.Duration, otherwise time.Duration) time.Time {
-		return from.Add(*cmp.Or(ms, &otherwise) * time.Millisecond)
+	at := func(count *time.Duration, otherwise time.Duration) time.Time {
+		return from.Add(*cmp.Or(count, &otherwise) * time.Millisecond)
 	}
 	r.times[s.Name] = time.Now()
 	switch s.Do {
 	case "call":
-		r.call(s.Call, at(s.Ms, 0).Sub(from))
+		r.call(s.Call, at(s.Time, 0).Sub(from))
 	case "request":
 		var request *scriptedRequest
 		r.await(s, at(s.Max, 10), func() bool { request = r.server.next(); return request != nil })
@@ -152,10 +153,10 @@ func (r *runner) take(s step) {
 	case "rules", "message", "unsubscribe":
 		r.server.control(s)
 	case "pass":
-		r.passUntil(at(s.Ms, 0))
+		r.passUntil(at(s.Time, 0))
 	case "jump":
 		r.jumped = r.locks.session.scheduler.timer.Stop()
-		time.Sleep(time.Until(at(s.Ms, 0)))
+		time.Sleep(time.Until(at(s.Time, 0)))
 	case "returned":
 		r.await(s, at(s.Max, 10), func() bool { _, ok := r.results.Load(s.Call); return ok })
 		if result, _ := r.results.Load(s.Call); result != s.Result {
@@ -169,11 +170,11 @@ func (r *runner) take(s step) {
 		r.check(s.Held, s.Told)
 	case "lost":
 		no, yes := false, true
-		if s.Ms != nil {
-			r.passUntil(at(s.Ms, 0).Add(-3 * time.Millisecond))
+		if s.Time != nil {
+			r.passUntil(at(s.Time, 0).Add(-3 * time.Millisecond))
 			r.check(true, &no)
 		}
-		r.passUntil(at(s.Ms, 0).Add(2 * time.Millisecond))
+		r.passUntil(at(s.Time, 0).Add(2 * time.Millisecond))
 		r.check(false, &yes)
 	default:
 		r.Fatalf("unknown step %s", s.Do)

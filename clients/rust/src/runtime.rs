@@ -73,11 +73,14 @@ impl Alarm {
         *current = Arc::downgrade(&users);
         let (mut own, runtime) = (users.clone(), runtime.clone());
         let wake = move || {
-            // Succeeds only for the last user, and then no other can join.
-            while let Err(shared) = Arc::try_unwrap(own) {
-                own = shared;
+            loop {
                 thread::sleep(Self::INTERVAL);
                 runtime.spawn(async {});
+                // Succeeds only for the last user, and then no other can join.
+                match Arc::try_unwrap(own) {
+                    Ok(()) => return,
+                    Err(shared) => own = shared,
+                }
             }
         };
         if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
