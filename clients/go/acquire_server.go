@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 )
 
@@ -104,7 +106,10 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 		a.isPending = true
 		return a.accept(ctx, confirmedTerm(a.holder, reply.token, result.sent, a.ttl), isLast)
 	case isLast:
-		a.isPending = false
+		a.isPending = a.isPending && a.wait == 0 // A try's unanswered request may still arrive.
+		if errorCode(result.err) == "QUIET" {
+			a.logQuiet(ctx, result.err)
+		}
 		if reply.kind == ended && a.cause == errSlowLink {
 			return nil, errSlowLink
 		}
@@ -118,12 +123,21 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 	return nil, nil
 }
 
+// logQuiet tells why a try for a free lock fails: each time for a scheduled job, and otherwise once.
+func (a *acquisition) logQuiet(ctx context.Context, cause error) {
+	if !a.hasLoggedQuiet.Swap(true) || a.minHold > 0 || a.failoverTimeout > 0 {
+		slog.WarnContext(ctx, fmt.Sprintf("redislock: lock %q is free but was not granted: %v", a.key, cause))
+	}
+}
+
 func (a *acquisition) send(ctx context.Context, isLast bool) result {
 	var queue []any
 	priority := acquiring
 	switch {
 	case isLast:
-		queue = leaveQueue
+		if a.wait > 0 { // A try has no place, and with QUEUE 0 a quiet server would answer like a busy one.
+			queue = leaveQueue
+		}
 		if a.isPending {
 			priority = releasing
 		}

@@ -1,12 +1,15 @@
 package redislock
 
+import "sync/atomic"
+
 // A session has what all locks of one Redis client or quorum share.
 type session struct {
 	route
-	subscriber *subscriber // Nil over a quorum.
-	scheduler  scheduler
-	ttlLimit   ttlLimit
-	users      int // Guarded by sessionsMu.
+	subscriber     *subscriber // Nil over a quorum.
+	scheduler      scheduler
+	ttlLimit       ttlLimit
+	hasLoggedQuiet atomic.Bool
+	users          int // Guarded by sessionsMu.
 }
 
 func newSession(adapter adapter) *session {

@@ -1,6 +1,7 @@
 //! The state of one call of `acquire`, however many requests that takes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redis::{RedisError, RedisResult};
@@ -9,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::lease::{Lease, Term};
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, Error, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire, is_transient,
-    no_reply, random_id, slow_link,
+    ATTEMPT_TIMEOUT, Error, GRACE, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire,
+    is_transient, no_reply, random_id, slow_link,
 };
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Backoff, Lane, Listener, Session, Subscriber, Transport, Waiter};
@@ -43,6 +44,11 @@ pub(crate) struct Acquisition<'a> {
     /// When the id was first sent.
     first_sent: Option<Instant>,
     phase: Phase,
+    /// The wait is zero. Such a call has no place, and with `QUEUE 0` a quiet server would answer
+    /// like a busy one.
+    is_try: bool,
+    /// It has a minimum hold or a failover timeout, as scheduled jobs do.
+    is_job: bool,
     listener: Arc<Listener>,
     waiter: Option<Waiter<'a>>,
     backoff: Backoff,
@@ -79,6 +85,8 @@ impl<'a> Acquisition<'a> {
                 Phase::Trying
             },
             listener: Arc::default(),
+            is_try: false,
+            is_job: false,
             waiter: None,
             backoff: Backoff::default(),
             is_pending: false,
@@ -89,7 +97,9 @@ impl<'a> Acquisition<'a> {
 
     /// Returns within the wait and the grace.
     pub(crate) async fn run(mut self, wait: Duration, grace: Duration) -> Result<Lease, Error> {
-        if !wait.is_zero()
+        self.is_try = wait.is_zero();
+        self.is_job = grace > GRACE || !self.holder.settings.min_hold.is_zero();
+        if !self.is_try
             && let Ok(outcome) = timeout(wait, self.repeat()).await
         {
             return outcome;
@@ -145,7 +155,8 @@ impl<'a> Acquisition<'a> {
                     }
                 }
                 Ok(reply) if self.phase == Phase::Leaving => {
-                    self.is_pending = false;
+                    // A try's unanswered request may still arrive.
+                    self.is_pending &= self.is_try;
                     return Err(match reply {
                         Reply::Ended if self.late.is_some() => slow_link().into(),
                         _ => Error::Busy,
@@ -181,6 +192,7 @@ impl<'a> Acquisition<'a> {
                 let (keep, channel) = (self.keep, subscriber.channel());
                 (Queue::Join { keep, channel }, Lane::Acquisition)
             }
+            Phase::Leaving if self.is_try => (Queue::Skip, Lane::Acquisition),
             Phase::Leaving if self.is_pending => (Queue::Leave, Lane::Release),
             Phase::Leaving => (Queue::Leave, Lane::Acquisition),
         };
@@ -189,11 +201,31 @@ impl<'a> Acquisition<'a> {
         let was_pending = std::mem::replace(&mut self.is_pending, true);
         let sent = Instant::now();
         self.first_sent.get_or_insert(sent);
-        let reply = decode_acquire(transport.send(permit, &command).await);
-        if reply.as_ref().is_err_and(|error| !is_transient(error)) {
+        let reply = transport.send(permit, &command).await;
+        if let Err(error) = &reply
+            && self.is_try
+            && error.code() == Some("QUIET")
+        {
+            self.log_quiet(error);
+        }
+        let reply = decode_acquire(reply);
+        let changed_nothing = match &reply {
+            Ok(Reply::Busy | Reply::Ended) => self.is_try,
+            Ok(_) => false,
+            Err(error) => !is_transient(error),
+        };
+        if changed_nothing {
             self.is_pending = was_pending;
         }
         (sent, reply)
+    }
+
+    /// Tells why a try for a free lock fails: each time for a scheduled job, and otherwise once.
+    fn log_quiet(&self, error: &RedisError) {
+        if !self.session.has_logged_quiet.swap(true, Ordering::Relaxed) || self.is_job {
+            let (key, detail) = (&self.holder.key, error.detail().unwrap_or_default());
+            log::warn!(target: "redis_lock_client::quiet", "lock {key:?} is free but was not granted: QUIET {detail}");
+        }
     }
 
     async fn await_turn(&mut self, reply: Reply) {

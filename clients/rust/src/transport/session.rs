@@ -1,6 +1,7 @@
 //! What all locks of one connection share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -18,6 +19,7 @@ use crate::runtime::Alarm;
 pub(crate) struct Session {
     pub(crate) route: Route,
     pub(crate) alarm: Alarm,
+    pub(crate) has_logged_quiet: AtomicBool,
     /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
     pub(crate) is_closed: watch::Sender<bool>,
 }
@@ -37,6 +39,7 @@ impl Session {
         Arc::new(Self {
             route,
             alarm: Alarm::default(),
+            has_logged_quiet: AtomicBool::new(false),
             is_closed: watch::channel(false).0,
         })
     }
