@@ -13,6 +13,8 @@ mod connecting;
 mod doctor;
 mod failover;
 mod habits;
+#[cfg(target_os = "linux")]
+mod images;
 mod inspecting;
 mod manual;
 mod outages;

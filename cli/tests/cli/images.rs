@@ -1,0 +1,249 @@
+//! Real servers from the entry point and the configuration files of the images, without a container.
+
+use crate::support::{Expect, Wrapper, redis_lock_at, urls};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::{Child, Command};
+use tempfile::TempDir;
+use testkit::{
+    Flavour, Raw, cli, free_port, module_path, on_servers, path, root, wait_for, wait_until,
+};
+
+const OPERATOR: &str = "a&b/$c#";
+
+/// The files of an image, in a folder that is also its volume. Only the paths in them differ.
+struct Image {
+    dir: TempDir,
+    port: u16,
+    server: Option<Child>,
+}
+
+impl Image {
+    fn new(flavour: Flavour) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let modules = module_path().with_file_name("");
+        for file in ["quorum.conf", "docker/lock.conf"] {
+            let text = packaged(file).replace("/usr/lib/redis/modules/", modules.to_str().unwrap());
+            let name = file.trim_start_matches("docker/");
+            fs::write(path(&dir, name), text.replace("dir /data", "dir .")).unwrap();
+        }
+        symlink(
+            root().join("packaging/docker/entrypoint"),
+            path(&dir, "entrypoint"),
+        )
+        .unwrap();
+        // The stock entry point also changes the user.
+        symlink("/usr/bin/env", path(&dir, "docker-entrypoint.sh")).unwrap();
+        symlink(
+            fs::canonicalize(flavour.binary()).unwrap(),
+            path(&dir, "redis-server"),
+        )
+        .unwrap();
+        Self {
+            dir,
+            port: free_port(),
+            server: None,
+        }
+    }
+
+    /// `docker run` with these arguments.
+    fn run(&self, arguments: &str) -> Command {
+        let folders = format!(
+            "{}:{}",
+            self.dir.path().display(),
+            std::env::var("PATH").unwrap()
+        );
+        let mut command = cli::command(path(&self.dir, "entrypoint"));
+        command
+            .args(["redis-server", "lock.conf"])
+            .args(arguments.split_whitespace())
+            .args([
+                "--bind",
+                "127.0.0.1",
+                "--port",
+                &self.port.to_string(),
+                "--logfile",
+                "log",
+            ])
+            .current_dir(&self.dir)
+            .env("PATH", folders)
+            .env("TMPDIR", self.temporary_files());
+        command
+    }
+
+    fn temporary_files(&self) -> String {
+        let folder = path(&self.dir, "tmp");
+        fs::create_dir_all(&folder).unwrap();
+        folder
+    }
+
+    fn start(&mut self, mut command: Command) -> Raw {
+        self.stop();
+        let server = self.server.insert(command.spawn().unwrap());
+        wait_for("the server", || {
+            assert_eq!(
+                server.try_wait().unwrap(),
+                None,
+                "{:?}",
+                fs::read_to_string(path(&self.dir, "log"))
+            );
+            Raw::connect(self.port).ok()
+        })
+    }
+
+    fn stop(&mut self) {
+        if let Some(mut server) = self.server.take() {
+            let _ = server.kill();
+            let _ = server.wait();
+        }
+    }
+
+    fn as_node(&self, ports: [u16; 3]) -> Command {
+        // Times that a busy machine does not exceed.
+        let mut command = self.run("--lock.quorum-max-ttl 600000 --quorum.node-timeout 1000");
+        command.envs([
+            (
+                "REDIS_LOCK_NODES",
+                ports
+                    .map(|port| format!("127.0.0.1:{port}"))
+                    .join(",")
+                    .as_str(),
+            ),
+            ("REDISCLI_AUTH", OPERATOR),
+            ("REDIS_LOCK_APPLICATION_PASSWORD", "second"),
+            ("REDIS_LOCK_COORDINATOR_PASSWORD", "third"),
+        ]);
+        command
+    }
+
+    fn readiness(&self) -> Command {
+        let mut command = redis_lock_at(&urls([self.port]), "ready");
+        command.env("REDISCLI_AUTH", OPERATOR);
+        command
+    }
+}
+
+impl Drop for Image {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn packaged(file: &str) -> String {
+    fs::read_to_string(root().join("packaging").join(file)).unwrap()
+}
+
+fn log_in(mut server: Raw, password: &str) -> Raw {
+    assert_eq!(server.call(("AUTH", password)), "OK");
+    wait_until("the data to load", || server.call("PING") == "PONG");
+    server
+}
+
+#[test]
+fn the_manifests_set_what_these_tests_do() {
+    for file in ["docker/quorum.yaml", "kubernetes/quorum.yaml"] {
+        for words in [
+            "redis-lock, ready]",
+            "REDIS_LOCK_NODES",
+            "REDISCLI_AUTH",
+            "REDIS_LOCK_APPLICATION_PASSWORD",
+            "REDIS_LOCK_COORDINATOR_PASSWORD",
+        ] {
+            assert!(packaged(file).contains(words), "{file}: {words}");
+        }
+    }
+}
+
+on_servers! {
+    [redis_7_0, redis_8_8, valkey_9_1]
+
+    fn three_hosts_from_one_file_keep_a_lock_through_a_rolling_update(flavour) needs(own_config) {
+        let mut hosts = [(); 3].map(|()| Image::new(flavour));
+        let ports = hosts.each_ref().map(|host| host.port);
+        for host in &mut hosts {
+            let mut node = log_in(host.start(host.as_node(ports)), OPERATOR);
+            host.readiness().fails(1, "may have forgotten");
+            assert_eq!(node.call("LOCK.QUIET END"), "OK");
+            host.readiness().succeeds();
+        }
+        let application = |arguments: &str| {
+            let mut command = redis_lock_at(&urls(ports), arguments);
+            command.envs([("REDIS_LOCK_USER", "application"), ("REDISCLI_AUTH", "second")]);
+            command
+        };
+        let mut holder = Wrapper::holding(&mut application("run --quorum --ttl 10m job --"));
+        for host in &mut hosts {
+            host.stop();
+            host.readiness().exits(69);
+            application("run --quorum -w 60 other -- true").succeeds();
+            log_in(host.start(host.as_node(ports)), OPERATOR);
+            host.readiness().succeeds();
+            application("run --quorum -n job -- true").exits(75);
+        }
+        assert_eq!(holder.finish(), Some(0));
+
+        for host in &hosts {
+            let mut node = Raw::connect(host.port).unwrap();
+            assert_eq!(node.call("LOCK.QINFO job").error_code(), Some("NOAUTH"));
+            let mut node = log_in(node, OPERATOR);
+            let log = node.call("ACL LOG");
+            assert!(log.items().iter().all(|entry| *entry.field("object") == "client|setinfo"), "{log:?}");
+            assert_eq!(node.call("AUTH application second"), "OK");
+            assert_eq!(node.call("DEL job").error_code(), Some("NOPERM"));
+        }
+
+        let mut node = log_in(Raw::connect(ports[0]).unwrap(), OPERATOR);
+        node.call("CONFIG SET maxmemory 1");
+        hosts[0].readiness().fails(1, "out of memory");
+        node.call(format!("REPLICAOF 127.0.0.1 {}", free_port()));
+        hosts[0].readiness().fails(1, "replica");
+    }
+
+    fn no_quorum_starts_without_its_passwords(flavour) needs(own_config) {
+        let image = Image::new(flavour);
+        image.as_node([image.port; 3]).env_remove("REDISCLI_AUTH").fails(64, "REDISCLI_AUTH");
+        image.as_node([image.port; 3]).env("REDISCLI_AUTH", "a\nb").fails(64, "REDISCLI_AUTH");
+        let file = fs::read_to_string(path(&image.dir, "quorum.conf")).unwrap();
+        let placeholders = ["<operator password>", "<application password>", "<coordinator password>"];
+        for forgotten in placeholders {
+            let filled = placeholders.iter().filter(|name| **name != forgotten);
+            let text = filled.fold(file.clone(), |text, name| text.replace(name, "secret"));
+            let text = text.replace("<node addresses>", &format!("127.0.0.1:{}", image.port));
+            fs::write(path(&image.dir, "own.conf"), text.replace("dir /var/lib/redis", "")).unwrap();
+            image.run("redis-server own.conf").fails(1, forgotten);
+        }
+    }
+
+    fn arguments_keep_the_module_and_the_settings(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let compose = packaged("docker/compose.yaml");
+        let check = compose.split("CMD-SHELL, \"").nth(1).unwrap().split('"').next().unwrap();
+        let check = check.replace("redis-cli", &format!("redis-cli -p {}", image.port));
+        let health = || {
+            let mut command = cli::command("sh");
+            command.args(["-c", &check]);
+            command
+        };
+        for arguments in ["--requirepass secret", "redis-server --requirepass secret"] {
+            let mut server = log_in(image.start(image.run(arguments)), "secret");
+            assert!(server.call(("LOCK.ACQUIRE", arguments, "alice", 1_000)).as_int() > 0);
+            assert_eq!(*server.call("CONFIG GET appendfsync").field("appendfsync"), "always");
+            health().succeeds();
+            health().env("REDISCLI_AUTH", "secret").succeeds();
+        }
+        image.stop();
+        health().exits(1);
+    }
+
+    fn a_volume_with_only_a_snapshot_keeps_its_data(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let without_file = |image: &mut Image| log_in(image.start(image.run("--appendonly no --requirepass x")), "x");
+        without_file(&mut image).pipeline(["SET data 1", "SAVE"]);
+        image.stop();
+        image.run("").fails(64, "--appendonly no");
+        let mut server = without_file(&mut image);
+        server.call("CONFIG SET appendonly yes");
+        wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));
+        assert_eq!(log_in(image.start(image.run("--requirepass x")), "x").call("GET data"), "1");
+    }
+}
