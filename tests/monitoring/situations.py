@@ -108,7 +108,10 @@ def module_unloaded(server):
         yield
 
 
-SETTINGS = {quiet: ("--lock.max-ttl", HOUR_MS)}
+SETTINGS = {
+    quiet: ("--lock.max-ttl", HOUR_MS),
+    module_unloaded: ("--enable-module-command", "local"),
+}
 
 ALERTS = {
     busy: [],
