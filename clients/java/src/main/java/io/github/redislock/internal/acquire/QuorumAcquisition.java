@@ -1,5 +1,7 @@
 package io.github.redislock.internal.acquire;
 
+import java.util.ArrayDeque;
+import java.util.Deque;
 import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
@@ -25,6 +27,8 @@ import java.util.concurrent.TimeoutException;
  * owner of its own, by which it is released if its outcome stays unknown.
  */
 final class QuorumAcquisition extends Acquisition {
+    private static final int MAX_ABANDONED = 32;
+
     private final QuorumSession quorum;
     private final LocalQueues queues;
     private final String ownerPrefix;
@@ -35,6 +39,9 @@ final class QuorumAcquisition extends Acquisition {
 
     private CompletableFuture<Void> cleanUps = CompletableFuture.completedFuture(null);
     private int retries;
+
+    /** The owners of the latest attempts without a reply. Any of them may get the lock later. */
+    private final Deque<String> abandoned = new ArrayDeque<>();
 
     QuorumAcquisition(LocalQueues queues, Key key, String owner, Settings settings, long wait) {
         super(queues.quorum, key, settings, wait);
@@ -168,9 +175,33 @@ final class QuorumAcquisition extends Acquisition {
             queue.isContended = true;
         }
         if (scheduler.isPast(deadline)) {
+            if (!abandoned.isEmpty()) {
+                releaseAbandonedAndAsk();
+                return;
+            }
             result.complete(Optional.empty());
         }
         ask();
+    }
+
+    /** The holder may be an attempt of this very call, and a job would then run nowhere. */
+    private void releaseAbandonedAndAsk() {
+        CompletableFuture<Boolean> wasOwn = CompletableFuture.completedFuture(false);
+        for (String owner : abandoned) {
+            wasOwn =
+                    wasOwn.thenCombine(
+                            release(owner),
+                            (before, released) -> before || Protocol.wasHeld(released.reply()));
+        }
+        then(
+                wasOwn.exceptionally(failure -> false),
+                (found, cancelled) -> {
+                    // After a find, another of them may be next.
+                    if (!Boolean.TRUE.equals(found)) {
+                        abandoned.clear();
+                    }
+                    ask();
+                });
     }
 
     private void onFailure(Throwable failure) {
@@ -242,6 +273,10 @@ final class QuorumAcquisition extends Acquisition {
             return;
         }
         cleanUps = CompletableFuture.allOf(cleanUps, release(owner));
+        abandoned.addLast(owner);
+        if (abandoned.size() > MAX_ABANDONED) {
+            abandoned.removeFirst();
+        }
         // That release may overtake the request.
         scheduler.after(Protocol.ATTEMPT_TIMEOUT, () -> release(owner));
         attempt.arrival.thenAccept(
@@ -252,7 +287,7 @@ final class QuorumAcquisition extends Acquisition {
                 });
     }
 
-    private CompletableFuture<?> release(String owner) {
+    private CompletableFuture<Retry.Result> release(String owner) {
         return Retry.until(
                 scheduler.now() + settings.ttl(),
                 quorum,

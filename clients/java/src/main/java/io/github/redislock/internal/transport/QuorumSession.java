@@ -17,7 +17,7 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** Locks over a quorum. Requests go to one coordinator until it fails, and then to the next. */
 public final class QuorumSession extends Session {
-    private static final long SHORTEST_RENEWAL_TIMEOUT = TimeUnit.MILLISECONDS.toNanos(100);
+    private static final long SHORTEST_TIMEOUT = TimeUnit.MILLISECONDS.toNanos(100);
 
     private final List<Transport> coordinators;
     private final AtomicReference<Transport> current;
@@ -53,20 +53,17 @@ public final class QuorumSession extends Session {
     public Attempt send(Request request, Caller caller) {
         boolean isRenewal = request.priority() == Request.Priority.RENEWAL;
         // A renewal leaves time to try another coordinator.
-        return send(
-                request,
-                isRenewal
-                        ? Math.max(request.renewalLength() / 4, SHORTEST_RENEWAL_TIMEOUT)
-                        : Protocol.ATTEMPT_TIMEOUT);
+        return send(request, isRenewal ? request.renewalLength() / 4 : Protocol.ATTEMPT_TIMEOUT);
     }
 
-    /**
-     * Sends a request once, and gives it some nanoseconds, or the attempt timeout if that is less.
-     */
+    /** Sends a request once, and gives it some nanoseconds: 100 ms to the attempt timeout. */
     public Attempt send(Request request, long timeout) {
         Transport coordinator = current();
         Attempt attempt = prepare(coordinator, request);
-        pools.get(coordinator).submit(attempt, Math.min(timeout, Protocol.ATTEMPT_TIMEOUT));
+        pools.get(coordinator)
+                .submit(
+                        attempt,
+                        Math.max(SHORTEST_TIMEOUT, Math.min(timeout, Protocol.ATTEMPT_TIMEOUT)));
         return attempt;
     }
 
