@@ -73,7 +73,7 @@ def renewals_are_pipelined_and_bounded(trial):
     assert renewals <= attempts * IN_FLIGHT, f"{renewals} renewals were sent without a reply"
 
 
-@scenario(unless="threads", load=Load.HEAVY, reach=Reach.PACKAGES)
+@scenario(unless="threads", load=Load.URGENT, reach=Reach.PACKAGES)
 def renewals_go_first(trial):
     """The acquires take longer to get through the link than the lease lasts."""
     server = trial.server()
