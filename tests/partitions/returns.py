@@ -17,16 +17,17 @@ def wait_for_successor(stage, old):
     """Returns the new primary and its replica, once its quiet time is over."""
     others = [server for server in stage.layout.servers if server is not old]
 
-    def successor():
-        return next(filter(stage.layout.online_replicas, others), None)
+    def has_successor():
+        others.reverse()
+        return stage.layout.online_replicas(others[0])
 
-    wait_until("a replica takes over, and the other follows it", successor, interval=0.2)
-    new = successor()
+    wait_until("a replica takes over, and the other follows it", has_successor, interval=0.1)
+    new, replica = others
     stage.tell(f"{new} has taken over")
     stage.wait_for_grant(key="busy")
     # A long lease can outlast the failover, and is then renewed and not granted anew.
     stage.load.wait_until_held("leader")
-    return new, next(server for server in others if server is not new)
+    return new, replica
 
 
 def wait_for_return(stage, old):
