@@ -55,7 +55,7 @@ pub(super) fn wrap(text: &str, width: u16) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut add = |gap: &str, part: &str| match lines.last_mut() {
         Some(line) if line.width() + gap.len() + part.width() <= width.into() => {
-            line.extend([gap, part])
+            line.extend([gap, part]);
         }
         _ => lines.push(shorten(part, width)),
     };
