@@ -7,7 +7,9 @@ struct Warnings;
 
 impl Log for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target().starts_with("redis_lock_client")
+        let target = metadata.target();
+        // `run` asks again and again in a quiet time, and reports it once by itself.
+        target.starts_with("redis_lock_client") && target != "redis_lock_client::quiet"
     }
 
     fn log(&self, record: &Record<'_>) {
