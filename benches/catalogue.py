@@ -1,15 +1,14 @@
 """Every benchmark, by the name that run.py takes."""
 
-import os
-import subprocess
-import sys
 from collections.abc import Callable
 
 import cargo
+from clients import conformance
 from clients import measure as clients
+from quorum import distant
 from quorum import measure as quorum
 from server import bus, count_instructions, failover, handover, joining, memory, stalls
-from testkit import MODULE, ROOT
+from testkit import MODULE
 
 # The parts of the pages return their figures. These take the first server and a language.
 BY_LANGUAGE: dict[str, Callable[[str, str], object]] = {
@@ -23,6 +22,7 @@ BY_SERVER: dict[str, Callable[[str], object]] = {
     "handover": handover.by_queue_length,
     "expiry": handover.after_expiry,
     "quorum": quorum.beside_redlock,
+    "distant-quorum": distant.measure,
     "stores": clients.beside_stores,
     "others": lambda _: count_instructions.measure_others(MODULE),
 }
@@ -46,14 +46,11 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
 
 
 def cpu_per_lock(server: str) -> None:
-    """Runs in its own process, because the conformance runner's module names can shadow ours."""
-    path = os.pathsep.join(str(ROOT / name) for name in ("clients/conformance", "tools", "benches"))
-    command = [sys.executable, "-P", "-m", "clients.cpu_per_lock", server]
-    subprocess.run(command, check=True, env={**os.environ, "PYTHONPATH": path})
+    conformance.run("cpu_per_lock", server)
 
 
 def servers_of(part: str, chosen: list[str]) -> list[str]:
     if part == "others":
         return [count_instructions.flavour()]
     # These compare clients, for which one server is enough.
-    return chosen[:1] if part in ("quorum", "stores") else chosen
+    return chosen[:1] if part in ("quorum", "distant-quorum", "stores") else chosen

@@ -55,6 +55,7 @@ def rendered(results: Results) -> dict[Path, str]:
             "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
             "others": tables.others(results),
             "quorum": tables.by_library(results, "quorum", ["rate", "cpu_us"]),
+            "distant-quorum": tables.distant_quorum(results),
             "stores": tables.by_library(results, "stores", ["rate"]),
         },
     }

@@ -178,6 +178,25 @@ def by_library(results: Results, part: str, metrics: list[str]) -> str:
     return table(["", *(TITLES[metric] for metric in metrics)], rows)
 
 
+def distant_quorum(results: Results) -> str:
+    entries = [entry["figures"] for entry in results.get("distant-quorum", {}).values()]
+    rows = [
+        [
+            name,
+            str(own["lost"]),
+            digits(own["one"]),
+            f"{own['one'] / entry['redlock']:.2f}",
+            digits(own["many"]),
+            digits(own["many"] / own["one"]),
+            own.get("failed", ""),
+        ]
+        for entry in entries
+        for name, own in entry["packages"].items()
+    ]
+    header = ["", "locks lost", "one caller", "over redlock", "64 callers", "over one", "missed"]
+    return table(header, rows) if rows else "No run is recorded."
+
+
 def others(results: Results) -> str:
     base, states = "without the module", ["with the module", "a client waits for a lock"]
     rows = [
