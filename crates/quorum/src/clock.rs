@@ -48,15 +48,14 @@ impl Clock {
         self.own = ahead(wall, now);
     }
 
-    /// Notes what the clocks of the nodes say. A minority changes nothing.
+    /// Notes what the clocks of the nodes say. Without a majority of them, the own clock counts.
     pub fn compare(&mut self, readings: &[Reading], nodes: Nodes) {
         let mut least: Vec<i128> = readings.iter().map(|reading| reading.least).collect();
         let mut most: Vec<i128> = readings.iter().map(|reading| reading.most).collect();
         least.sort_unstable_by(|a, b| b.cmp(a));
         most.sort_unstable();
         let last = nodes.majority() - 1;
-        let bounds = least.get(last).copied().zip(most.get(last).copied());
-        self.bounds = bounds.or(self.bounds);
+        self.bounds = least.get(last).copied().zip(most.get(last).copied());
     }
 
     /// Whether a majority of the nodes has told its time.

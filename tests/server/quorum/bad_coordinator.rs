@@ -2,6 +2,7 @@
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, until_refused, wait_voting, waiter};
+use std::iter;
 use testkit::quorum_locking::{ask, take, token, wait_free, wait_held};
 use testkit::waiters::LONG;
 use testkit::{Server, SetClock, on_servers, unix_micros, wait_until};
@@ -27,14 +28,17 @@ on_servers! {
         token(&second.read());
 
         // No vote that would come too late is even asked for.
+        let mut monitor = nodes[0].raw();
+        assert_eq!(monitor.call("MONITOR"), "OK");
         let reply = slow.call(("LOCK.QACQUIRE", "other", "o", LONG));
         assert!(format!("{reply:?}").contains("timed out"), "{reply:?}");
-        let votes = || nodes[0].info_number("lock", "lock_votes");
         for relay in &relays {
             relay.set_round_trip(0);
         }
         wait_until("the coordinator to be in time", || slow.call("LOCK.QINFO k").field("reachable") == 3);
-        assert!(votes() <= 2, "{}", votes());
+        let first_of_other = iter::repeat_with(|| monitor.read().as_text().to_owned())
+            .find(|line| line.contains("other"));
+        assert!(first_of_other.as_ref().unwrap().contains("UNVOTE"), "{first_of_other:?}");
         assert_eq!(healthy.call("LOCK.QRELEASE k second"), 1);
         token(&first.read());
     }

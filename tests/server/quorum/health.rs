@@ -69,12 +69,14 @@ on_every_server! {
     /// One node is down, so the round ends before the second one has answered.
     fn nobody_waits_for_what_no_majority_will_ever_grant(flavour) {
         let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
-        let host = coordinator(flavour, &listed(&nodes)).config("quorum.node-timeout", "200").start();
+        let all = listed(&nodes);
         nodes.remove(0).kill();
         for node in &nodes {
             node.call("RPUSH list x");
-            node.call("ACL SETUSER default resetkeys ~k ~list");
+            node.call("ACL SETUSER coordinator on nopass ~k ~list &* +@all");
         }
+        let host = coordinator(flavour, &all).config("quorum.user", "coordinator").start();
+        wait_voting(&host, 2);
         for (request, cause) in [
             ("list o 100000", "WRONGTYPE"),
             ("secret o 100000", "NOPERM"),

@@ -97,7 +97,10 @@ impl Coordinator {
                 Note::Notice(change.text)
             });
         }
-        self.clock.compare(&self.health.clocks(), self.nodes);
+        // During an outage, what the nodes said before it still counts.
+        if self.health.voting() >= self.nodes.majority() {
+            self.clock.compare(&self.health.clocks(), self.nodes);
+        }
         self.report_clock();
         status
     }
