@@ -24,9 +24,9 @@ pub(crate) fn schedule(lease: Arc<Lease>, alarm: &Alarm) {
     let scheduled = Scheduled(lease);
     let awake = alarm.keep_awake(&tokio::runtime::Handle::current());
     tokio::spawn(async move {
-        let _awake = awake;
         let lease = &scheduled.0;
         let _ = lease.while_held(keep_renewing(lease)).await;
+        drop(awake);
     });
 }
 
