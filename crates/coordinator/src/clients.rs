@@ -169,6 +169,11 @@ impl Clients {
                         quorum.tls-key-file are set";
             log(ctx, vec![Note::Warning(text.to_owned())]);
         }
+        if self.settings.password.is_empty() && !self.settings.user.is_empty() {
+            let text = "quorum.user has no quorum.password: a node on which it is no nopass user is asked as its \
+                        default user";
+            log(ctx, vec![Note::Warning(text.to_owned())]);
+        }
         self.watch(ctx);
         self.needs_flush = true;
     }

@@ -103,6 +103,13 @@ on_every_server! {
         assert!(format!("{:?}", ask(&host, "o")).contains("NOPERM"));
         token(&host.call("LOCK.QACQUIRE other o 100000"));
     }
+
+    fn a_user_without_a_password_that_the_node_lacks_is_warned_of(flavour) {
+        let node = node(flavour);
+        let host = coordinator(flavour, &listed([&node])).config("quorum.user", "nobody").start();
+        token(&ask(&host, "o"));
+        assert!(host.log().contains("quorum.user has no quorum.password"));
+    }
 }
 
 on_servers! {

@@ -11,6 +11,8 @@ pub(crate) struct Login {
     pub(super) timeout: u64,
     /// The commands that come before all others: `HELLO` and `SUBSCRIBE`.
     pub(super) commands: Vec<u8>,
+    /// Whether `AUTH` comes before them, which may fail.
+    pub(super) tries_user: bool,
     pub(super) tls: Option<TlsFiles>,
     pub(super) peers: Peers,
 }
@@ -19,19 +21,29 @@ impl Login {
     /// Every connection listens to the channel. With this protocol, messages can come between answers.
     pub(crate) fn new(settings: &Settings, channel: &[u8]) -> Self {
         let (user, password) = (&settings.user, &settings.password);
+        let mut commands = Vec::new();
+        // Released configurations may name a user that the nodes lack, and rely on their default user.
+        let tries_user = password.is_empty() && !user.is_empty();
+        if tries_user {
+            cmd("AUTH")
+                .arg(user)
+                .arg("")
+                .write_packed_command(&mut commands);
+        }
         let mut hello = cmd("HELLO");
         hello.arg(3);
-        if !password.is_empty() || !user.is_empty() {
+        if !password.is_empty() {
             let user = if user.is_empty() { "default" } else { user };
             hello.arg("AUTH").arg(user).arg(password);
         }
-        let mut commands = hello.get_packed_command();
+        hello.write_packed_command(&mut commands);
         cmd("SUBSCRIBE")
             .arg(channel)
             .write_packed_command(&mut commands);
         Self {
             timeout: settings.node_timeout_ms.saturating_mul(1_000),
             commands,
+            tries_user,
             peers: Peers::default(),
             tls: settings.tls.then(|| TlsFiles {
                 ca: settings.tls_ca.clone(),

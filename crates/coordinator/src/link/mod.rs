@@ -305,6 +305,9 @@ impl<T> Link<T> {
                 }
                 continue;
             }
+            if mem::take(&mut open.skips_answer) {
+                continue;
+            }
             match open.next_expected() {
                 Some(Expected::Request(request)) => {
                     self.retry_after = 0;

@@ -61,6 +61,8 @@ pub(super) struct Open<T> {
     pub(super) uses_aliases: bool,
     /// Whether the node has confirmed `SUBSCRIBE`.
     pub(super) is_subscribed: bool,
+    /// Whether the next answer is that of an `AUTH` that may fail.
+    pub(super) skips_answer: bool,
     parser: Parser,
     /// What is still to be written, from `written` on.
     out: Vec<u8>,
@@ -84,6 +86,7 @@ impl<T> Open<T> {
             socket,
             uses_aliases: false,
             is_subscribed: false,
+            skips_answer: login.tries_user,
             parser: Parser::new(),
             out: login.commands.clone(),
             written: 0,
