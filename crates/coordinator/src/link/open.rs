@@ -55,6 +55,7 @@ impl<T> Expected<T> {
 }
 
 /// See the [module](self).
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
 pub(super) struct Open<T> {
     pub(super) socket: Socket,
     /// Whether requests are sent under their deprecated names.
