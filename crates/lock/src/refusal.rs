@@ -19,8 +19,8 @@ pub enum Refusal {
     Ended,
     /// Nobody is known to hold the lock, but somebody may.
     #[error(
-        "QUIET {0} ms left until this server grants locks: it was started, was promoted or stood still, and may \
-         not know all that are held"
+        "QUIET {0} ms left until this server grants locks: it was started, was promoted, stood still or lost its \
+         replicas, and may not know all that are held"
     )]
     Quiet(u64),
     /// With the server's own code, which it has answered until a moment ago.

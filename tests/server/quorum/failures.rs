@@ -139,6 +139,8 @@ on_every_server! {
         wait_held(&quorum, "o", first);
         let gone = quorum.kill_last();
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
+        // The release for the dead node waits for the next attempt to connect. This reply comes after that has failed.
+        assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
         // Both of the others are needed now, and the one that comes back has an old hold.
         let second = take(&quorum[0], "p");

@@ -71,6 +71,13 @@ fn leased(ttl: i64, action: impl FnOnce() -> Reply) -> (Reply, RangeInclusive<i6
     (reply, before + ttl..=unix_millis() + ttl)
 }
 
+/// As after an upgrade from a release that kept no ceiling of its tokens: only the records can raise them.
+fn restart_without_ceiling(node: Server) -> Server {
+    let stopped = node.kill();
+    std::fs::remove_file(stopped.dir().join("appendonlydir/appendonly.aof.tokens")).unwrap();
+    stopped.start()
+}
+
 on_every_server! {
     fn a_vote_grants_a_free_lock_under_the_proposed_token_or_a_higher_one(flavour) {
         let node = node(flavour);
@@ -710,7 +717,7 @@ on_every_server! {
         let node = node(flavour);
         let ahead = unix_micros() + 3_600_000_000;
         assert_eq!(vote(&node, "o", LONG, ahead, 7, ""), ahead);
-        let node = node.kill().start();
+        let node = restart_without_ceiling(node);
         assert_eq!(node.call("LOCK.NODE END k o"), "7");
         assert_eq!(vote(&node, "x", 50_000, 5, 8, ""), ahead + 1);
     }
@@ -721,7 +728,7 @@ on_every_server! {
         assert_eq!(settle(&node, "o", 7, token, token + 10, ""), token + 10);
         node.call("LOCK.NODE VOTE shared a 50000 5 8 SHARED");
         let stored = node.snapshot();
-        let node = node.kill().start();
+        let node = restart_without_ceiling(node);
         assert_eq!(node.snapshot(), stored);
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 1000000000"), "OK");
         assert_eq!(vote(&node, "o", LONG, 5, 7, ""), token + 10);
