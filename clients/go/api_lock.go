@@ -27,13 +27,9 @@ func newLock(ctx context.Context, locks *Locks, t term) *Lock {
 
 func newHold(locks *Locks, lease *lease) *Lock {
 	work, endWork := context.WithCancelCause(lease.work)
-	return &Lock{
-		locks:   locks,
-		lease:   lease,
-		work:    workContext{work, lease},
-		endWork: endWork,
-		leave:   sync.OnceValues(lease.leave),
-	}
+	l := &Lock{locks: locks, lease: lease, work: workContext{work, lease}, endWork: endWork}
+	l.leave = sync.OnceValues(func() (<-chan struct{}, error) { return lease.leave(l.failoverTimeout) })
+	return l
 }
 
 // Token returns the fencing token: it is higher than that of every holder before.

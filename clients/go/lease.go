@@ -98,7 +98,7 @@ func (l *lease) enter() bool {
 
 // leave ends a hold. The last one starts to release the lock, also a lost one, which the server may still have, and
 // gets a channel that closes when that has finished. The others get their outcome at once.
-func (l *lease) leave() (released <-chan struct{}, err error) {
+func (l *lease) leave(patience time.Duration) (released <-chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.outcome == errReleased { // By export.
@@ -111,34 +111,37 @@ func (l *lease) leave() (released <-chan struct{}, err error) {
 	done := make(chan struct{})
 	go func(t term) {
 		defer close(done)
-		l.settle(l.release(t))
+		l.settle(l.release(t, patience))
 	}(l.term)
 	return done, nil
 }
 
-func (l *lease) release(t term) (wasHeld bool, err error) {
+func (l *lease) release(t term, patience time.Duration) (wasHeld bool, err error) {
 	switch rest := l.holdLeft(); {
 	case rest == 0:
 		l.stopRenewals()
 	case l.session.isQuorum(): // Its nodes never shorten a lease.
-		time.AfterFunc(rest, func() { l.sendRelease(t) })
+		time.AfterFunc(rest, func() { l.sendRelease(t, 0) })
 		return true, nil
 	default:
 		l.turn.take(l.ctx)
 		defer l.turn.give()
 	}
-	return l.sendRelease(t)
+	return l.sendRelease(t, patience)
 }
 
 // sendRelease releases the lock, or cuts its lease to the rest of the minimum hold.
-func (l *lease) sendRelease(t term) (wasHeld bool, err error) {
+func (l *lease) sendRelease(t term, patience time.Duration) (wasHeld bool, err error) {
 	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
-	last, isRepeat := l.session.retry(l.ctx, releasing, t.ttl, func() command {
+	last, isRepeat := l.session.retryWithin(l.ctx, releasing, t.ttl, patience, func() command {
 		if rest := l.holdLeft(); rest > 0 {
 			return t.renew(&countedToken{value: t.token}, rest)
 		}
 		return t.release(t.token)
 	})
+	if isTTLRefusal(last.err) { // The server's limit has fallen. The lease stays as it is, and covers the hold.
+		return true, nil
+	}
 	wasHeld, err = decodeHeld(last)
 	// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
 	return wasHeld || isRepeat && !isRemembered && l.holdLeft() == 0, err

@@ -31,6 +31,7 @@ type leaseTable struct {
 type leaseCase struct {
 	Name, Opening, Subscription string
 	Quorum                      bool
+	Coordinators                int
 	Settings                    map[string]any
 	Steps                       []step
 }
@@ -60,7 +61,11 @@ func runCase(t *testing.T, table leaseTable, c leaseCase) {
 	server := &scriptedServer{refusesSubscriptions: c.Subscription == "refused", stopped: make(chan struct{})}
 	s := newSession(server)
 	if c.Quorum {
-		s = &session{route: route{quorum: newQuorum([]dialer{server.dial})}}
+		dialers := []dialer{server.dial}
+		for len(dialers) < c.Coordinators {
+			dialers = append(dialers, server.dial)
+		}
+		s = &session{route: route{quorum: newQuorum(dialers)}}
 	}
 	r := &runner{
 		T: t, server: server, locks: &Locks{session: s, calls: map[*call]struct{}{}}, options: []Option{Owner("o")},

@@ -72,6 +72,8 @@ func isTransient(err error) bool {
 // The refusals of lock.max-ttl and lock.quorum-max-ttl have no code of their own.
 var ttlRefusal = regexp.MustCompile(`max-ttl allows(?:: (\d+) ms)?`)
 
+func isTTLRefusal(err error) bool { return allowedTTL(err, holder{}) > 0 }
+
 // allowedTTL returns the longest lease to ask for if the server refused the ttl as too long, and otherwise 0. Older
 // modules do not name their limit, so it is approached by halves.
 func allowedTTL(err error, h holder) time.Duration {

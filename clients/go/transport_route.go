@@ -35,11 +35,25 @@ func (r route) attempt(ctx context.Context, p priority, available time.Duration,
 // retry repeats a request after transient errors, until ctx or the limit ends. It also reports whether an earlier
 // attempt may have taken effect, or still may.
 func (r route) retry(ctx context.Context, p priority, limit time.Duration, build func() command) (last result, isRepeat bool) {
+	return r.retryWithin(ctx, p, limit, 0, build)
+}
+
+// retryWithin is retry for a caller that stops waiting after patience, unless that is 0. In the first round, each
+// coordinator but the last gets only its share of that time.
+func (r route) retryWithin(
+	ctx context.Context, p priority, limit, patience time.Duration, build func() command,
+) (last result, isRepeat bool) {
 	limited, cancel := withRunningTimeout(ctx, 0, limit)
 	defer cancel()
 	var cause error
-	for pauses := r.backoff(); limited.Err() == nil; sleep(limited, pauses.next(), nil) {
-		if last = r.attempt(limited, p, limit, build()); !isTransient(last.err) {
+	for pauses, attempts := r.backoff(), 0; limited.Err() == nil; sleep(limited, pauses.next(), nil) {
+		if attempts++; patience > 0 && r.isQuorum() && attempts < len(r.quorum.coordinators) {
+			share := patience / time.Duration(len(r.quorum.coordinators))
+			last = r.quorum.send(limited, p, min(share, limit/4), limit, build())
+		} else {
+			last = r.attempt(limited, p, limit, build())
+		}
+		if !isTransient(last.err) {
 			return last, isRepeat
 		}
 		isRepeat = isRepeat || !last.sent.IsZero()

@@ -120,4 +120,16 @@ def scripted_client(on_command):
 
 def run_with_fake_time(main):
     with asyncio.Runner(loop_factory=FakeTimeLoop) as runner:
-        return runner.run(main)
+        try:
+            return runner.run(main)
+        finally:
+            runner.run(end_background_work())
+
+
+async def end_background_work():
+    """The package's shutdown starts tasks for requests that no script answers any more."""
+    await asyncio.get_running_loop().shutdown_asyncgens()
+    while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)

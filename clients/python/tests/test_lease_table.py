@@ -40,8 +40,8 @@ class Case:
         self.subscriber = self.channel = self.lock = None
         self.is_told = False
         self.changed = asyncio.Event()
-        client = scripted_client(self.on_command)
-        self.client = Quorum([client]) if case.get("quorum") else client
+        clients = [scripted_client(self.on_command) for _ in range(case.get("coordinators", 1))]
+        self.client = Quorum(clients) if case.get("quorum") else clients[0]
 
     async def run(self):
         for step in TABLE["openings"].get(self.case.get("opening"), []) + self.case["steps"]:

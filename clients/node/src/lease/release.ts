@@ -1,4 +1,4 @@
-import { confirms, type Holder, type Reply } from "../protocol/protocol.js";
+import { confirms, type Holder, isTtlRefusal, type Reply } from "../protocol/protocol.js";
 import { type Priority, Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
 import type { Term } from "./term.js";
@@ -40,11 +40,14 @@ export async function release(
       // The caller's time is over. A request that comes late only keeps the lock longer.
       void session.send(new Request(request.command, "release", term.end));
     }
+    // The server's limit has fallen. The lease stays as it is, and covers the hold.
+    if (reply?.error && isTtlRefusal(reply.error)) return undefined;
     if (!reply?.error || !session.mayRetry(reply.error)) return lossOf(holder, request, reply);
     failures++;
     await clock.sleepUntil(Math.min(clock.now() + session.retryPause(failures), until));
   }
   const request = newRelease("release");
+  if (until > 0 && until < term.end) request.patience = until - clock.now();
   const reply = await clock.before(until, session.send(request));
   // An attempt without a reply may have cut the lease to the hold, which has ended since.
   return failures > 0 && reply ? undefined : lossOf(holder, request, reply);

@@ -166,6 +166,10 @@ export function isTransient(error: unknown): boolean {
   return code === undefined || TRANSIENT.has(code);
 }
 
+export function isTtlRefusal(error: unknown): boolean {
+  return messageOf(error).includes("max-ttl allows");
+}
+
 /** A shorter ttl to try, if the error refuses `asked` as too long. */
 export function allowedTtl(error: unknown, asked: number): number | undefined {
   const refusals = [...messageOf(error).matchAll(/max-ttl allows(?:: (\d+) ms)?/g)];

@@ -8,12 +8,14 @@ const table = JSON.parse(readFileSync(file, "utf8"));
 // Most cases end with a lost lock.
 process.removeAllListeners("warning");
 
-for (const { name, settings, opening, steps, quorum, subscription } of table.cases) {
+for (const { name, settings, opening, steps, quorum, subscription, ...rest } of table.cases) {
   test(name, () => {
-    const { hold_at_least: holdAtLeast, ...others } = { ...table.settings, ...settings };
+    const all = { ...table.settings, ...settings };
+    const { hold_at_least: holdAtLeast, failover_timeout: failoverTimeout, ...others } = all;
     const given = Object.entries(others).filter(([, value]) => value !== null);
-    const options = { owner: "o", holdAtLeast, ...Object.fromEntries(given) };
-    const script = new Script(options, quorum, subscription === "refused");
+    const options = { owner: "o", holdAtLeast, failoverTimeout, ...Object.fromEntries(given) };
+    const coordinators = quorum ? (rest.coordinators ?? 1) : 0;
+    const script = new Script(options, coordinators, subscription === "refused");
     return script.run([...(opening ? table.openings[opening] : []), ...steps]);
   });
 }

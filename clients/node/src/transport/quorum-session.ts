@@ -120,6 +120,13 @@ export class QuorumSession extends Session {
     this.clock.after(this.retryPause(request.attempts), () => this.send(request));
   }
 
+  /** A silent coordinator has to leave time for the others. */
+  #timeoutOf({ lease, patience, attempts, timeout = Infinity }: Request): number {
+    if (lease) return lease / 4;
+    const count = this.coordinators.length;
+    return patience && attempts < count ? patience / count : timeout;
+  }
+
   /** The connection stays taken after a short timeout, since its reply may still be of use. */
   async #send(request: Request, coordinator: Coordinator): Promise<Reply> {
     const sent = this.clock.now();
@@ -129,7 +136,7 @@ export class QuorumSession extends Session {
       coordinator.inFlight--;
       this.#drain();
     };
-    const timeout = request.lease ? request.lease / 4 : (request.timeout ?? Infinity);
+    const timeout = this.#timeoutOf(request);
     try {
       if (timeout >= ATTEMPT_TIMEOUT) return await reply;
       return await this.clock.attempt(reply, Math.max(timeout, MIN_TIMEOUT));

@@ -15,6 +15,8 @@ export class Request {
   lease: number | undefined;
   /** Over a quorum: a shorter limit for an attempt, which leaves time for another coordinator. */
   timeout: number | undefined;
+  /** For a release: for how long its caller waits, if that is less than the lease. */
+  patience: number | undefined;
   /** Gets each transient error after which the request is repeated. */
   onRetry: ((error: unknown) => void) | undefined;
   /** Gets the replies that arrive when the request is over. */

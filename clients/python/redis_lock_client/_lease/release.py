@@ -3,7 +3,7 @@
 import math
 
 from .._protocol.commands import Holder
-from .._protocol.replies import describe, explain
+from .._protocol.replies import describe, explain, is_ttl_refusal
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
@@ -37,6 +37,9 @@ class Release:
             request = Request(self._holder, command, Priority.RELEASE, until, is_single=True)
             if not failures or self._runtime.now() < until:
                 await exchange(self._session, request, until)
+            if is_ttl_refusal(request.reply):
+                # The server's limit has fallen. The lease stays as it is, and covers the hold.
+                return None
             if not isinstance(request.reply, Exception) or not library.is_transient(request.reply):
                 request.cause = cause
                 return self._loss(request, until < end)
@@ -44,6 +47,7 @@ class Release:
             left = until - self._runtime.now()
             await self._runtime.sleep(min(transport.retry_pause(failures), left))
         request = self._request()
+        request.patience = patience
         await exchange(self._session, request, until)
         # An attempt without a reply may have cut the lease to the hold, which has ended since.
         if not end or (failures and request.has_reply):

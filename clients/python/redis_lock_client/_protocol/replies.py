@@ -77,6 +77,10 @@ def describe(error: Exception) -> str:
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
+def is_ttl_refusal(reply: object) -> bool:
+    return isinstance(reply, Exception) and bool(_TTL_LIMIT.search(str(reply)))
+
+
 def allowed_ttl_ms(reply: object, asked_ms: int) -> int | None:
     """The shorter ttl to ask for, if the reply refuses this one as above the server's limit."""
     if not isinstance(reply, Exception) or not (limits := _TTL_LIMIT.findall(str(reply))):

@@ -32,6 +32,8 @@ class Request:
     is_single: bool = False
     # For a renewal: the length of the lease that depends on it.
     lease_ms: int = 0
+    # For a release: for how many seconds its caller waits, if that is limited.
+    patience: float | None = None
     # Gets the cause and the number of failures before each retry.
     on_failure: Callable[[Exception, int], None] | None = None
 

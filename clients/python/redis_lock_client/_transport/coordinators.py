@@ -49,6 +49,8 @@ class Coordinators:
         if request.lease_ms:
             # Leaves time to renew through another coordinator.
             timeout = min(max(request.lease_ms / 4000, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT)
+        elif request.patience and request.failures < self.count - 1:
+            timeout = min(request.patience / self.count, ATTEMPT_TIMEOUT)
         self.send_to(self.current, request, timeout)
 
     def send_to(self, index: int, request: Request, timeout: float | None = None) -> None:

@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::handle::Handle;
 use super::term::Term;
 use crate::protocol::{
-    Error, Holder, MIN_BACKOFF, Settings, decode_held, is_transient, no_reply, round_up,
+    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_transient, no_reply,
+    round_up,
 };
 use crate::runtime::locked;
 use crate::transport::{Lane, Route};
@@ -314,10 +315,15 @@ impl Lease {
             Duration::ZERO => self.route.release(key, owner.as_bytes(), Some(self.token)),
             rest => self.route.renew(key, owner, self.token, rest),
         };
-        let last = self
+        let last = match self
             .route
             .retry(key, Lane::Release, self.ttl(), command)
-            .await?;
+            .await
+        {
+            // The server's limit has fallen. The lease stays as it is, and covers the hold.
+            Err(error) if allowed_ttl(&error, self.holder.settings).is_some() => return Ok(true),
+            last => last?,
+        };
         // Only `LOCK.RELEASE` repeats its reply when an earlier attempt has freed the lock.
         let may_have_freed = last.is_repeat && !is_remembered && self.hold_left().is_zero();
         Ok(decode_held(&last.reply)? || may_have_freed)

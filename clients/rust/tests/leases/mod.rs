@@ -49,7 +49,8 @@ async fn run(table: &Json, case: &Json) {
     let server = Server::default();
     locked(&server.0).refuses_subscriptions = case["subscription"] == "refused";
     let session = if case["quorum"] == true {
-        Session::quorum(Coordinators::new([server.clone()]))
+        let count = case["coordinators"].as_u64().unwrap_or(1);
+        Session::quorum(Coordinators::new((0..count).map(|_| server.clone())))
     } else {
         Session::new(server.clone())
     };

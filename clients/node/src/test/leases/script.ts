@@ -39,12 +39,12 @@ export class Script {
 
   constructor(
     private readonly options: AcquireOptions,
-    isQuorum: boolean,
+    coordinators: number,
     refusesSubscriptions: boolean,
   ) {
     this.#adapter = new ScriptedAdapter(this.#clock, refusesSubscriptions);
-    this.#session = isQuorum
-      ? new QuorumSession([this.#adapter], this.#clock)
+    this.#session = coordinators
+      ? new QuorumSession(Array(coordinators).fill(this.#adapter), this.#clock)
       : new ServerSession(() => this.#adapter, this.#clock);
   }
 

@@ -33,7 +33,7 @@ class LeaseTableTest {
         Replay replay =
                 new Replay(
                         settings,
-                        tableCase.optBoolean("quorum"),
+                        tableCase.optBoolean("quorum") ? tableCase.optInt("coordinators", 1) : 0,
                         tableCase.optString("subscription").equals("refused"));
         JSONArray opening =
                 table.getJSONObject("openings")

@@ -28,6 +28,7 @@ import java.util.Map;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 
 /** Takes the steps of one case, on everything between the public classes and the adapter. */
 final class Replay {
@@ -44,15 +45,18 @@ final class Replay {
     private Acquisition acquisition;
     private Lease lease;
 
-    Replay(JSONObject options, boolean isQuorum, boolean refusesSubscriptions) {
+    Replay(JSONObject options, int coordinators, boolean refusesSubscriptions) {
         this.options = options;
         adapter = new ScriptedAdapter(scheduler, refusesSubscriptions);
-        Transport transport = new Transport(adapter, scheduler);
+        List<Transport> transports =
+                Stream.generate(() -> new Transport(adapter, scheduler))
+                        .limit(Math.max(coordinators, 1))
+                        .toList();
         acquirer =
                 new Acquirer(
-                        isQuorum
-                                ? new QuorumSession(List.of(transport))
-                                : new ServerSession(transport));
+                        coordinators > 0
+                                ? new QuorumSession(transports)
+                                : new ServerSession(transports.get(0)));
     }
 
     void take(JSONObject step) throws Exception {

@@ -212,11 +212,19 @@ public final class Lease {
 
     private CompletableFuture<Retry.Result> sendRelease(Caller caller, boolean isEarly) {
         return Retry.until(
-                        term.end(), session, this::releaseRequest, caller, this::onReleaseFailure)
+                        term.end(),
+                        failoverTimeout,
+                        session,
+                        this::releaseRequest,
+                        caller,
+                        this::onReleaseFailure)
                 .whenComplete(
                         (result, failure) -> {
                             if (failure == null) {
                                 onReleaseReply(result, isEarly);
+                            } else if (Errors.isTtlRefusal(failure)) {
+                                // The lease stays as it is, and covers the hold.
+                                outcome.complete(true);
                             } else if (session.isTransient(failure)) {
                                 lose("its lease expired: " + Errors.describe(failure));
                             } else {
@@ -326,8 +334,12 @@ public final class Lease {
     /** Returns whether the failure is worth another request for a shorter lease. */
     private boolean lowerMaxTtl(Throwable failure, long asked, long shortest) {
         OptionalLong lower = session.maxTtl.lower(failure, asked, shortest);
-        lower.ifPresent(term::limitTo);
-        return lower.isPresent();
+        // The lease that the server has covers the minimum hold, and a shorter one would not.
+        if (lower.isEmpty() || lower.getAsLong() < term.minimumHoldLeft()) {
+            return false;
+        }
+        term.limitTo(lower.getAsLong());
+        return true;
     }
 
     /** Sends one {@code LOCK.RENEW}. The caller must have its turn. */

@@ -113,6 +113,10 @@ public final class QuorumSession extends Session {
         return isClosed;
     }
 
+    int count() {
+        return coordinators.size();
+    }
+
     public Transport current() {
         return current.get();
     }

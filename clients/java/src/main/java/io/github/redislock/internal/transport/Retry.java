@@ -22,6 +22,7 @@ public final class Retry {
     private final Supplier<Request> request;
     private final Caller caller;
     private final long end;
+    private final long patience;
     private final Consumer<Throwable> onRetry;
     private boolean mayBeRepeated;
     private volatile Attempt current;
@@ -32,6 +33,7 @@ public final class Retry {
             Supplier<Request> request,
             Caller caller,
             long end,
+            long patience,
             Consumer<Throwable> onRetry) {
         this.onRetry = onRetry;
         this.session = session;
@@ -39,23 +41,29 @@ public final class Retry {
         this.request = request;
         this.caller = caller;
         this.end = end;
+        this.patience = patience;
         session.keepConnectedUntil(result);
     }
 
     /** Retries until a time by {@link Scheduler#now()}. The last attempt may outlast it. */
     public static CompletableFuture<Result> until(
             long end, Session session, Supplier<Request> request, Caller caller) {
-        return until(end, session, request, caller, failure -> {});
+        return until(end, 0, session, request, caller, failure -> {});
     }
 
-    /** The listener learns of each failure that is retried. */
+    /**
+     * The listener learns of each failure that is retried.
+     *
+     * @param patience for how many nanoseconds the caller waits, or 0 if until the end
+     */
     public static CompletableFuture<Result> until(
             long end,
+            long patience,
             Session session,
             Supplier<Request> request,
             Caller caller,
             Consumer<Throwable> onRetry) {
-        Retry retry = new Retry(session, request, caller, end, onRetry);
+        Retry retry = new Retry(session, request, caller, end, patience, onRetry);
         retry.send(0);
         return retry.result;
     }
@@ -73,6 +81,7 @@ public final class Retry {
                                     () -> request,
                                     caller,
                                     scheduler.now() + Protocol.CALL_TIMEOUT,
+                                    0,
                                     failure -> {});
                     retry.send(0);
                     scheduler.timeOut(retry.result, Protocol.CALL_TIMEOUT, retry::giveUp);
@@ -84,7 +93,7 @@ public final class Retry {
         if (result.isDone()) {
             return;
         }
-        Attempt attempt = session.send(request.get(), caller);
+        Attempt attempt = attempt(retries);
         current = attempt;
         attempt.reply.whenComplete(
                 (reply, failure) -> {
@@ -99,6 +108,16 @@ public final class Retry {
                         result.completeExceptionally(failure);
                     }
                 });
+    }
+
+    /** A silent coordinator has to leave some of the caller's time for the others. */
+    private Attempt attempt(int retries) {
+        if (patience > 0
+                && session instanceof QuorumSession quorum
+                && retries < quorum.count() - 1) {
+            return quorum.send(request.get(), patience / quorum.count());
+        }
+        return session.send(request.get(), caller);
     }
 
     private void giveUp() {
