@@ -1,7 +1,9 @@
 //! `redis-lock ready`: the readiness check of a node of a quorum.
 
-use crate::connect::Target;
-use crate::failure::{Failure, Result, status};
+use crate::connect::{Node, Target};
+use crate::deployment::Server;
+use crate::deployment::coordinator::{self, Listed};
+use crate::failure::{Failure, Result, report, status};
 use crate::output::print;
 use crate::reply::info_field;
 use crate::text::duration;
@@ -9,8 +11,16 @@ use redis::{Value, cmd};
 
 pub(crate) fn run(target: &Target) -> Result<u8> {
     let mut server = target.connect()?;
-    let info = server.call(cmd("INFO").arg(&["memory", "persistence", "replication", "lock"]))?;
-    if let Some(cause) = obstacle(&info) {
+    let sections = [
+        "server",
+        "memory",
+        "persistence",
+        "replication",
+        "lock",
+        "quorum",
+    ];
+    let info = server.call(cmd("INFO").arg(&sections))?;
+    if let Some(cause) = obstacle(&info).or_else(|| wrong_login(&server.node, &info)) {
         return Err(Failure::failed(format!(
             "{} does not vote: {cause}",
             server.node
@@ -18,6 +28,34 @@ pub(crate) fn run(target: &Target) -> Result<u8> {
     }
     print([format!("{} votes", server.node)])?;
     Ok(status::OK)
+}
+
+/// Finds a host whose passwords are not those of the others, as after a restart that undid a rotation. Nodes that are
+/// down or do not vote yet are no cause by themselves, or the first host to start would never be ready.
+fn wrong_login(node: &Node, info: &Value) -> Option<String> {
+    if !coordinator::has_nodes(info) {
+        return None;
+    }
+    let listed = coordinator::nodes(&mut Server::new(node.clone()))
+        .inspect_err(|failure| report(format!("cannot check the coordinator's login: {failure}")))
+        .ok()?;
+    let is_this_one = |other: &&Listed| {
+        let other = Server::new(node.at(&other.address)).info();
+        other.is_ok_and(|other| Some(other.field("run_id")) == info_field(info, "run_id"))
+    };
+    let mut refusing = listed.iter().filter(|other| other.refuses_login());
+    // The coordinator has a majority without those that refuse it, so the fault is theirs.
+    let voters = listed.iter().filter(|other| other.fault.is_none()).count();
+    let culprit = if voters > listed.len() / 2 {
+        refusing.find(is_this_one)
+    } else {
+        refusing.next()
+    }?;
+    Some(format!(
+        "{} refuses the login of its coordinator. Give quorum.password and the coordinators' user the same password on \
+         every host, and save it",
+        culprit.address
+    ))
 }
 
 /// The server itself refuses votes in most of these states, before the module sees them.

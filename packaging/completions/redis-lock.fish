@@ -66,6 +66,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s s -l share
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s x -l exclusive -d 'Hold the lock alone, which is the default'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s o -l close -d 'As for flock. The job never inherits the connection'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l quorum -d 'Acquire the lock over a quorum; the URLs are those of coordinators'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l local -d 'Acquire the lock on this server alone, without a warning that it is part of a quorum'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l verbose -d 'Say when the lock is acquired, or busy'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l tls -d 'Connect with TLS, as rediss:// does'

@@ -1,7 +1,7 @@
 //! One server, and a connection to it.
 
 use crate::failure::{Failure, Result};
-use crate::reply::{items, text, text_field};
+use crate::reply::{items, list_field, text, text_field};
 use crate::text::escape;
 use redis::{
     Client, Cmd, ConnectionAddr, ConnectionInfo, ConnectionLike, Pipeline, RedisConnectionInfo,
@@ -133,6 +133,9 @@ impl Node {
                 _ => Mode::Standalone,
             },
             is_replica: text_field(&hello, "role").as_deref() == Some("replica"),
+            is_coordinator: list_field(&hello, "modules")
+                .iter()
+                .any(|module| text_field(module, "name").as_deref() == Some("quorum")),
         })
     }
 
@@ -160,6 +163,8 @@ pub(crate) struct Connection {
     pub(crate) mode: Mode,
     /// The role when the connection was opened.
     pub(crate) is_replica: bool,
+    /// Whether it has the coordinator module, which may name no nodes.
+    pub(crate) is_coordinator: bool,
     stream: redis::Connection,
 }
 

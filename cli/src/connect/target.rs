@@ -76,7 +76,9 @@ impl Target {
             let message = format!("the Sentinel {seed} knows no primary named {service}");
             return Err(Failure::new(status::REFUSED, message));
         };
-        let primary = seed.at(&address).open()?;
+        let primary = seed.at(&address).open().map_err(|failure| {
+            failure.context(format!("the primary that Sentinel names for {service}"))
+        })?;
         if primary.is_replica {
             let message = format!("the Sentinel {seed} names {address}, which is a replica");
             return Err(Failure::new(status::UNREACHABLE, message));

@@ -1,6 +1,7 @@
-//! What `doctor` and `failover` learn from servers and Sentinels.
+//! What the subcommands learn from servers and Sentinels.
 
 mod clock;
+pub(crate) mod coordinator;
 pub(crate) mod sentinels;
 mod server;
 

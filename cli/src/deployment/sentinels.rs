@@ -68,7 +68,7 @@ impl Instance {
 pub(crate) struct View {
     service: String,
     pub(crate) primary: Instance,
-    replicas: Vec<Instance>,
+    pub(crate) replicas: Vec<Instance>,
     pub(crate) peers: Vec<Instance>,
 }
 
@@ -123,16 +123,28 @@ impl View {
                 peer.address()
             ));
         }
+        faults.extend(self.lack_of_peers());
+        faults
+    }
+
+    /// The fault of a Sentinel that would not be elected to replace the primary.
+    pub(crate) fn lack_of_peers(&self) -> Option<String> {
         let all = self.peers.len() as u64 + 1;
         let usable = self.peers.iter().filter(|peer| !peer.is_down()).count() as u64 + 1;
-        let needed = self.primary.number("quorum").max(all / 2 + 1);
-        if usable < needed {
-            faults.push(format!(
-                "This Sentinel can count on {usable} of the {needed} Sentinels that a failover takes. Start the \
-                 others, or send SENTINEL RESET {service} if they are gone for good."
-            ));
-        }
-        faults
+        let quorum = self.primary.number("quorum");
+        let needed = quorum.max(all / 2 + 1);
+        // Forgetting Sentinels lowers the majority, but not the quorum.
+        let remedy = if usable < quorum {
+            "Start the others, or new ones in their place.".to_owned()
+        } else {
+            format!(
+                "Start the others, or send SENTINEL RESET {} if they are gone for good.",
+                self.service
+            )
+        };
+        (usable < needed).then(|| {
+            format!("This Sentinel can count on {usable} of the {needed} Sentinels that a failover takes. {remedy}")
+        })
     }
 
     /// The fault of a Sentinel that does not [know a replica](Self::knows_replica).

@@ -4,27 +4,14 @@ use super::compare;
 use super::cost::{Cost, Pause, verdict};
 use super::member::{Found, Member};
 use crate::connect::{Address, in_parallel};
-use crate::reply::{list_field, text_field};
+use crate::deployment::coordinator::{self, Listed};
 use std::collections::BTreeSet;
 
 const NODES: &str = "quorum.nodes";
 const MAX_TTL: &str = "lock.quorum-max-ttl";
 
-/// Any key will do, since `LOCK.QINFO` changes nothing.
-const PROBE_KEY: &str = "redis-lock:doctor";
-
-/// A node in the coordinator's list.
-struct Listed {
-    address: Address,
-    /// Why the coordinator gets no vote from it.
-    fault: Option<String>,
-}
-
 /// Returns the nodes and the cost of a crash, if this server is the coordinator of a quorum.
 pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
-    if !coordinator.is_coordinator() || coordinator.setting(NODES).as_deref() == Some("") {
-        return None;
-    }
     let listed = list(coordinator);
     if listed.is_empty() {
         return None;
@@ -33,6 +20,11 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
         let node = &coordinator.server.node;
         move |listed| Member::examine(node.at(&listed.address), Found::Discovered)
     });
+
+    let others = nodes
+        .iter_mut()
+        .filter(|node| !node.is_same_server(coordinator));
+    in_parallel(others, |node| check_as_coordinator(node, &listed));
 
     compare::versions(&mut nodes);
     // Nodes end leases by their own monotonic clocks, so this concerns only the order of tokens and waiters.
@@ -47,7 +39,7 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     let mut voters: Vec<&Member> = Vec::new();
     for (node, Listed { address, fault }) in nodes.iter().zip(&listed) {
         let problem = if let Some(fault) = fault {
-            format!("This coordinator gets no vote from {address}: {fault}")
+            no_vote(address, fault)
         } else if let Some(twin) = voters.iter().find(|voter| voter.is_same_server(node)) {
             let twin = &twin.report.node;
             format!("{twin} and {address} are one server. Take one of them out of {NODES}.")
@@ -63,24 +55,27 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     Some((nodes, cost))
 }
 
-fn list(coordinator: &mut Member) -> Vec<Listed> {
-    match coordinator.server.call(("LOCK.QINFO", PROBE_KEY)) {
-        Ok(reply) => {
-            let listed = |node| {
-                Some(Listed {
-                    address: text_field(node, "node")?.parse().ok()?,
-                    // The coordinator's user may be limited to other keys.
-                    fault: ["error", "vote-error"]
-                        .into_iter()
-                        .filter_map(|name| text_field(node, name))
-                        .find(|error| !error.contains("NOPERM")),
-                })
-            };
-            list_field(&reply, "nodes")
-                .iter()
-                .filter_map(listed)
-                .collect()
+fn no_vote(address: &Address, fault: &str) -> String {
+    format!("This coordinator gets no vote from {address}: {fault}")
+}
+
+/// A node that is a coordinator too has its own login and its own way to the others.
+fn check_as_coordinator(node: &mut Member, known: &[Listed]) {
+    for Listed { address, fault } in list(node) {
+        let is_known = |other: &Listed| other.address == address && other.fault.is_some();
+        if let Some(fault) = fault.filter(|_| !known.iter().any(is_known)) {
+            node.report.problems.push(no_vote(&address, &fault));
         }
+    }
+}
+
+/// Empty for a server that is no coordinator.
+fn list(coordinator: &mut Member) -> Vec<Listed> {
+    if !coordinator.is_coordinator() || coordinator.setting(NODES).as_deref() == Some("") {
+        return Vec::new();
+    }
+    match coordinator::nodes(&mut coordinator.server) {
+        Ok(listed) => listed,
         Err(failure) => {
             coordinator
                 .report

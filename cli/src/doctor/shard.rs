@@ -25,6 +25,8 @@ pub(super) enum Replacement {
     BySentinel {
         earliest_ms: u64,
         latest_ms: u64,
+        /// Whether one of them has the votes for it, and a replica.
+        can_promote: bool,
     },
     /// There may be Sentinels, which could not be asked.
     Unknown,
@@ -219,6 +221,15 @@ fn failover_pause(members: &[Member], replacement: Replacement) -> Pause {
         _ if needed.max() >= Some(replicas.len() as u64) => (
             Some(0),
             "until it is back, since its successor lacks the replicas to write".to_owned(),
+        ),
+        (
+            Replacement::BySentinel {
+                can_promote: false, ..
+            },
+            _,
+        ) => (
+            Some(0),
+            "until you mend the Sentinels, which can promote no replica now".to_owned(),
         ),
         (Replacement::BySentinel { latest_ms, .. }, _) => automatic(latest_ms, "Sentinel"),
         (Replacement::ByCluster, Some(ms)) => automatic(ms, "the cluster"),

@@ -3,10 +3,11 @@
 use super::member::Member;
 use super::report::Report;
 use super::shard::{Replacement, USUAL_LAG_S, needed_down_after_ms};
-use crate::connect::{Node, Target, in_parallel};
-use crate::deployment::sentinels::{self, View};
+use crate::connect::{Address, Node, Target, in_parallel};
+use crate::deployment::sentinels::{self, Instance, View};
 use crate::deployment::{REWRITE_BREAKS_START, Server, is_same};
-use crate::failure::Result;
+use crate::failure::{Result, status};
+use std::collections::BTreeSet;
 
 pub(super) struct Watchers {
     pub(super) reports: Vec<Report>,
@@ -51,6 +52,7 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
     views.insert(0, (node, Ok(view)));
 
     let (mut reports, mut times) = (Vec::new(), Vec::new());
+    let (mut replicas, mut can_promote) = (BTreeSet::new(), false);
     for (node, view) in views {
         let mut report = Report::new(&node);
         match view {
@@ -64,12 +66,15 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
                     ));
                 }
                 times.push(view.down_after_ms());
+                replicas.extend(view.replicas.iter().map(Instance::address));
+                can_promote |= view.knows_replica() && view.lack_of_peers().is_none();
             }
             // The others say whether enough are left.
             Err(failure) => report.skip("examine this Sentinel", failure),
         }
         reports.push(report);
     }
+    reports.extend(lost_replicas(replicas, members, &service));
     // Sentinel rewrites the files in every failover, and asks nobody.
     for Member { report, .. } in members {
         let is_fatal = |line: &mut String| line.starts_with(REWRITE_BREAKS_START);
@@ -82,8 +87,35 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
         replacement: Replacement::BySentinel {
             earliest_ms: times.iter().copied().min().unwrap_or_default(),
             latest_ms: times.iter().copied().max().unwrap_or_default(),
+            can_promote,
         },
     }
+}
+
+/// The primary lists only the replicas that are connected, while Sentinels remember the others.
+fn lost_replicas(known: BTreeSet<Address>, members: &[Member], service: &str) -> Vec<Report> {
+    let is_member = |address: &Address| {
+        let mut addresses = members
+            .iter()
+            .filter_map(|member| member.report.node.parse().ok());
+        addresses.any(|other| is_same(address, &other))
+    };
+    let missing = known.into_iter().filter(|address| !is_member(address));
+    let reports = in_parallel(missing, |address| {
+        let node = members.first()?.server.node.at(&address);
+        let failure = node
+            .open()
+            .err()
+            .filter(|failure| failure.status == status::UNREACHABLE)?;
+        let mut report = Report::new(&node);
+        report.problems.push(format!(
+            "The Sentinels know this replica, but it cannot be reached. Start it, or send SENTINEL RESET {service} to \
+             one Sentinel after the other, 30 seconds apart, if it is gone for good."
+        ));
+        report.error = Some(failure.to_string());
+        Some(report)
+    });
+    reports.into_iter().flatten().collect()
 }
 
 /// A Sentinel, its name for the primary, and its view: the one that the user named, or any that the primary hears.

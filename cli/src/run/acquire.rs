@@ -23,7 +23,7 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
             .max(options.failover_timeout);
     let mut warn_at = Some(start + TIMEOUT);
     loop {
-        match client::connect(target, options.quorum).await {
+        match client::connect(target, options).await {
             Err(failure) if failure.status == status::UNREACHABLE && Instant::now() < deadline => {
                 if warn_at
                     .take_if(|warn_at| Instant::now() > *warn_at)

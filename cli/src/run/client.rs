@@ -2,7 +2,9 @@
 
 use super::options::Options;
 use crate::connect::{Connection, Mode, Node, TIMEOUT, Target, cluster};
-use crate::failure::{Failure, Result, status};
+use crate::deployment::coordinator;
+use crate::failure::{Failure, Result, report, status};
+use crate::reply::number_field;
 use redis::aio::{MultiplexedConnection, PubSub};
 use redis::cluster::ClusterClient;
 use redis::{AsyncConnectionConfig, Client, RedisResult, Value, cmd};
@@ -11,16 +13,19 @@ use std::io;
 use tokio::task::spawn_blocking;
 
 /// Blocks the runtime while it looks for the server. Nothing else runs yet.
-pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
-    if is_quorum {
+pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
+    if options.quorum {
         // The package connects lazily, and would retry a wrong address for the whole wait.
         target.connect_to_coordinator()?;
         let coordinators: RedisResult<Vec<Client>> =
             target.seeds.iter().map(Node::client).collect();
         return Ok(Locks::quorum(coordinators?));
     }
-    let server = target.connect()?;
+    let mut server = target.connect()?;
     ensure_primary(&server)?;
+    if !options.local {
+        warn_of_quorum(&mut server);
+    }
     let client = server.node.client()?;
     if server.mode == Mode::Cluster {
         let mut cluster = ClusterClient::builder([server.node.0]).connection_timeout(TIMEOUT);
@@ -43,6 +48,20 @@ pub(super) async fn connect(target: &Target, is_quorum: bool) -> Result<Locks> {
         Some(_) => Locks::new(Sentinels(target.clone()), connection),
         None => Locks::new(client, connection),
     })
+}
+
+/// Each host of a quorum would grant a plain lock of its own. A user without `+info` gets no warning.
+fn warn_of_quorum(server: &mut Connection) {
+    if server.is_coordinator
+        && let Ok(info) = server.call(cmd("INFO").arg("quorum"))
+        && coordinator::has_nodes(&info)
+    {
+        report(format!(
+            "{} is part of a quorum, but this lock is on that server alone, so other hosts may run the job too: add \
+             --quorum, or --local if you mean that",
+            server.node
+        ));
+    }
 }
 
 /// Only the replicas of a cluster redirect to their primary.
@@ -68,11 +87,27 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
         .arg((&options.key, "*", 1))
         .arg(options.shared.then_some("SHARED"))
         .arg(options.limit.map(|limit| ("LIMIT", limit)));
-    let send = move |target: &Target| cluster::route(&mut target.connect()?, &request);
-    Ok(match in_thread(target, send).await? {
-        Value::Nil => Probe::Busy,
-        _ => Probe::Granted,
-    })
+    let key = options.key.clone();
+    let send = move |target: &Target| {
+        let mut server = target.connect()?;
+        if cluster::route(&mut server, &request)? != Value::Nil {
+            return Ok(Probe::Granted);
+        }
+        warn_of_endless_key(&mut server, &key);
+        Ok(Probe::Busy)
+    };
+    in_thread(target, send).await
+}
+
+/// Any string counts as a lock of other software. A user without `+lock.info` gets no warning.
+fn warn_of_endless_key(server: &mut Connection, key: &str) {
+    let info = server.call(cmd("LOCK.INFO").arg(key));
+    if info.is_ok_and(|info| number_field(&info, "ttl") == Some(-1)) {
+        report(format!(
+            "{key}: the job is skipped for as long as this key exists, and it has no expiry: it holds other data, or \
+             a lock of other software. Use another key"
+        ));
+    }
 }
 
 /// Keeps blocking requests from delaying signals and renewals.

@@ -69,6 +69,9 @@ pub(crate) struct Options {
     /// Acquire the lock over a quorum; the URLs are those of coordinators
     #[arg(long)]
     pub(super) quorum: bool,
+    /// Acquire the lock on this server alone, without a warning that it is part of a quorum
+    #[arg(long, conflicts_with = "quorum")]
+    pub(super) local: bool,
     /// Say when the lock is acquired, or busy
     #[arg(long)]
     pub(super) verbose: bool,

@@ -1,7 +1,9 @@
 //! `redis-lock doctor` on several servers. The tests of the runbooks follow its advice in every layout.
 
-use crate::support::{Expect, add_documented_user, has_line, login, redis_lock};
-use testkit::{Quorum, Server, address, free_port, on_servers};
+use crate::support::{
+    Expect, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
+};
+use testkit::{Quorum, Raw, Sentinels, Server, address, free_port, on_servers, wait_until};
 
 on_servers! {
     [redis_7_0, valkey_9_1]
@@ -30,6 +32,58 @@ on_servers! {
         let (text, _) = redis_lock(&primary, "doctor").envs(login("operator")).exits(1);
         assert!(has_line(&text, &[&address(&replica), "Put lock.max-ttl 60000 into"]), "{text}");
         assert!(has_line(&text, &[&address(&primary), "WARNING: CONFIG is disabled"]), "{text}");
+    }
+
+    fn a_node_is_also_asked_as_a_coordinator(flavour) needs(own_config) {
+        let quorum = Quorum::start_all([(); 3].map(|()| Server::build(flavour).aof().without_follower()));
+        redis_lock(&quorum[0], "doctor").succeeds();
+        for node in quorum.iter() {
+            node.call("ACL SETUSER coordinator on >new ~* &* +@all");
+        }
+        quorum[2].call("CONFIG SET quorum.user coordinator quorum.password old");
+        let (text, _) = redis_lock(&quorum[0], "doctor").exits(1);
+        let stale = format!("{}: This coordinator gets no vote", address(&quorum[2]));
+        assert!(has_line(&text, &[&stale, "WRONGPASS"]), "{text}");
+        assert!(has_line(&text, &[&address(&quorum[1]), "Nothing is wrong"]), "{text}");
+    }
+
+    fn what_is_down_under_sentinel_is_named(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower();
+        let primary = build().start();
+        let [replica, lost] = [(); 2].map(|()| build().replica_of(&primary).start());
+        let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port(), lost.port()]);
+        let ports = sentinels.ports();
+        let doctor = || redis_lock_at(&urls([ports[0]]), "doctor --sentinel locks");
+
+        let name = address(&lost);
+        lost.kill();
+        wait_until("the primary to notice", || primary.info_number("replication", "connected_slaves") == 1);
+        let (text, _) = doctor().exits(1);
+        assert!(has_line(&text, &[&format!("{name}: "), "cannot be reached"]), "{text}");
+        assert!(text.contains("until Sentinel has promoted"), "{text}");
+
+        for port in &ports[1..] {
+            let mut sentinel = redis::Client::open(urls([*port])).unwrap();
+            redis::cmd("SHUTDOWN").exec(&mut sentinel).unwrap_err();
+        }
+        let mut last = Raw::connect(ports[0]).unwrap();
+        last.call("SENTINEL RESET locks");
+        wait_until("only the replica to be found", || {
+            let has_replica = !last.call("SENTINEL REPLICAS locks").items().is_empty();
+            // A last announcement of the others may arrive late.
+            let has_peers = !last.call("SENTINEL SENTINELS locks").items().is_empty();
+            if has_peers {
+                last.call("SENTINEL RESET locks");
+            }
+            has_replica && !has_peers
+        });
+        let (text, _) = doctor().exits(1);
+        assert!(text.contains("1 of the 2 Sentinels") && !text.contains("RESET"), "{text}");
+        assert!(text.contains("can promote no replica now"), "{text}");
+
+        let name = address(&primary);
+        primary.kill();
+        doctor().fails(69, &format!("the primary that Sentinel names for locks: {name}"));
     }
 
     fn a_coordinator_leads_to_its_nodes(flavour) needs(replicaof, own_config) {

@@ -199,6 +199,43 @@ on_servers! {
         hosts[0].readiness().fails(1, "replica");
     }
 
+    fn a_host_that_a_restart_gave_its_old_password_is_not_ready(flavour) needs(own_config) {
+        let mut hosts = [(); 3].map(|()| Image::new(flavour));
+        let ports = hosts.each_ref().map(|host| host.port);
+        let call = |port, command: &str| log_in(Raw::connect(port).unwrap(), OPERATOR).call(command);
+        for host in &mut hosts {
+            log_in(host.start(host.as_node(ports)), OPERATOR).call("LOCK.QUIET END");
+        }
+        for step in ["ACL SETUSER coordinator >new", "CONFIG SET quorum.password new", "ACL SETUSER coordinator <third"] {
+            for port in ports {
+                assert_eq!(call(port, step), "OK");
+                assert_eq!(call(port, "CONFIG REWRITE"), "OK");
+            }
+        }
+        let [saved, other, stale] = &mut hosts;
+        let info = call(saved.port, "INFO server").as_text().to_string();
+        let file = info.lines().find_map(|line| line.strip_prefix("config_file:")).unwrap();
+        log_in(saved.start(saved.run(&format!("redis-server {file}"))), OPERATOR);
+        log_in(stale.start(stale.as_node(ports)), OPERATOR);
+        let becomes = |host: &Image, status| {
+            wait_until("the readiness", || host.readiness().output().unwrap().status.code() == Some(status));
+        };
+        becomes(stale, 1);
+        stale.readiness().fails(1, "refuses the login");
+        becomes(saved, 0);
+        becomes(other, 0);
+
+        // Its coordinator gets a majority now, but no coordinator gets its vote.
+        call(stale.port, "CONFIG SET quorum.password new");
+        wait_until("a majority", || call(stale.port, "LOCK.QINFO job").field("voting").as_int() == 2);
+        stale.readiness().fails(1, &format!("{} refuses the login", stale.port));
+
+        let mut renewed = stale.as_node(ports);
+        renewed.env("REDIS_LOCK_COORDINATOR_PASSWORD", "new");
+        log_in(stale.start(renewed), OPERATOR);
+        stale.readiness().succeeds();
+    }
+
     fn no_quorum_starts_without_its_passwords(flavour) needs(own_config) {
         let image = Image::new(flavour);
         image.as_node([image.port; 3]).env_remove("REDISCLI_AUTH").fails(64, "REDISCLI_AUTH");

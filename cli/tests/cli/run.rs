@@ -6,7 +6,7 @@ use crate::support::{
 use nix::sys::signal::Signal::{SIGHUP, SIGUSR1};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use testkit::{Proxy, Server, cli, on_servers, wait_until};
+use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 
 on_servers! {
     [redis_8_8]
@@ -63,6 +63,27 @@ on_servers! {
         let mut command = redis_lock(&server, "run job -- true");
         let _paused = server.pause();
         command.fails(69, "no reply in time");
+    }
+
+    fn a_plain_lock_on_a_host_of_a_quorum_gets_a_warning(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let (output, warning) = redis_lock(&quorum[0], "run job -- echo ran").exits(0);
+        assert_eq!(output, "ran\n");
+        assert!(warning.contains("add --quorum"), "{warning}");
+        for option in ["--local", "--quorum"] {
+            assert_eq!(redis_lock(&quorum[0], &format!("run {option} other -- true")).exits(0).1, "");
+        }
+    }
+
+    fn a_key_that_never_expires_is_not_skipped_in_silence(flavour) {
+        let server = Server::start(flavour);
+        let run = || redis_lock(&server, "run -n -E 0 job -- echo ran").exits(0);
+        server.call("SET job data");
+        let (output, warning) = run();
+        assert_eq!(output, "");
+        assert!(warning.contains("no expiry"), "{warning}");
+        server.call("EXPIRE job 600");
+        assert_eq!(run(), (String::new(), String::new()));
     }
 
     fn wrong_options_are_named(flavour) {

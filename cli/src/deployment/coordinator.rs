@@ -1,0 +1,46 @@
+//! What a coordinator knows of the nodes of its quorum.
+
+use super::server::Server;
+use crate::connect::Address;
+use crate::failure::Result;
+use crate::reply::{info_field, list_field, text_field};
+use redis::Value;
+
+/// Any key will do, since `LOCK.QINFO` changes nothing.
+const PROBE_KEY: &str = "redis-lock:doctor";
+
+/// A node in the coordinator's list.
+pub(crate) struct Listed {
+    pub(crate) address: Address,
+    /// Why the coordinator gets no vote from it.
+    pub(crate) fault: Option<String>,
+}
+
+impl Listed {
+    pub(crate) fn refuses_login(&self) -> bool {
+        let fault = self.fault.as_deref().unwrap_or_default();
+        fault.contains("WRONGPASS") || fault.contains("NOAUTH")
+    }
+}
+
+/// Whether a reply of `INFO quorum` is that of a coordinator with a list of nodes.
+pub(crate) fn has_nodes(info: &Value) -> bool {
+    info_field(info, "quorum_nodes").is_some_and(|count| count != "0")
+}
+
+/// Has the coordinator ask each of its nodes afresh.
+pub(crate) fn nodes(coordinator: &mut Server) -> Result<Vec<Listed>> {
+    let reply = coordinator.call(("LOCK.QINFO", PROBE_KEY))?;
+    let listed = |node| {
+        Some(Listed {
+            address: text_field(node, "node")?.parse().ok()?,
+            // The coordinator's user may be limited to other keys.
+            fault: ["error", "vote-error"]
+                .into_iter()
+                .filter_map(|name| text_field(node, name))
+                .find(|error| !error.contains("NOPERM")),
+        })
+    };
+    let nodes = list_field(&reply, "nodes").iter();
+    Ok(nodes.filter_map(listed).collect())
+}
