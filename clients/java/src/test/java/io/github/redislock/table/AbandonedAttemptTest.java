@@ -1,19 +1,22 @@
 package io.github.redislock.table;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
 import io.github.redislock.internal.acquire.Acquirer;
 import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.adapter.Attempt;
-import java.time.Duration;
-import java.util.List;
-import org.junit.jupiter.params.ParameterizedTest;
+import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Session;
-import io.github.redislock.internal.protocol.Settings;
-import java.util.concurrent.TimeUnit;
 import io.github.redislock.internal.transport.Transport;
+
+import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
-import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
 
 /** Over a quorum, a try must not take its own earlier attempt for another holder. */
 class AbandonedAttemptTest {

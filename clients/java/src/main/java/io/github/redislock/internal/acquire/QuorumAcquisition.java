@@ -1,7 +1,5 @@
 package io.github.redislock.internal.acquire;
 
-import java.util.ArrayDeque;
-import java.util.Deque;
 import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
@@ -15,6 +13,8 @@ import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Retry;
 
+import java.util.ArrayDeque;
+import java.util.Deque;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
