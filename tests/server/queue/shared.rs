@@ -522,8 +522,10 @@ on_every_server! {
         let mut last = 0;
         for (owner, client) in owners.iter().zip(&mut clients) {
             let mut releases = 0;
-            while !client.has_reply() {
-                let held = holders(&server, "k");
+            // With I/O threads the reply can come later than the grant shows.
+            while let held = holders(&server, "k")
+                && !held.iter().any(|holder| holder == owner.as_bytes())
+            {
                 let first = String::from_utf8(held[0].clone()).unwrap();
                 release(&server, &first);
                 releases += 1;
