@@ -79,7 +79,8 @@ on_servers! {
         wait_until("the log", || host.log().contains("agrees with the nodes again"));
     }
 
-    fn the_first_request_waits_for_the_clocks_of_the_nodes(flavour) {
+    /// With such a clock, the certificate of a node is not valid.
+    fn the_first_request_waits_for_the_clocks_of_the_nodes(flavour) needs(plaintext) {
         let node = node(flavour);
         let clock = SetClock::new();
         clock.set_ahead(48 * HOUR_MS);
@@ -93,7 +94,7 @@ on_servers! {
         });
     }
 
-    fn a_clock_that_is_behind_does_not_jump_the_queue(flavour) {
+    fn a_clock_that_is_behind_does_not_jump_the_queue(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let clock = SetClock::new();
         clock.set_ahead(-HOUR_MS);
