@@ -267,7 +267,7 @@ test-runbooks: servers $(RELEASES)/ed93e7a/$(LIBRARY) $(TARGET)/runbooks/redis #
 # These two need root. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps
 test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-partitions gaps: export PYTHONPATH = tools:clients/python:$(abspath $(TARGET))/runbooks
+test-partitions gaps: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
 	scripts/install-deps --partitions
 	$(MAKE) --no-print-directory build
