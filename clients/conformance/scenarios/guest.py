@@ -1,5 +1,6 @@
 """Rule 5: the package leaves connections, threads and messages to the application."""
 
+import os
 import time
 
 from testkit import Cluster, wait_until
@@ -81,7 +82,9 @@ def renewals_go_first(trial):
     driver = trial.driver(proxy)
     lock = hold(driver, "k", ttl=4500)
     proxy.delay = 0.17
-    count = 14 * IN_FLIGHT
+    # Without pipelines, a round trip carries half of a pool of ten connections per core.
+    at_once = 5 * os.cpu_count() if "unpipelined" in trial.target.traits else IN_FLIGHT
+    count = 14 * at_once
     for _ in range(count):
         driver.acquire("k", keep=LONGEST_KEEP_MS)
     wait_until("all are in the queue", lambda: waiters(server) == count or not lock.held(100))
