@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The constants that all packages share. docs/clients.md explains them.
+// The constants that all packages share. docs/contributing/clients.md explains them.
 const (
 	attemptTimeout      = 2 * time.Second
 	grace               = time.Second

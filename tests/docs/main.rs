@@ -80,9 +80,16 @@ fn pages() -> Vec<Page> {
             .filter(is_page)
             .collect()
     };
-    let mut paths = ["", "docs", "docs/design", "docs/zh-CN", "examples"]
-        .map(names)
-        .concat();
+    let mut paths = [
+        "",
+        "docs",
+        "docs/contributing",
+        "docs/contributing/design",
+        "docs/zh-CN",
+        "examples",
+    ]
+    .map(names)
+    .concat();
     paths.sort();
     paths.into_iter().map(Page::read).collect()
 }

@@ -1,4 +1,4 @@
-"""What must hold for every package, by topic. docs/clients.md has the rules."""
+"""What must hold for every package, by topic. docs/contributing/clients.md has the rules."""
 
 import importlib
 import pkgutil

@@ -6,7 +6,7 @@ from concurrent.futures import as_completed, wait
 
 from testkit import TIMEOUT_S, wait_until
 
-# From docs/clients.md.
+# From docs/contributing/clients.md.
 ATTEMPT_TIMEOUT_S = 2
 GRACE_S = 1
 CANCELLATION_GRACE_S = 0.25

@@ -10,7 +10,8 @@
 //! of a coordinator whose clock is a little behind, the nodes would seldom agree on a token at once.
 //!
 //! What this cannot cover: a lock that one server freed and another server, whose clock is behind,
-//! grants again within the difference of their clocks. `docs/design/locks.md` says so to users.
+//! grants again within the difference of their clocks.
+//! `docs/contributing/design/locks.md` says so to users.
 
 use super::name::Lock;
 use super::time::{UnixMicros, UnixMillis};

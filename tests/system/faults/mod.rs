@@ -3,7 +3,8 @@
 //!
 //! Many clients use a few locks while faults are made. What they asked for and what they were told is
 //! a history, and [`check`] looks whether it can be true of locks that keep their promises. `planted`
-//! shows that it finds what is wrong. `docs/testing.md` says what is promised in each class of faults.
+//! shows that it finds what is wrong.
+//! `docs/contributing/testing.md` says what is promised in each class of faults.
 //!
 //! - `REDIS_LOCK_SEED`: the random choices of a run, as a failure shows it. How the requests meet in
 //!   the server is not repeated by it.

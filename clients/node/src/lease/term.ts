@@ -2,7 +2,8 @@ import { CLAIM_DELAY, MIN_BACKOFF } from "../protocol/protocol.js";
 
 /**
  * The arithmetic of a lease: when it ends, and when and for how long to renew it.
- * docs/design/client-locks.md gives the reasons. Instants are those of the session's clock.
+ * docs/contributing/design/client-locks.md gives the reasons.
+ * Instants are those of the session's clock.
  */
 export class Term {
   /** Until when the server certainly keeps the lock. */

@@ -1,4 +1,5 @@
-// Constants, commands and replies, as docs/clients.md specifies them. Times are in milliseconds.
+// Constants, commands and replies, as docs/contributing/clients.md specifies them.
+// Times are in milliseconds.
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";

@@ -1,6 +1,7 @@
 """The arithmetic of a lease: when it ends, and when and for how long to renew it.
 
-docs/design/client-locks.md gives the reasons. Instants are seconds on the monotonic clock.
+docs/contributing/design/client-locks.md gives the reasons.
+Instants are seconds on the monotonic clock.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""The commands about a lock, as docs/clients.md specifies them."""
+"""The commands about a lock, as docs/contributing/clients.md specifies them."""
 
 import json
 import os

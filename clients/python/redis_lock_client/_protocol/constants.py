@@ -1,4 +1,4 @@
-"""The constants of docs/clients.md. Times are in seconds."""
+"""The constants of docs/contributing/clients.md. Times are in seconds."""
 
 import random
 

@@ -1,4 +1,4 @@
-//! The constants that all packages share. `docs/clients.md` explains them.
+//! The constants that all packages share. `docs/contributing/clients.md` explains them.
 
 use std::time::Duration;
 

@@ -2,7 +2,8 @@
 //!
 //! One that was without its replicas [may not](isolation). After a planned failover, a proof ends the quiet time.
 //! A primary that is not quiet knows every lock. If its successor has its whole replication history, and no third
-//! server can have granted in between, the successor knows them too. `docs/design/failover.md` has the argument.
+//! server can have granted in between, the successor knows them too.
+//! `docs/contributing/design/failover.md` has the argument.
 
 mod isolation;
 #[cfg(test)]
