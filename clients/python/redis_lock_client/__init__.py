@@ -6,13 +6,14 @@ Each uses only those after it.
 
 from ._adapter.database import follow_select
 from ._adapter.quorum import Quorum
-from ._api.tasks import AsyncLock, aclose
-from ._api.threads import Lock, close
+from ._api.tasks import AsyncLock, AsyncMultiLock, aclose
+from ._api.threads import Lock, MultiLock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
 from ._info import Grant, LockInfo
 
 __all__ = [
     "AsyncLock",
+    "AsyncMultiLock",
     "Deadlock",
     "Grant",
     "Lock",
@@ -21,6 +22,7 @@ __all__ = [
     "LockError",
     "LockInfo",
     "LockLost",
+    "MultiLock",
     "QueueFull",
     "Quorum",
     "aclose",

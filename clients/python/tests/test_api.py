@@ -8,9 +8,10 @@ import pickle
 import re
 
 import redis_lock_client
-from redis_lock_client import compat
+from redis_lock_client import compat, testing
 
 LIST = pathlib.Path(__file__).parents[1] / "api.txt"
+HIDDEN = {"BaseLock", "BaseMultiLock", "SessionSource"}
 SPECIAL = {"__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__"}
 
 
@@ -29,7 +30,7 @@ def describe_function(name, function):
 
 
 def describe_class(name, kind):
-    bases = [base for base in kind.__mro__[1:-1] if base.__name__ != "BaseLock"]
+    bases = [base for base in kind.__mro__[1:-1] if base.__name__ not in HIDDEN]
     yield f"{name}: class({', '.join(base.__name__ for base in bases)})"
     members = {each for base in filter(is_own, kind.__mro__) for each in vars(base)}
     if dataclasses.is_dataclass(kind):
@@ -45,7 +46,7 @@ def describe_class(name, kind):
 
 
 def describe_api():
-    for prefix, module in ("", redis_lock_client), ("compat.", compat):
+    for prefix, module in ("", redis_lock_client), ("compat.", compat), ("testing.", testing):
         for name in module.__all__:
             value = getattr(module, name)
             describe = describe_class if inspect.isclass(value) else describe_function

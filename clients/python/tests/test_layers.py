@@ -23,7 +23,7 @@ LAYERS = [
     ["_lease"],
     ["_acquire"],
     ["_api"],
-    ["__init__", "compat", "_redis_py"],
+    ["__init__", "compat", "_redis_py", "testing"],
 ]
 LEVELS = {name: level for level, names in enumerate(LAYERS) for name in names}
 # The last two extend redis-py's own lock classes.

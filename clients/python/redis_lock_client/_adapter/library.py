@@ -28,6 +28,7 @@ class Library:
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")
+        self._base_error = getattr(self.errors, f"{name.title()}Error")
         self._cluster_error = getattr(self.errors, f"{name.title()}ClusterException")
 
         class ReplyTimeout(self.errors.TimeoutError, TimeoutError):  # type: ignore[name-defined,misc]
@@ -44,6 +45,10 @@ class Library:
 
     def error_reply(self, text: str) -> Exception:
         return cast(Exception, self.errors.ResponseError(text))
+
+    def is_own(self, error: Exception) -> bool:
+        """Whether a request may have caused this error, and not a signal handler."""
+        return isinstance(error, self._base_error) or self.is_transient(error)
 
     def is_move(self, error: Exception) -> bool:
         """Whether a redirection is for good, and not the ASK of a slot that is moving."""

@@ -1,7 +1,6 @@
 """What `Lock` and `AsyncLock` have in common: their settings, and the steps of each call."""
 
 import dataclasses
-import math
 from datetime import timedelta
 from typing import ClassVar, TypeVar
 
@@ -22,10 +21,11 @@ from .._protocol.settings import (
     check_limit,
     check_milliseconds,
     check_name,
+    check_try_wait,
     check_wait,
 )
 from .._runtime.base import Runtime
-from .._transport.session import QuorumSession, ServerSession, session_of
+from .._transport.session import QuorumSession, ServerSession, SessionSource, session_of
 from .callers import asking_caller
 from .entry import Entry
 from .holds import Hold, Holds
@@ -57,7 +57,7 @@ class BaseLock:
             client.library(self._runtime.is_async)
             if limit is not None:
                 raise ValueError("a quorum cannot keep a limit: two majorities can each see room")
-        else:
+        elif not isinstance(client, SessionSource):
             library_of(client, self._runtime.is_async)
         ttl_ms = check_milliseconds("ttl", ttl)
         self._client = client
@@ -107,10 +107,9 @@ class BaseLock:
         return session_of(self._client, self._runtime)
 
     async def _try_acquire(self, wait: float | timedelta | None) -> bool:
-        if wait is None:
-            wait = self._settings.wait if self._settings.wait < math.inf else 0
+        settings = dataclasses.replace(self._settings, wait=check_try_wait(wait, self._settings))
         try:
-            await self._acquire(dataclasses.replace(self._settings, wait=check_wait(wait)))
+            await self._acquire(settings)
         except Deadlock:
             raise
         except LockBusy:
@@ -139,10 +138,8 @@ class BaseLock:
         try:
             was_held = await self._release_hold(hold)
         except Exception as failure:
-            if error is None or not hold.lease.session.library.is_transient(failure):
+            if error is None or not warn_of_late_release(hold.lease, failure):
                 raise
-            key, cause = hold.lease.holder.quoted_key, describe(failure)
-            logger.warning("lock %s is not released yet: %s", key, cause)
         else:
             if not was_held and error is None:
                 raise LockLost(f"{self._settings.key!r} was not held to the end")
@@ -152,16 +149,25 @@ class BaseLock:
         holds = self._holds.releasable()
         return None if not holds and self._has_exported else self._holds.first(holds)
 
-    async def _release_hold(self, hold: Hold) -> bool:
+    async def _release_hold(self, hold: Hold, patience: float | None = None) -> bool:
         if hold.is_exported:
             return True
         self._holds.forget(hold)
+        if patience is None:
+            patience = self._settings.failover_timeout
         was_held = False
         try:
-            was_held = await hold.lease.release(hold.ticket, self._settings.failover_timeout)
+            was_held = await hold.lease.release(hold.ticket, patience)
         finally:
             hold.owner.is_reusable &= was_held
         return was_held
+
+    def _abandon(self, hold: Hold) -> None:
+        """Finishes a release that a signal may have interrupted, or the lease would live on."""
+        if not hold.is_exported:
+            self._holds.forget(hold)
+            hold.owner.is_reusable = False
+            hold.lease.abandon(hold.ticket)
 
     async def _export(self) -> str:
         hold = self._holds.first(self._holds.releasable())
@@ -180,3 +186,11 @@ class BaseLock:
         lock._holds.add(Hold(lease, Owner(lease.holder.owner), caller=None, is_block=False))
         lease.keep_alive()
         return lock
+
+
+def warn_of_late_release(lease: Lease, failure: Exception) -> bool:
+    """Returns False, without a warning, for a failure that the background cannot overcome."""
+    if not lease.session.library.is_transient(failure):
+        return False
+    logger.warning("lock %s is not released yet: %s", lease.holder.quoted_key, describe(failure))
+    return True

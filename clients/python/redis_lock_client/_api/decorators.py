@@ -1,8 +1,14 @@
-"""Refuses functions whose work would run after a decorator has released the lock."""
+"""Runs functions under a lock, and refuses those whose work would run after its release."""
 
+import functools
 import inspect
-from collections.abc import AsyncGenerator, Callable, Generator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, ParamSpec
+
+from .._runtime.base import T
+
+P = ParamSpec("P")
 
 ASYNC = "Lock cannot decorate an async function: use AsyncLock"
 GENERATOR = (
@@ -11,14 +17,42 @@ GENERATOR = (
 LAZY_RESULTS = (Generator, AsyncGenerator, AbstractContextManager, AbstractAsyncContextManager)
 
 
-def check_blocking(function: Callable[..., object]) -> None:
+def locked(
+    lock: "AbstractContextManager[object, None]", function: Callable[P, T]
+) -> Callable[P, T]:
+    _check_blocking(function)
+
+    @functools.wraps(function)
+    def wrapper(*arguments: P.args, **keywords: P.kwargs) -> T:
+        with lock:
+            result = function(*arguments, **keywords)
+            _check_result(function, result)
+            return result
+
+    return wrapper
+
+
+def locked_async(
+    lock: "AbstractAsyncContextManager[object, None]", function: Callable[P, Awaitable[T]]
+) -> Callable[P, Coroutine[Any, Any, T]]:
+    _check_async(function)
+
+    @functools.wraps(function)
+    async def wrapper(*arguments: P.args, **keywords: P.kwargs) -> T:
+        async with lock:
+            return await function(*arguments, **keywords)
+
+    return wrapper
+
+
+def _check_blocking(function: Callable[..., object]) -> None:
     if inspect.iscoroutinefunction(function):
         raise TypeError(ASYNC)
     if _is_generator(function):
         raise TypeError(GENERATOR)
 
 
-def check_async(function: Callable[..., object]) -> None:
+def _check_async(function: Callable[..., object]) -> None:
     inner = inspect.unwrap(function, stop=inspect.iscoroutinefunction)
     if _is_generator(inner):
         raise TypeError(GENERATOR)
@@ -26,7 +60,7 @@ def check_async(function: Callable[..., object]) -> None:
         raise TypeError("AsyncLock can only decorate an async function")
 
 
-def check_result(function: Callable[..., object], result: object) -> None:
+def _check_result(function: Callable[..., object], result: object) -> None:
     """Only the result shows whether another decorator has run the work or passed it on."""
     if inspect.iscoroutine(result):
         result.close()

@@ -1,6 +1,7 @@
 """One call's way into a lock object: by re-entry, or by an acquisition under the right owner."""
 
 import math
+from collections.abc import Callable
 
 from .._acquire.acquisition import Acquisition, busy, closed
 from .._acquire.quorum import QuorumAcquisition
@@ -18,6 +19,12 @@ from .scopes import Owner, scope_of
 
 
 class Entry:
+    # These serve a call for several keys.
+    _owner: Owner | None = None
+    _on_failure: Callable[[], None] | None = None
+    _error: Exception | None = None
+    _running: Acquisition | None = None
+
     def __init__(
         self,
         session: ServerSession | QuorumSession,
@@ -33,6 +40,17 @@ class Entry:
         self._is_block = is_block
         self._caller = asking_caller(type(session.runtime))
         self._deadline = session.runtime.now() + settings.wait
+
+    def join(self, owner: Owner, deadline: float, on_failure: Callable[[], None]) -> None:
+        """Makes this a part of a longer call. `on_failure` runs before any wait for cleaning up."""
+        self._owner, self._on_failure = owner, on_failure
+        self._deadline = max(deadline, self._session.runtime.now())
+
+    def fail(self, error: Exception) -> None:
+        """Ends the wait, from any thread."""
+        self._error = error
+        if acquisition := self._running:
+            acquisition.fail(error)
 
     async def run(self) -> Hold:
         session, settings, caller = self._session, self._settings, self._caller
@@ -84,11 +102,14 @@ class Entry:
         if scope and not settings.hold_ms:
             owner = common_owner = scope.owner_for(session.encode(settings.key), settings)
         else:
-            owner = Owner(settings.owner) if settings.owner else Owner()
+            owner = Owner(settings.owner) if settings.owner else self._owner or Owner()
         if scope and settings.wait and scope.has_hidden_deadlock(session, owner, settings):
             raise self._acquired_already()
         acquisition, hold = self._acquisition(owner), None
         try:
+            self._running = acquisition
+            if self._error:
+                raise self._error
             self._waiters.add(acquisition)
             hold = Hold(await acquisition.run(), owner, self._caller, self._is_block)
             if not self._holds.add(hold):
@@ -109,6 +130,8 @@ class Entry:
                 self._holds.forget(hold)
                 hold.lease.holds.clear()
                 hold.lease.stop()
+            if self._on_failure:
+                self._on_failure()
             await acquisition.abandon()
             raise
         finally:
@@ -122,6 +145,8 @@ class Entry:
 
     async def _wait_for_slot(self) -> None:
         while self._holds:
+            if self._error:
+                raise self._error
             if self._waiters.is_closed:
                 raise closed(self._settings)
             if self._session.runtime.now() >= self._deadline:

@@ -1,7 +1,6 @@
 """Locks for asyncio clients."""
 
 import asyncio
-import functools
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
 from typing import Any, ParamSpec, TypeVar
@@ -19,8 +18,10 @@ from .._transport.session import session_of
 from . import decorators
 from .base import BaseLock
 from .cancellation import Canceller
+from .several import BaseMultiLock, release_all
 
 Self = TypeVar("Self", bound="AsyncLock")
+MultiSelf = TypeVar("MultiSelf", bound="AsyncMultiLock")
 P = ParamSpec("P")
 
 
@@ -77,14 +78,7 @@ class AsyncLock(BaseLock):
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
-        decorators.check_async(function)
-
-        @functools.wraps(function)
-        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
-            async with self:
-                return await function(*arguments, **keywords)
-
-        return locked
+        return decorators.locked_async(self, function)
 
     async def __aenter__(self: Self) -> Self:
         task = asyncio.current_task()
@@ -103,6 +97,52 @@ class AsyncLock(BaseLock):
         if hold.disarm and hold.disarm() and isinstance(error, asyncio.CancelledError):
             error = None
         await self._exit(hold, error)
+
+
+class AsyncMultiLock(BaseMultiLock):
+    """`MultiLock` for asyncio. The loss of any key cancels the work inside `async with`."""
+
+    _lock_class = AsyncLock
+
+    async def acquire(self) -> bool:
+        """Waits for all keys and returns True, or raises a `LockError` and holds none."""
+        await self._acquire(self._settings.wait)
+        return True
+
+    async def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if a key is busy. Asks once, unless it or the lock has a `wait`."""
+        return await self._try_acquire(wait)
+
+    async def release(self) -> bool:
+        """Releases all keys, and returns whether all were held to the end."""
+        return await release_all(self._releasable())
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """As a decorator, runs each call of an async function under the lock."""
+        return decorators.locked_async(self, function)
+
+    async def __aenter__(self: MultiSelf) -> MultiSelf:
+        task = asyncio.current_task()
+        if task is None:
+            raise RuntimeError("AsyncMultiLock must be used inside a task")
+        held = await self._acquire(self._settings.wait, is_block=True)
+        canceller = Canceller(task)
+
+        def cancel_once() -> None:
+            for _, hold in held:
+                hold.lease.on_loss = None
+            canceller.cancel()
+
+        for _, hold in held:
+            hold.lease.on_loss, hold.disarm = cancel_once, canceller.disarm
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        blocks = self._last_blocks()
+        disarm = blocks[0][1].disarm
+        if disarm and disarm() and isinstance(error, asyncio.CancelledError):
+            error = None
+        await self._exit(blocks, error)
 
 
 async def aclose(client: Client | Quorum) -> None:

@@ -1,6 +1,5 @@
 """Locks for blocking clients."""
 
-import functools
 from collections.abc import Callable, Coroutine
 from datetime import timedelta
 from typing import Any, ParamSpec, TypeVar
@@ -18,8 +17,10 @@ from .._transport.session import session_of
 from . import decorators
 from .base import BaseLock
 from .holds import Hold
+from .several import BaseMultiLock, Held, abandon_all, release_all
 
 Self = TypeVar("Self", bound="Lock")
+MultiSelf = TypeVar("MultiSelf", bound="MultiLock")
 P = ParamSpec("P")
 
 
@@ -66,7 +67,7 @@ class Lock(BaseLock):
             return hold is None or run(self._release_hold(hold))
         except BaseException:
             if hold:
-                run(self._abandon(hold))
+                self._abandon_safely(hold)
             raise
 
     def extend(self, ttl: float | timedelta) -> None:
@@ -96,16 +97,7 @@ class Lock(BaseLock):
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """As a decorator, runs each call of a function under the lock."""
-        decorators.check_blocking(function)
-
-        @functools.wraps(function)
-        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
-            with self:
-                result = function(*arguments, **keywords)
-                decorators.check_result(function, result)
-                return result
-
-        return locked
+        return decorators.locked(self, function)
 
     def __enter__(self: Self) -> Self:
         self._acquire_interruptibly(self._enter())
@@ -119,7 +111,7 @@ class Lock(BaseLock):
         except BaseException:
             block = block or self._holds.last_block()
             self._holds.drop_block(block)
-            run(self._abandon(block))
+            self._abandon_safely(block)
             raise
 
     def _acquire_interruptibly(self, acquiring: Coroutine[Any, Any, T]) -> T:
@@ -133,12 +125,68 @@ class Lock(BaseLock):
                 run(self._release_hold(hold))
             raise
 
-    async def _abandon(self, hold: Hold) -> None:
-        """Finishes a release that a signal may have interrupted, or the lease would live on."""
-        if not hold.is_exported:
-            self._holds.forget(hold)
-            hold.owner.is_reusable = False
-            hold.lease.abandon(hold.ticket)
+    def _abandon_safely(self, hold: Hold) -> None:
+        try:
+            self._abandon(hold)
+        except BaseException:
+            self._runtime.recover()
+            raise
+
+
+class MultiLock(BaseMultiLock):
+    """Several keys as one exclusive lock: all of them or none, within one `wait`.
+
+        with MultiLock(client, ["account:4", "account:9"]) as lock:
+            transfer(4, 9, fences=lock.tokens)
+
+    The keys are acquired one by one in the order of their bytes, so two such calls cannot deadlock.
+    The loss of one key is the loss of all. The settings are those of `Lock`.
+    """
+
+    _lock_class = Lock
+
+    def acquire(self) -> bool:
+        """Waits for all keys and returns True, or raises a `LockError` and holds none."""
+        self._acquire_interruptibly(self._acquire(self._settings.wait))
+        return True
+
+    def try_acquire(self, wait: float | timedelta | None = None) -> bool:
+        """Returns False if a key is busy. Asks once, unless it or the lock has a `wait`."""
+        return self._acquire_interruptibly(self._try_acquire(wait))
+
+    def release(self) -> bool:
+        """Releases all keys, and returns whether all were held to the end."""
+        return run(release_all(self._releasable()))
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """As a decorator, runs each call of a function under the lock."""
+        return decorators.locked(self, function)
+
+    def __enter__(self: MultiSelf) -> MultiSelf:
+        self._acquire_interruptibly(self._acquire(self._settings.wait, is_block=True))
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        blocks = None
+        try:
+            blocks = self._last_blocks()
+            run(self._exit(blocks, error))
+        except BaseException:
+            run(self._abandon_blocks(blocks or self._last_blocks()))
+            raise
+
+    def _acquire_interruptibly(self, acquiring: Coroutine[Any, Any, T]) -> T:
+        before = self._own()
+        try:
+            return run(acquiring)
+        except BaseException:
+            run(self._abandon_blocks([each for each in self._own() if each not in before]))
+            raise
+
+    async def _abandon_blocks(self, blocks: Held) -> None:
+        for lock, block in blocks:
+            lock._holds.drop_block(block)
+        abandon_all(blocks)
 
 
 def close(client: Client | Quorum) -> None:

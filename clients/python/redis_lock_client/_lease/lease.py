@@ -36,6 +36,7 @@ class Lease:
         # that a signal has interrupted be done again.
         self.holds: set[object] = set()
         self._has_run_release = False
+        self._ahead: Release | None = None
         self._state = State.HELD
         self._due = 0.0
         # Whether the server has said that it no longer has the lock.
@@ -83,12 +84,25 @@ class Lease:
                 self.holds.clear()
                 self.stop()
 
+    def release_ahead(self, patience: float | None) -> None:
+        """Sends what `release` will wait for, so that several leases end side by side.
+
+        Only for a lease that is not re-entered and has no minimum hold.
+        """
+        if self.session.is_inherited:
+            return
+        with self.session.runtime.mutex:
+            if self.is_held:
+                self.on_loss, self._ahead = None, self._release()
+                self.stop()
+                self._ahead.send(patience)
+
     async def release(self, ticket: object, patience: float | None) -> bool:
         """Ends one hold. Returns whether the lock was held to the end."""
         if self.session.is_inherited:
             return False
         with self.session.runtime.mutex:
-            was_held, was_reported = self.is_held, self._state is State.LOST
+            was_held, was_reported = self.is_held or bool(self._ahead), self._state is State.LOST
             self.holds.discard(ticket)
             if self.holds:
                 return was_held
@@ -103,7 +117,8 @@ class Lease:
         ):
             await self._wait_for_turn()
         # The server may still have a lease that is over here, but nobody waits for that reply.
-        loss = await self._release().run(self.term.end if was_held else 0.0, patience)
+        release = self._ahead or self._release()
+        loss = await release.run(self.term.end if was_held else 0.0, patience)
         self._has_run_release = True
         if not was_held:
             loss = "the lease expired before the release"

@@ -1,7 +1,5 @@
 """Gives a lock back: at once, or at the end of its minimum hold."""
 
-import math
-
 from .._protocol.commands import Holder
 from .._protocol.replies import describe, explain, is_ttl_refusal
 from .._protocol.request import Priority, Request
@@ -19,13 +17,23 @@ class Release:
         self._holder = holder
         self._token = token
         self._term = term
+        self._began = session.runtime.now()
+        self._sent: Request | None = None
+
+    def send(self, patience: float | None) -> None:
+        """Sends the request before `run`, unless only the caller's own thread can."""
+        borrowed = self._holder.borrowed
+        if not borrowed or not borrowed.needs_callers_thread:
+            self._sent = self._request()
+            self._sent.patience = patience
+            self._session.transport.send(self._sent)
 
     async def run(self, end: float, patience: float | None) -> str | None:
         """Returns why the lock counts as lost, or None. Waits for the reply until the lease's end.
 
         After `patience` seconds it raises the cause instead, and goes on in the background.
         """
-        until = min(end, self._runtime.now() + (patience or math.inf))
+        until = end if patience is None else min(end, self._began + patience)
         transport, library = self._session.transport, self._session.library
         failures, cause = 0, None
         while hold_ms := self._term.hold_ms(self._runtime.now()):
@@ -46,9 +54,12 @@ class Release:
             failures, cause = failures + 1, request.reply
             left = until - self._runtime.now()
             await self._runtime.sleep(min(transport.retry_pause(failures), left))
-        request = self._request()
-        request.patience = patience
-        await exchange(self._session, request, until)
+        if self._sent:
+            request = self._sent
+        else:
+            request = self._request()
+            request.patience = patience
+        await exchange(self._session, request, until, is_sent=bool(self._sent))
         # An attempt without a reply may have cut the lease to the hold, which has ended since.
         if not end or (failures and request.has_reply):
             return None

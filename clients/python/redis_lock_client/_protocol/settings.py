@@ -69,6 +69,13 @@ def check_wait(value: object) -> float:
     return seconds
 
 
+def check_try_wait(value: object, settings: Settings) -> float:
+    """A try asks once, unless it or its lock has a wait."""
+    if value is None:
+        return settings.wait if settings.wait < math.inf else 0.0
+    return check_wait(value)
+
+
 def check_failover_timeout(value: object) -> float | None:
     if value is None:
         return None

@@ -51,7 +51,8 @@ class Runtime(ABC):
     def runner() -> object:
         """The current thread or task."""
 
-    def now(self) -> float:
+    @staticmethod
+    def now() -> float:
         """The monotonic clock, in seconds. No other layer reads a clock itself."""
         return time.monotonic()
 
@@ -68,6 +69,10 @@ class Runtime(ABC):
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         """Calls a function that does not block."""
+
+    @abstractmethod
+    def call_from_any_thread(self, function: Callable[[], object]) -> None:
+        """Calls a function that does not block: at once if this thread may, or else soon."""
 
     def time_limit(
         self, seconds: float, on_expiry: Callable[[], None], steps: int = EXCHANGE_STEPS

@@ -93,6 +93,18 @@ class AsyncioRuntime(Runtime):
         if not self._loop.is_closed():
             self._loop.call_later(seconds, function, context=self._context)
 
+    def call_from_any_thread(self, function: Callable[[], object]) -> None:
+        try:
+            is_here = asyncio.get_running_loop() is self._loop
+        except RuntimeError:
+            is_here = False
+        if is_here:
+            function()
+        else:
+            # The loop may be closed.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(function, context=self._context)
+
     def at_shutdown(self, job: Job) -> None:
         # Closing the suspended generators is the only notice that asyncio.run() gives of its end.
         async def hook() -> AsyncGenerator[None, None]:

@@ -213,6 +213,9 @@ class ThreadRuntime(Runtime):
     def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         self._timers.add(seconds, function)
 
+    def call_from_any_thread(self, function: Callable[[], object]) -> None:
+        function()
+
     def at_shutdown(self, job: Job) -> None:
         """Threads last as long as the process."""
 

@@ -11,7 +11,7 @@ from .._runtime.base import Event
 from .session import Session
 
 
-async def exchange(session: Session, request: Request, until: float) -> None:
+async def exchange(session: Session, request: Request, until: float, is_sent: bool = False) -> None:
     """Returns when the request has its reply, or the time is over."""
     replied = session.runtime.event()
 
@@ -26,7 +26,10 @@ async def exchange(session: Session, request: Request, until: float) -> None:
             return
         on_reply, request.on_reply = request.on_reply, wake
     async with _Lingering(request, replied):
-        await session.transport.send_as_caller(request, until, replied.wait)
+        if is_sent:
+            await session.transport.drain_if_starved()
+        else:
+            await session.transport.send_as_caller(request, until, replied.wait)
         if (left := until - session.runtime.now()) > 0:
             await replied.wait(left)
 

@@ -118,6 +118,13 @@ class QuorumSession(Session):
         runtime.at_shutdown(self.transport.close_idle)
 
 
+class SessionSource:
+    """Takes the place of a client, and has sessions of its own."""
+
+    def _session(self, kind: type[Runtime]) -> ServerSession:
+        raise NotImplementedError
+
+
 # A session lives for as long as a lease, a waiter or its next sweep refers to it.
 _servers: weakref.WeakValueDictionary[Hashable, ServerSession] = weakref.WeakValueDictionary()
 _quorums: weakref.WeakValueDictionary[Hashable, QuorumSession] = weakref.WeakValueDictionary()
@@ -138,6 +145,8 @@ def session_of(client: Client | Quorum, kind: type[Runtime]) -> ServerSession | 
 
 
 def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
+    if isinstance(client, SessionSource):
+        return client._session(kind)
     shared = own_session_of(client, kind)
     changes_keys = may_change_keys(shared.library, client)
     if not changes_keys and not must_borrow(shared.library, client):

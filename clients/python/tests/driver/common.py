@@ -7,6 +7,7 @@ import os
 import sys
 
 from redis_lock_client import Deadlock, LockBusy, LockClosed, LockLost, QueueFull, Quorum
+from redis_lock_client.testing import MemoryServer
 
 from . import tracers
 
@@ -67,11 +68,28 @@ def create_client(request):
 
 def connect(request):
     """The Redis clients, and what locks are made from."""
+    if request["kind"] == "memory":
+        return [], MemoryServer()
     if request["kind"] != "quorum":
         client = create_client(request)
         return [client], client
     clients = [create_client(request | {"port": port}) for port in request["ports"]]
     return clients, Quorum(clients)
+
+
+def control(server, request):
+    """The requests to a `MemoryServer`."""
+    if request["op"] == "held_keys":
+        return {"keys": server.held_keys()}
+    getattr(server, request["op"])(request.get("key", request.get("reachable")))
+    return OK
+
+
+def granted(request, lock):
+    """The answer to an acquisition. `lock` is None after a busy try."""
+    if "keys" in request:
+        return {"tokens": lock and lock.tokens}
+    return {"token": lock and lock.token}
 
 
 def describe(info):

@@ -8,14 +8,16 @@ import sys
 import time
 from dataclasses import dataclass, field
 
-from redis_lock_client import AsyncLock, LockLost, aclose
+from redis_lock_client import AsyncLock, AsyncMultiLock, LockLost, aclose
 
 from .common import (
     OK,
     connect,
+    control,
     create_client,
     describe,
     failure,
+    granted,
     keys_of,
     reply,
     result_of_work,
@@ -105,8 +107,14 @@ class Tasks:
         self.clients, self.client = connect(request)
         return OK
 
+    async def occupy(self, request):
+        return control(self.client, request)
+
+    revoke = set_reachable = held_keys = occupy
+
     async def acquire(self, request):
-        lock = AsyncLock(self.client, request["key"], **settings_of(request))
+        kind, key = (AsyncMultiLock, "keys") if "keys" in request else (AsyncLock, "key")
+        lock = kind(self.client, request[key], **settings_of(request))
         if request.get("try"):
             await self.hold(request, lock, trying(lock))
         else:
@@ -127,7 +135,7 @@ class Tasks:
         try:
             async with block as held:
                 work.is_waiting = False
-                reply(request, {"token": held and lock.token})
+                reply(request, granted(request, held))
                 await work.serve()
             work.was_held = True
         except LockLost:

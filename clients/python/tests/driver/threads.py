@@ -10,9 +10,20 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from redis_lock_client import Lock, LockError, LockLost, close
+from redis_lock_client import Lock, LockError, LockLost, MultiLock, close
 
-from .common import OK, connect, describe, failure, keys_of, reply, result_of_work, settings_of
+from .common import (
+    OK,
+    connect,
+    control,
+    describe,
+    failure,
+    granted,
+    keys_of,
+    reply,
+    result_of_work,
+    settings_of,
+)
 
 
 class Cancelled(BaseException):
@@ -79,19 +90,25 @@ class Threads:
         except Cancelled:
             # The signal can come just after the grant.
             lock = self.locks.get(request["id"])
-            outcome = {"token": lock.token} if lock and lock.held else {"error": "cancelled"}
+            outcome = granted(request, lock) if lock and lock.held else {"error": "cancelled"}
         return outcome
 
     def connect(self, request):
         self.clients, self.client = connect(request)
         return OK
 
+    def occupy(self, request):
+        return control(self.client, request)
+
+    revoke = set_reachable = held_keys = occupy
+
     def acquire(self, request):
-        lock = self.locks[request["id"]] = Lock(self.client, request["key"], **settings_of(request))
+        kind, key = (MultiLock, "keys") if "keys" in request else (Lock, "key")
+        lock = self.locks[request["id"]] = kind(self.client, request[key], **settings_of(request))
         if request.get("reentrant"):
             self.homes[lock] = ThreadPoolExecutor(1)
         is_held = self.at_home(lock, lock.try_acquire if request.get("try") else lock.acquire)
-        return {"token": lock.token if is_held else None}
+        return granted(request, lock if is_held else None)
 
     def at_home(self, lock, method):
         return self.homes[lock].submit(method).result() if lock in self.homes else method()

@@ -1,0 +1,150 @@
+"""The adapter for locks in memory: it answers the package's requests from a table."""
+
+import math
+import threading
+import types
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .._protocol.commands import Command
+from .._protocol.table import Ask, Refusal, Row, Table
+from .._runtime.base import Runtime
+from .connection import Connection
+from .library import Library
+from .topology import Address, Topology
+
+UNSUPPORTED = "MemoryServer only keeps locks: {} needs a real server"
+
+
+class Memory:
+    """What the connections of one `MemoryServer` share, across threads and event loops."""
+
+    def __init__(self) -> None:
+        # Nothing else is locked while this is held.
+        self.mutex = threading.RLock()
+        self.table = Table(self._publish)
+        self.is_reachable = True
+        self.subscribers: dict[bytes, MemoryConnection] = {}
+
+    def execute(self, command: Command) -> object:
+        name, key, *words = (_bytes_of(word) for word in command)
+        table, now = self.table, Runtime.now()
+        match name, words:
+            case b"LOCK.ACQUIRE", [owner, ttl, *options]:
+                return table.acquire(key, _ask(owner, ttl, options), now)
+            case b"LOCK.RENEW", [owner, ttl, *options]:
+                return table.renew(key, owner, _token(options), int(ttl) / 1000, now)
+            case b"LOCK.RELEASE", [owner, *options]:
+                return table.renew(key, owner, _token(options), 0, now)
+            case b"LOCK.INFO", []:
+                return _info(table.row(key, now), now)
+        return NotImplementedError(UNSUPPORTED.format(name.decode()))
+
+    def _publish(self, channel: bytes, message: bytes) -> None:
+        if subscriber := self.subscribers.get(channel):
+            subscriber.deliver([b"message", channel, message])
+
+
+class MemoryConnection(Connection):
+    def __init__(self, runtime: Runtime, library: Library, memory: Memory) -> None:
+        super().__init__(runtime, library, None)
+        self._memory = memory
+        self._channel = b""
+        self._messages: deque[object] = deque()
+        self._has_messages = runtime.event()
+
+    def deliver(self, message: object) -> None:
+        self._messages.append(message)
+        self._runtime.call_from_any_thread(self._has_messages.set)
+
+    async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
+        with self._memory.mutex:
+            self._check_reachable()
+            return [self._execute(command) for command in commands]
+
+    async def write(self, commands: Sequence[Command]) -> None:
+        """Only the subscriber's PING comes this way."""
+        self.deliver([b"pong", b""])
+
+    def _execute(self, command: Command) -> object:
+        if command[0] == "SUBSCRIBE":
+            self._channel = _bytes_of(command[1])
+            self._memory.subscribers[self._channel] = self
+            return [b"subscribe", self._channel, 1]
+        try:
+            return self._memory.execute(command)
+        except Refusal as refusal:
+            return self._library.error_reply(str(refusal))
+
+    def _check_reachable(self) -> None:
+        if not self._memory.is_reachable:
+            raise self._library.unreachable("Error connecting to MemoryServer. Connection refused.")
+
+    async def _connect(self) -> None:
+        """Always succeeds, so that no pause for reconnecting outlasts `set_reachable(True)`."""
+
+    async def _disconnect(self) -> None:
+        with self._memory.mutex:
+            self._memory.subscribers.pop(self._channel, None)
+
+    async def _poll(self, seconds: float) -> Any:
+        # The table needs no timer: whoever waits has a subscriber, which looks for expired leases.
+        with self._memory.mutex:
+            self._check_reachable()
+            now = Runtime.now()
+            seconds = min(seconds, self._memory.table.next_hand_over(now) - now)
+        if not self._messages:
+            await self._has_messages.wait(seconds)
+        return self._messages.popleft() if self._messages else None
+
+    async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
+        raise NotImplementedError(UNSUPPORTED.format("a blocking command"))
+
+
+class MemoryTopology(Topology):
+    def __init__(self, runtime: Runtime, memory: Memory) -> None:
+        pool = types.SimpleNamespace(connection_class=None, connection_kwargs={})
+        super().__init__(runtime, Library("redis", runtime.is_async), pool)
+        self._memory = memory
+
+    async def connect(self, address: Address) -> Connection:
+        return MemoryConnection(self._runtime, self.library, self._memory)
+
+
+def _bytes_of(word: bytes | str | int) -> bytes:
+    return word if isinstance(word, bytes) else str(word).encode()
+
+
+def _ask(owner: bytes, ttl: bytes, words: list[bytes]) -> Ask:
+    paired = [word for word in words if word != b"SHARED"]
+    options = dict(zip(paired[::2], paired[1::2], strict=True))
+    room = math.inf if b"SHARED" in words else None
+    if b"LIMIT" in options:
+        if room:
+            raise Refusal("SHARED and LIMIT can't be given together")
+        room = int(options[b"LIMIT"])
+    keep = int(options[b"QUEUE"]) / 1000 if b"QUEUE" in options else None
+    return Ask(options[b"REQID"], owner, int(ttl) / 1000, room, keep, options.get(b"NOTIFY", b""))
+
+
+def _token(options: list[bytes]) -> int | None:
+    return int(options[1]) if options[:1] == [b"TOKEN"] else None
+
+
+def _info(row: Row, now: float) -> dict[str, object]:
+    def ms_until(end: float) -> int:
+        return math.ceil((end - now) * 1000) if end < math.inf else -1
+
+    shares = row.shares
+    return {
+        "state": "held" if shares else "free",
+        "mode": "shared" if row.is_shared else "exclusive",
+        "owners": dict.fromkeys(shares, 1),
+        "ttl": ms_until(max(share.end for share in shares.values())) if shares else -2,
+        "waiters": len(row.queue),
+        "grants": [
+            {"owner": owner, "token": share.token, "ttl": ms_until(share.end)}
+            for owner, share in shares.items()
+        ],
+    }

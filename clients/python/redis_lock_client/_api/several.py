@@ -1,0 +1,227 @@
+"""What `MultiLock` and `AsyncMultiLock` have in common: single locks, taken in one order."""
+
+import dataclasses
+from collections.abc import Iterable, Sequence
+from datetime import timedelta
+from typing import Any, ClassVar
+
+from .._adapter.library import Client
+from .._adapter.quorum import Quorum
+from .._errors import Deadlock, LockBusy, LockLost
+from .._protocol.commands import Name
+from .._protocol.constants import CANCELLATION_GRACE, GRACE
+from .._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, check_name, check_try_wait
+from .base import BaseLock, warn_of_late_release
+from .entry import Entry
+from .holds import Hold
+from .scopes import Owner
+
+# The hold of each key, in the order of the keys.
+Held = list[tuple[BaseLock, Hold]]
+
+
+class BaseMultiLock:
+    _lock_class: ClassVar[type[BaseLock]]
+
+    def __init__(
+        self,
+        client: Client | Quorum,
+        keys: Iterable[str | bytes],
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float | timedelta | None = None,
+        keep: float | timedelta = DEFAULT_KEEP,
+        owner: str | bytes | None = None,
+        failover_timeout: float | timedelta | None = None,
+    ) -> None:
+        if isinstance(keys, Name) or not isinstance(keys, Iterable):
+            raise TypeError(f"keys must be a list of keys, not {keys!r}")
+        names: dict[Any, bytes] = {}
+        for key in keys:
+            encoded = _bytes_of(check_name("each key", key))
+            names[encoded if isinstance(key, (bytearray, memoryview)) else key] = encoded
+        if not names:
+            raise ValueError("keys must have at least one key")
+        locks = {
+            encoded: self._lock_class(
+                client,
+                name,
+                ttl=ttl,
+                wait=wait,
+                keep=keep,
+                owner=owner,
+                failover_timeout=failover_timeout,
+            )
+            for name, encoded in names.items()
+        }
+        self._by_name = {name: locks[encoded] for name, encoded in names.items()}
+        self._locks = [locks[encoded] for encoded in sorted(locks)]
+        self._settings = self._locks[0]._settings
+
+    @property
+    def tokens(self) -> dict[str | bytes, int]:
+        """The fencing token of each key."""
+        return {name: lock.token for name, lock in self._by_name.items()}
+
+    @property
+    def held(self) -> bool:
+        """Whether all keys are held, as far as this process knows without asking the server."""
+        return all(lock.held for lock in self._locks)
+
+    def check(self) -> None:
+        """Raises `LockLost` unless all keys are held. It sends nothing, so call it often."""
+        for lock in self._locks:
+            lock.check()
+
+    async def _try_acquire(self, wait: float | timedelta | None) -> bool:
+        try:
+            await self._acquire(check_try_wait(wait, self._settings))
+        except Deadlock:
+            raise
+        except LockBusy:
+            return False
+        return True
+
+    async def _acquire(self, wait: float, is_block: bool = False) -> Held:
+        runtime = self._locks[0]._session().runtime
+        deadline = runtime.now() + wait
+        while True:
+            try:
+                return await _Round(self._locks, wait, deadline, is_block).run()
+            except _EarlierKeyLost as loss:
+                if runtime.now() >= deadline:
+                    raise LockBusy(f"{loss} was lost before all keys were granted") from None
+
+    def _releasable(self) -> Held:
+        return [(lock, lock._holds.first(lock._holds.releasable())) for lock in self._locks]
+
+    def _own(self) -> Held:
+        return [(lock, hold) for lock in self._locks if (hold := lock._holds.own())]
+
+    def _last_blocks(self) -> Held:
+        return [(lock, lock._holds.last_block()) for lock in self._locks]
+
+    async def _exit(self, blocks: Held, error: BaseException | None) -> None:
+        for lock, block in blocks:
+            lock._holds.drop_block(block)
+        held = [(lock, lock._holds.end_block(block)) for lock, block in blocks]
+        try:
+            was_held = await release_all(held)
+        except Exception as failure:
+            if error is None or not warn_of_late_release(held[0][1].lease, failure):
+                raise
+        else:
+            if not was_held and error is None:
+                raise LockLost(f"not all of {list(self._by_name)!r} were held to the end")
+
+
+class _EarlierKeyLost(Exception):
+    pass
+
+
+class _Round:
+    """One pass over the keys. It ends with all of them held, or with none."""
+
+    def __init__(
+        self, locks: Sequence[BaseLock], wait: float, deadline: float, is_block: bool
+    ) -> None:
+        self._locks = locks
+        self._wait = wait
+        self._deadline = deadline
+        self._is_block = is_block
+        self._session = locks[0]._session()
+        self._earlier = [lock._holds.own() for lock in locks]
+        self._held: Held = []
+        self._entry: Entry | None = None
+        self._loss: _EarlierKeyLost | None = None
+
+    async def run(self) -> Held:
+        try:
+            owner = Owner()
+            for lock in self._locks:
+                await self._take(lock, owner)
+            for _, hold in self._held:
+                hold.lease.on_loss = None
+                if not hold.lease.is_held:
+                    raise _EarlierKeyLost(repr(hold.lease.holder.name))
+            return self._held
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            await self._give_up(error)
+            raise
+
+    async def _take(self, lock: BaseLock, owner: Owner) -> None:
+        settings = dataclasses.replace(lock._settings, wait=self._wait)
+        entry = self._entry = Entry(
+            self._session, lock._waiters, lock._holds, settings, self._is_block
+        )
+        entry.join(owner, self._deadline, self._release_ahead)
+        if self._loss:
+            raise self._loss
+        hold = await entry.run()
+        self._held.append((lock, hold))
+        hold.lease.on_loss = lambda: self._on_loss(settings.key)
+        if not hold.lease.is_held:
+            self._on_loss(settings.key)
+
+    def _on_loss(self, key: Name) -> None:
+        # Without time to start over, the last request goes on: it tells busy from unreachable.
+        if self._entry and self._session.runtime.now() < self._deadline:
+            self._loss = _EarlierKeyLost(repr(key))
+            self._entry.fail(self._loss)
+
+    def _release_ahead(self) -> None:
+        for lock, hold in self._held:
+            hold.lease.release_ahead(lock._settings.failover_timeout)
+
+    async def _give_up(self, error: BaseException) -> None:
+        # A signal may have kept the last hold out of `_held`.
+        held = [
+            (lock, hold)
+            for lock, earlier in zip(self._locks, self._earlier, strict=True)
+            if (hold := lock._holds.own()) and hold is not earlier
+        ]
+        for lock, hold in held:
+            lock._holds.drop_block(hold)
+        left = self._deadline + self._locks[0]._settings.grace - self._session.runtime.now()
+        patience = min(GRACE if isinstance(error, Exception) else CANCELLATION_GRACE, left)
+        try:
+            await release_all(held, max(patience, 0.0))
+        except Exception as failure:
+            # The release goes on in the background, and the caller needs the first error.
+            if not self._session.library.is_own(failure):
+                raise
+
+
+async def release_all(held: Held, patience: float | None = None) -> bool:
+    """Releases side by side, and all keys even if one fails."""
+    was_held, failures = True, []
+    try:
+        for lock, hold in held:
+            lock._holds.forget(hold)
+            hold.lease.release_ahead(lock._settings.failover_timeout)
+        for lock, hold in held:
+            try:
+                was_held &= await lock._release_hold(hold, patience)
+            except Exception as error:
+                if not hold.lease.session.library.is_own(error):
+                    raise
+                failures.append(error)
+        if failures:
+            raise failures[0]
+    except BaseException:
+        abandon_all(held)
+        raise
+    return was_held
+
+
+def abandon_all(held: Held) -> None:
+    for lock, hold in held:
+        lock._abandon(hold)
+
+
+def _bytes_of(key: Name) -> bytes:
+    if isinstance(key, (bytes, bytearray, memoryview)):
+        return bytes(key)
+    return (key if isinstance(key, str) else repr(key)).encode(errors="surrogatepass")

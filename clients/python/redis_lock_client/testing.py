@@ -1,0 +1,126 @@
+"""Locks in memory, for the tests of code that locks."""
+
+import math
+import os
+import weakref
+from collections.abc import Hashable
+from typing import Any, NoReturn
+
+from ._adapter.memory import UNSUPPORTED, Memory, MemoryTopology
+from ._lease.lease import Lease
+from ._protocol.commands import random_id
+from ._protocol.info import text_of
+from ._protocol.settings import check_flag
+from ._protocol.table import Ask
+from ._runtime.base import Runtime
+from ._transport.scheduler import Scheduled, Scheduler
+from ._transport.session import ServerSession, SessionSource
+
+__all__ = ["MemoryServer"]
+
+
+class MemoryServer(SessionSource):
+    """Takes the place of a client or a `Quorum`, for threads and for asyncio.
+
+        server = MemoryServer()
+        with Lock(server, "order:17"):
+            assert server.held_keys() == ["order:17"]
+
+    It keeps locks and nothing else, and needs no closing.
+    """
+
+    def __init__(self) -> None:
+        self._memory = Memory()
+        self._holders = _Holders(self._memory)
+        self._sessions: weakref.WeakValueDictionary[Hashable, ServerSession]
+        self._sessions = weakref.WeakValueDictionary()
+
+    def occupy(self, key: str | bytes) -> None:
+        """Lets somebody else hold the key until `revoke`. Raises `ValueError` if it is held."""
+        ask = Ask(random_id().encode(), b"somebody-else", math.inf)
+        with self._memory.mutex:
+            if not self._memory.table.acquire(_bytes_of(key), ask, Runtime.now()):
+                raise ValueError(f"cannot occupy {key!r}: it is held")
+
+    def revoke(self, key: str | bytes) -> None:
+        """Ends every hold of the key, and tells the holders. Raises `ValueError` if it is free."""
+        with self._memory.mutex:
+            tokens = self._memory.table.revoke(_bytes_of(key), Runtime.now())
+        if not tokens:
+            raise ValueError(f"cannot revoke {key!r}: nobody holds it")
+        self._holders.tell(tokens)
+
+    def set_reachable(self, reachable: bool) -> None:
+        """While false, each request fails as if its connection were refused, and leases expire."""
+        self._memory.is_reachable = check_flag("reachable", reachable)
+
+    def held_keys(self) -> list[str]:
+        """The keys that anybody holds now, sorted."""
+        with self._memory.mutex:
+            return [text_of(key) for key in self._memory.table.held_keys(Runtime.now())]
+
+    def lock(
+        self, name: str | bytes, *arguments: Any, lock_class: Any = None, **options: Any
+    ) -> Any:
+        """`client.lock()`, for the classes of `redis_lock_client.compat`."""
+        if not hasattr(lock_class, "renewed_ttl"):
+            raise NotImplementedError(UNSUPPORTED.format("lock() without a lock_class of compat"))
+        return lock_class(self, name, *arguments, **options)
+
+    def execute_command(self, *args: Any, **options: Any) -> NoReturn:
+        """Raises `NotImplementedError`."""
+        raise NotImplementedError(UNSUPPORTED.format("execute_command"))
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(UNSUPPORTED.format(f"{name}()"))
+
+    def _session(self, kind: type[Runtime]) -> ServerSession:
+        key = os.getpid(), kind.domain()
+        with self._memory.mutex:
+            if not (session := self._sessions.get(key)):
+                runtime = kind()
+                session = ServerSession(runtime, MemoryTopology(runtime, self._memory))
+                session.scheduler = _WatchedScheduler(session, self._holders)
+                self._sessions[key] = session
+            return session
+
+
+class _Holders:
+    """Tells leases of a loss at once. With a real server they find out at their next renewal."""
+
+    def __init__(self, memory: Memory) -> None:
+        self._mutex = memory.mutex
+        self._leases: weakref.WeakSet[Lease] = weakref.WeakSet()
+        self._revoked: set[int] = set()
+
+    def add(self, lease: Lease) -> None:
+        with self._mutex:
+            self._leases.add(lease)
+            # The grant was still on its way.
+            is_revoked = lease.token in self._revoked
+        if is_revoked:
+            lease.session.runtime.call_later(0, lease.lose)
+
+    def tell(self, tokens: list[int]) -> None:
+        with self._mutex:
+            self._revoked.update(tokens)
+            leases = [lease for lease in self._leases if lease.token in tokens]
+        for lease in leases:
+            lease.session.runtime.call_from_any_thread(lease.lose)
+
+
+class _WatchedScheduler(Scheduler):
+    def __init__(self, session: ServerSession, holders: _Holders) -> None:
+        super().__init__(session.runtime, session.warnings)
+        self._holders = holders
+
+    def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
+        super().add(lease, due, renewed_key)
+        if isinstance(lease, Lease):
+            self._holders.add(lease)
+
+
+def _bytes_of(key: str | bytes) -> bytes:
+    if not isinstance(key, (str, bytes)):
+        raise TypeError(f"key must be str or bytes, not {key!r}")
+    return key.encode() if isinstance(key, str) else key

@@ -1,0 +1,107 @@
+"""What only Python has of locks in memory. The conformance suite compares them with a server."""
+
+import asyncio
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+
+from redis_lock_client import AsyncLock, Lock, LockLost
+from redis_lock_client.compat import RedisPyLock
+from redis_lock_client.testing import MemoryServer
+from testkit import wait_until
+
+
+@pytest.fixture
+def memory():
+    return MemoryServer()
+
+
+def test_a_thread_and_a_task_exclude_each_other(memory):
+    async def take():
+        async with AsyncLock(memory, "k", keep=60, wait=10) as lock:
+            return lock.token
+
+    with ThreadPoolExecutor() as pool:
+        with Lock(memory, "k") as lock:
+            first, second = lock.token, pool.submit(asyncio.run, take())
+            wait_until("the task waits", lambda: lock.inspect().waiters)
+        assert second.result(5) > first
+
+
+def test_a_holder_knows_of_a_loss_when_revoke_returns(memory):
+    with pytest.raises(LockLost), Lock(memory, "k") as lock:
+        memory.revoke("k")
+        assert not lock.held
+
+
+@pytest.mark.parametrize("where", ["another thread", "the turn of the grant"])
+def test_revoke_cancels_async_work(memory, where):
+    async def work():
+        async with AsyncLock(memory, "k"):
+            await asyncio.Event().wait()
+
+    async def main():
+        task = asyncio.create_task(work())
+        while not memory.held_keys():
+            await asyncio.sleep(0)
+        if where == "another thread":
+            await asyncio.to_thread(memory.revoke, "k")
+        else:
+            memory.revoke("k")
+        with pytest.raises(LockLost):
+            await asyncio.wait_for(task, 5)
+
+    asyncio.run(main())
+
+
+def test_a_clock_that_stands_still_stops_no_hand_over_and_a_jump_ends_leases(memory, monkeypatch):
+    now = time.monotonic()
+    monkeypatch.setattr(time, "monotonic", lambda: now)
+    first, second = Lock(memory, "k"), Lock(memory, "k", renew=False)
+    assert first.try_acquire()
+    assert not second.try_acquire()
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(second.acquire)
+        while not first.inspect().waiters:
+            time.sleep(0.001)
+        assert first.release()
+        assert waiting.result(5)
+    now += 31
+    assert not second.held
+    assert memory.held_keys() == []
+
+
+def test_an_outage_gives_the_error_of_redis_py(memory):
+    memory.set_reachable(False)
+    with pytest.raises(redis.ConnectionError, match="refused"):
+        Lock(memory, "k").try_acquire()
+
+
+def test_what_it_does_not_do_is_named(memory):
+    with pytest.raises(AttributeError, match=r"MemoryServer.*set\(\)"):
+        memory.set("k", 1)
+    with pytest.raises(NotImplementedError, match="MemoryServer"):
+        memory.execute_command("GET", "k")
+    with pytest.raises(NotImplementedError, match="MemoryServer.*lock_class"):
+        memory.lock("k")
+    with Lock(memory, "k") as lock, pytest.raises(NotImplementedError, match="MemoryServer.*GUARD"):
+        lock.guard("SET", "n", 1)
+
+
+def test_client_lock_works(memory):
+    with memory.lock("k", timeout=10, lock_class=RedisPyLock) as lock:
+        assert lock.owned()
+        assert lock.extend(5)
+        assert not memory.lock("k", lock_class=RedisPyLock).acquire(blocking=False)
+    assert memory.held_keys() == []
+
+
+def test_the_main_module_does_not_import_it():
+    code = "import sys, redis_lock_client; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert "redis_lock_client" in modules
+    assert "redis_lock_client.testing" not in modules

@@ -1,0 +1,121 @@
+"""What only Python has of several keys as one lock. The conformance suite has the rest."""
+
+import asyncio
+import itertools
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis.asyncio
+
+from redis_lock_client import AsyncMultiLock, Deadlock, Lock, LockError, LockLost, MultiLock
+from redis_lock_client.testing import MemoryServer
+from testkit import wait_until
+
+
+@pytest.mark.parametrize(
+    ("keys", "settings", "error", "text"),
+    [
+        ("ab", {}, TypeError, "a list of keys"),
+        (b"ab", {}, TypeError, "a list of keys"),
+        ([], {}, ValueError, "at least one"),
+        (["a", None], {}, TypeError, "each key"),
+        (["a"], {"ttl": 0}, ValueError, "ttl"),
+        *[
+            (["a"], {name: 1}, TypeError, name)
+            for name in ("shared", "limit", "renew", "hold_at_least", "reentrant")
+        ],
+    ],
+)
+def test_bad_arguments_are_named(keys, settings, error, text):
+    with pytest.raises(error, match=text):
+        MultiLock(MemoryServer(), keys, **settings)
+
+
+def test_each_spelling_of_a_key_has_its_token_and_all_have_one_owner(client):
+    lock = MultiLock(client, iter(["b", b"a", "a"]))
+    assert lock.acquire()
+    grants = [Lock(client, key).inspect().grants[0] for key in "ab"]
+    assert lock.tokens == {"a": grants[0].token, b"a": grants[0].token, "b": grants[1].token}
+    assert grants[0].owner == grants[1].owner
+    assert lock.release()
+    with pytest.raises(LockError, match="not acquired"):
+        lock.release()
+
+
+def test_a_key_of_an_outer_block_is_a_deadlock_that_leaves_only_that_key(client):
+    with Lock(client, "b") as outer:
+        with pytest.raises(Deadlock), MultiLock(client, ["a", "b"]):
+            pass
+        assert outer.held
+        assert client.keys() == [b"b"]
+
+
+def test_acquiring_twice_keeps_the_first_hold(client):
+    with MultiLock(client, ["a", "b"]) as lock:
+        with pytest.raises(Deadlock):
+            lock.acquire()
+        assert lock.held
+
+
+def test_threads_that_share_a_decorated_function_take_turns(client):
+    @MultiLock(client, ["a", "b"])
+    def count(_):
+        client.set("n", int(client.get("n") or 0) + 1)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(count, range(40)))
+    assert client.get("n") == b"40"
+    assert client.keys() == [b"n"]
+
+
+def test_the_error_of_the_work_goes_before_the_loss(client):
+    with pytest.raises(KeyError), MultiLock(client, ["a", "b"]):
+        client.delete("a")
+        raise KeyError
+    assert client.keys() == []
+
+
+def test_two_losses_cancel_the_work_once(server):
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as client:
+            with pytest.raises(LockLost):
+                async with AsyncMultiLock(client, ["a", "b", "c"], ttl=1.5):
+                    await client.delete("a", "b")
+                    await asyncio.Event().wait()
+            await asyncio.sleep(0.05)
+            assert await client.keys() == []
+
+    asyncio.run(main())
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_an_interrupt_at_any_call_leaves_no_key_held(server, client):
+    lock = MultiLock(client, ["a", "b"], wait=20)
+
+    def interrupt_at(goal):
+        calls = itertools.count()
+
+        def profile(frame, event, _argument):
+            is_own = "redis_lock_client" in frame.f_code.co_filename
+            is_call = event == "call" and frame.f_code.co_name != "__exit__"
+            if is_own and is_call and next(calls) == goal:
+                raise KeyboardInterrupt
+
+        return profile
+
+    for goal in itertools.count():
+        with lock:
+            pass
+        try:
+            sys.setprofile(interrupt_at(goal))
+            with lock:
+                pass
+            if sys.getprofile():
+                break
+        except KeyboardInterrupt:
+            wait_until(f"call {goal} leaves no key", lambda: not server.call("KEYS", "*"), 20)
+        finally:
+            sys.setprofile(None)
+    assert goal > 100
