@@ -6,6 +6,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   acquire,
+  acquireAll,
   type Client,
   close,
   forceRelease,
@@ -13,16 +14,20 @@ import {
   type Lock,
   LockError,
   type LockInfo,
+  type MultiLock,
   Quorum,
   resume,
   tryAcquire,
+  tryAcquireAll,
   withLock,
 } from "redis-lock-client";
+import { MemoryServer } from "redis-lock-client/testing";
 import { type Application, type Connect, connect, load } from "./application.js";
 import { assertTraced, startTracing } from "./tracing.js";
 
 /** The fields of all requests. Each operation reads its own. */
-interface Request extends Connect {
+interface Request extends Omit<Connect, "kind"> {
+  kind: Connect["kind"] | "memory";
   id: number;
   op: keyof typeof operations;
   key: string;
@@ -52,30 +57,36 @@ interface Request extends Connect {
   inspected: number;
   work: number;
   fail: boolean;
+  reachable: boolean;
 }
 
 const OK = { ok: true };
 const CANCELLED = new Error("cancelled");
 
 let isTraced = false;
-let applications: Application[];
+let applications: Application[] = [];
 let application: Application;
 let client: Client | Quorum;
 const inspections = new Map<number, LockInfo>();
 const waits = new Map<number, AbortController>();
-const locks = new Map<number, Lock>();
+const locks = new Map<number, Lock | MultiLock>();
 /** The signal of these says nothing: it tells only of a loss before the release or export. */
-const ended = new WeakSet<Lock>();
+const ended = new WeakSet<Lock | MultiLock>();
 const batches = new Map<number, Lock[]>();
 
 const operations = {
   async connect(request: Request) {
+    const { kind } = request;
+    if (kind === "memory") {
+      client = new MemoryServer();
+      return OK;
+    }
     if (request.client.endsWith("-traced") && !isTraced) {
       startTracing(load);
       isTraced = true;
     }
     const each = request.ports?.map((port) => ({ ...request, port, kind: "standalone" as const }));
-    applications = await Promise.all((each ?? [request]).map(connect));
+    applications = await Promise.all((each ?? [{ ...request, kind }]).map(connect));
     application = applications[0] as Application;
     client = each ? new Quorum(applications.map(({ client }) => client)) : application.client;
     return OK;
@@ -89,18 +100,23 @@ const operations = {
     const times = { ttl, wait: wait ?? Infinity, keep, failoverTimeout: request.failover_timeout };
     const given = Object.fromEntries(Object.entries(times).filter(([, time]) => time !== null));
     const options = { ...given, shared, limit, renew, holdAtLeast, signal };
+    if (request.keys) {
+      const all = await (request.try ? tryAcquireAll : acquireAll)(client, request.keys, options);
+      if (all) locks.set(id, all);
+      return { tokens: all && Object.fromEntries(all.tokens) };
+    }
     const lock = await (request.try ? tryAcquire : acquire)(client, key, options);
     if (isTraced) assertTraced();
     return remember(id, lock);
   },
 
   async extend(request: Request) {
-    await lockOf(request).extend(request.ttl);
+    await singleLockOf(request).extend(request.ttl);
     return OK;
   },
 
   async export(request: Request) {
-    const handle = await lockOf(request).export();
+    const handle = await singleLockOf(request).export();
     ended.add(lockOf(request));
     return { handle };
   },
@@ -110,11 +126,13 @@ const operations = {
   },
 
   async reenter(request: Request) {
-    return remember(request.id, lockOf(request).reenter());
+    return remember(request.id, singleLockOf(request).reenter());
   },
 
   async guard(request: Request) {
-    return { reply: await lockOf(request).guard(request.command, request.keys, request.args) };
+    return {
+      reply: await singleLockOf(request).guard(request.command, request.keys, request.args),
+    };
   },
 
   async inspect({ id, key }: Request) {
@@ -223,6 +241,25 @@ const operations = {
     return OK;
   },
 
+  async occupy({ key }: Request) {
+    memoryServer().occupy(key);
+    return OK;
+  },
+
+  async revoke({ key }: Request) {
+    memoryServer().revoke(key);
+    return OK;
+  },
+
+  async set_reachable({ reachable }: Request) {
+    memoryServer().setReachable(reachable);
+    return OK;
+  },
+
+  async held_keys() {
+    return { keys: memoryServer().heldKeys() };
+  },
+
   async close() {
     await close(client);
     return OK;
@@ -239,10 +276,21 @@ function remember(id: number, lock: Lock | null): object {
   return { token: lock?.token ?? null };
 }
 
-function lockOf(request: Request): Lock {
+function lockOf(request: Request): Lock | MultiLock {
   const lock = locks.get(request.lock);
   if (!lock) throw new Error(`there is no lock ${request.lock}`);
   return lock;
+}
+
+function singleLockOf(request: Request): Lock {
+  const lock = lockOf(request);
+  if ("tokens" in lock) throw new Error(`a lock of several keys has no ${request.op}`);
+  return lock;
+}
+
+function memoryServer(): MemoryServer {
+  if (!(client instanceof MemoryServer)) throw new Error("the client is no MemoryServer");
+  return client;
 }
 
 function textOf(error: unknown): string {

@@ -6,9 +6,10 @@ export type {
   NodeRedisSentinel,
 } from "./adapters/clients.js";
 export { acquire, close, resume, tryAcquire, withLock } from "./api/acquire.js";
+export { acquireAll, tryAcquireAll, withLockAll } from "./api/acquire-all.js";
 export { forceRelease, inspect } from "./api/inspect.js";
-export type { Lock } from "./api/lock.js";
-export type { AcquireOptions } from "./api/options.js";
+export type { Lock, MultiLock } from "./api/lock.js";
+export type { AcquireAllOptions, AcquireOptions } from "./api/options.js";
 export { Quorum } from "./api/quorum.js";
 export { LockError } from "./protocol/errors.js";
 export type { Grant, LockInfo } from "./protocol/info.js";

@@ -158,9 +158,7 @@ export abstract class Acquisition<S extends Session> {
   }
 
   protected busy(): LockError {
-    const { key, wait } = this.settings;
-    const message = `the lock ${JSON.stringify(key)} was not free within ${wait} ms`;
-    return new LockError("busy", message);
+    return busyError(this.settings.key, this.settings.wait);
   }
 
   protected failure(reason: string): unknown {
@@ -173,4 +171,8 @@ export abstract class Acquisition<S extends Session> {
     this.#request?.cancel();
     this.#request = undefined;
   }
+}
+
+export function busyError(key: string, wait: number): LockError {
+  return new LockError("busy", `the lock ${JSON.stringify(key)} was not free within ${wait} ms`);
 }

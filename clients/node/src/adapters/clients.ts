@@ -41,4 +41,10 @@ export interface NodeRedisSentinel extends Omit<NodeRedis, "duplicate"> {
   getSentinelNode(): unknown;
 }
 
-export type Client = IoRedis | NodeRedis | NodeRedisPool | NodeRedisSentinel;
+/** A `MemoryServer` of `redis-lock-client/testing`. */
+export interface InMemory extends Emitter {
+  heldKeys(): string[];
+  sendCommand(...words: any[]): Promise<unknown>;
+}
+
+export type Client = IoRedis | NodeRedis | NodeRedisPool | NodeRedisSentinel | InMemory;

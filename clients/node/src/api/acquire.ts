@@ -1,10 +1,9 @@
-import { types } from "node:util";
 import { QuorumAcquisition } from "../acquire/quorum-acquisition.js";
 import { ServerAcquisition } from "../acquire/server-acquisition.js";
 import type { Settings } from "../acquire/settings.js";
 import type { Client } from "../adapters/clients.js";
 import { resumeLease } from "../lease/handle.js";
-import { LockError } from "../protocol/errors.js";
+import { isBusy } from "../protocol/errors.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
 import type { ServerSession } from "../transport/server-session.js";
 import { HeldLock } from "./held-lock.js";
@@ -12,7 +11,8 @@ import type { Lock } from "./lock.js";
 import { type AcquireOptions, settingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { isAbortBy, onAbort } from "./signals.js";
+import { onAbort } from "./signals.js";
+import { runUnder } from "./work.js";
 
 /**
  * Waits for a lock, in order of arrival, and holds it until `release()`.
@@ -31,17 +31,17 @@ export function acquire(
 }
 
 /** Like `acquire`, but resolves to null if the lock is busy. Asks once, unless it gets a `wait`. */
-export async function tryAcquire(
+export function tryAcquire(
   client: Client | Quorum,
   key: string,
   options: AcquireOptions = {},
 ): Promise<Lock | null> {
-  try {
-    return await acquireWith(client, key, options, 0);
-  } catch (error) {
-    if (error instanceof LockError && error.code === "busy") return null;
-    throw error;
-  }
+  return acquireWith(client, key, options, 0).catch(nullIfBusy);
+}
+
+export function nullIfBusy(error: unknown): null {
+  if (isBusy(error)) return null;
+  throw error;
 }
 
 /**
@@ -49,31 +49,13 @@ export async function tryAcquire(
  * rejects with the code `lost` if the lock was not held to the end, and the work succeeded or was
  * aborted by `lock.signal`.
  */
-export async function withLock<T>(
+export function withLock<T>(
   client: Client | Quorum,
   key: string,
   work: (lock: Lock) => T | PromiseLike<T>,
   options: AcquireOptions = {},
 ): Promise<T> {
-  if (typeof work !== "function")
-    throw new TypeError("work must be a function, before the options");
-  const lock = await acquire(client, key, options);
-  let result: T;
-  try {
-    result = await work(lock);
-    if (types.isGeneratorObject(result)) {
-      throw new TypeError(
-        "work must not be a generator, which runs after the release: lock inside it",
-      );
-    }
-  } catch (error) {
-    const failure = isAbortBy(lock.signal, error) ? lock.signal.reason : error;
-    // The error of the work says more than one of the release.
-    await lock.release().catch(() => {});
-    throw failure;
-  }
-  await lock[Symbol.asyncDispose]();
-  return result;
+  return runUnder(() => acquire(client, key, options), work);
 }
 
 /** Takes over an exported lock, or rejects with the code `lost`. Resume a handle only once. */
@@ -100,10 +82,7 @@ export async function acquireIn(
   settings: Settings,
   signal: AbortSignal | undefined,
 ): Promise<Lock> {
-  const acquisition =
-    "coordinators" in session
-      ? new QuorumAcquisition(session, settings)
-      : new ServerAcquisition(session, settings);
+  const acquisition = acquisitionOf(session, settings);
   const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
   try {
     const lease = await acquisition.run();
@@ -112,6 +91,15 @@ export async function acquireIn(
   } finally {
     if (stopListening) stopListening();
   }
+}
+
+export function acquisitionOf(
+  session: ServerSession | QuorumSession,
+  settings: Settings,
+): ServerAcquisition | QuorumAcquisition {
+  return "coordinators" in session
+    ? new QuorumAcquisition(session, settings)
+    : new ServerAcquisition(session, settings);
 }
 
 /**

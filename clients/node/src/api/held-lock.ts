@@ -3,6 +3,7 @@ import { exportLease } from "../lease/handle.js";
 import type { Lease } from "../lease/lease.js";
 import type { Lock } from "./lock.js";
 import { checkMillis } from "./options.js";
+import { readingClock } from "./signals.js";
 
 /** The application's view of one hold of a lease. */
 export class HeldLock implements Lock {
@@ -75,19 +76,6 @@ export class HeldLock implements Lock {
     lease.listeners ??= new Set();
     if (lease.isLost) this.#onLoss();
     else if (!this.#released) lease.listeners.add(this.#onLoss);
-    return readingClock(controller.signal, lease);
+    return readingClock(controller.signal, () => lease.check());
   }
-}
-
-/** A signal that reads the clock when it is asked, since a blocked event loop runs no timers. */
-function readingClock(signal: AbortSignal, lease: Lease): AbortSignal {
-  for (const property of ["aborted", "reason", "throwIfAborted"]) {
-    Object.defineProperty(signal, property, {
-      get() {
-        lease.check();
-        return Reflect.get(Object.getPrototypeOf(signal), property, signal);
-      },
-    });
-  }
-  return signal;
 }

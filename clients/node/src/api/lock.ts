@@ -28,3 +28,17 @@ export interface Lock {
   /** Releases the lock, and throws a `LockError` if it was lost before. */
   [Symbol.asyncDispose](): Promise<void>;
 }
+
+/** Several keys that are held as one lock. All are renewed until the release, even after a loss. */
+export interface MultiLock {
+  /** The fencing token of each key. */
+  readonly tokens: ReadonlyMap<string, number>;
+  /** Whether all keys are held, as far as this process knows without asking the server. */
+  readonly held: boolean;
+  /** Aborts, with a `LockError`, as soon as one of the keys is lost. */
+  readonly signal: AbortSignal;
+  /** Releases all keys, and says whether all were held until then. */
+  release(): Promise<boolean>;
+  /** Releases all keys, and throws a `LockError` if one was lost before. */
+  [Symbol.asyncDispose](): Promise<void>;
+}

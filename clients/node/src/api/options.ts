@@ -29,6 +29,9 @@ export interface AcquireOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** A lock of several keys is exclusive and renewed. */
+export type AcquireAllOptions = Omit<AcquireOptions, "shared" | "limit" | "renew" | "holdAtLeast">;
+
 /** Checks the arguments of `acquire`, and fills in the defaults. */
 export function settingsOf(key: string, options: AcquireOptions, defaultWait: number): Settings {
   if (typeof key !== "string") throw new TypeError("key must be a string");
@@ -73,6 +76,19 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
   }
   const followsLimit = renew && options.ttl === undefined;
   return { key, owner, ttl, followsLimit, wait, failoverTimeout, keep, renew, holdAtLeast, mode };
+}
+
+/** The same for `acquireAll`, with an empty key. */
+export function multiSettingsOf(options: AcquireOptions, defaultWait: number): Settings {
+  const settings = settingsOf("", options, defaultWait);
+  const { shared, limit, renew, holdAtLeast } = options;
+  const given = { shared, limit, "renew: false": renew === false, holdAtLeast };
+  for (const [name, isGiven] of Object.entries(given)) {
+    if (isGiven) {
+      throw new TypeError(`${name} is for one key: a lock of several is exclusive and renewed`);
+    }
+  }
+  return settings;
 }
 
 export function checkMillis(name: string, value: number, min: number): void {

@@ -13,7 +13,7 @@ interface Sessions {
 
 // Shared by the ESM and the CommonJS build, so that `close` of one reaches the waiters of the other.
 // The number has to change with the interface of `Session`.
-const SESSIONS = Symbol.for("redis-lock-client.sessions.3");
+const SESSIONS = Symbol.for("redis-lock-client.sessions.4");
 const shared = globalThis as { [SESSIONS]?: Sessions };
 shared[SESSIONS] ??= { servers: new WeakMap(), quorums: new WeakMap() };
 const { servers, quorums } = shared[SESSIONS];
@@ -29,6 +29,11 @@ export function sessionOf(client: Client | Quorum): ServerSession | QuorumSessio
     quorums.set(client, session);
   }
   return session;
+}
+
+/** For a client that brings its own adapter. */
+export function setSession(client: Client, session: ServerSession): void {
+  servers.set(client, session);
 }
 
 /** Does without `instanceof`, since each build has its own class. */

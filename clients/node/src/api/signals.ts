@@ -30,3 +30,16 @@ export function isAbortBy(signal: AbortSignal, error: unknown): boolean {
   }
   return false;
 }
+
+/** A signal that calls `check` when it is asked, since a blocked event loop runs no timers. */
+export function readingClock(signal: AbortSignal, check: () => void): AbortSignal {
+  for (const property of ["aborted", "reason", "throwIfAborted"]) {
+    Object.defineProperty(signal, property, {
+      get() {
+        check();
+        return Reflect.get(Object.getPrototypeOf(signal), property, signal);
+      },
+    });
+  }
+  return signal;
+}

@@ -26,6 +26,10 @@ Object.defineProperty(LockError, Symbol.hasInstance, {
   },
 });
 
+export function isBusy(error: unknown): boolean {
+  return error instanceof LockError && error.code === "busy";
+}
+
 /** The package's own time limit has passed, and no better cause is known. */
 export class TimeoutError extends Error {
   override readonly name = "TimeoutError";

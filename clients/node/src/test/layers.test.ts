@@ -3,7 +3,16 @@ import { readdirSync, readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { test } from "node:test";
 
-const LAYERS = ["protocol", "adapters", "transport", "lease", "acquire", "api", "index.ts"];
+const LAYERS = [
+  "protocol",
+  "adapters",
+  "transport",
+  "lease",
+  "acquire",
+  "api",
+  "index.ts",
+  "testing",
+];
 const SOURCE = new URL("../../src/", import.meta.url);
 
 const layerOf = (path: string) => LAYERS.indexOf(path.split("/")[0] ?? "");

@@ -1,3 +1,5 @@
+// Not the global one, which fake timers would hold back beyond the time that a test has advanced.
+import { setImmediate } from "node:timers";
 import { TimeoutError } from "../protocol/errors.js";
 import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
 

@@ -27,6 +27,10 @@ export class Scheduler {
     this.#groups.delete(due);
   }
 
+  all(): Scheduled[] {
+    return [...this.#groups.values()].flatMap(({ leases }) => [...leases]);
+  }
+
   #wake(due: number): void {
     const leases = this.#groups.get(due)?.leases ?? [];
     this.#groups.delete(due);

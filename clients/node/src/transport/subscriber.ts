@@ -44,7 +44,7 @@ export class Subscriber {
   }
 
   get isRunning(): boolean {
-    return this.#timer !== undefined;
+    return this.#timer !== undefined || this.#connection !== undefined;
   }
 
   add(id: string, listener: Listener): void {
@@ -75,7 +75,9 @@ export class Subscriber {
   }
 
   #start(): void {
-    this.#timer = this.clock.after(this.#retryAt - this.clock.now(), () => this.#subscribe());
+    const pause = this.#retryAt - this.clock.now();
+    if (pause > 0) this.#timer = this.clock.after(pause, () => this.#subscribe());
+    else void this.#subscribe();
   }
 
   async #subscribe(): Promise<void> {

@@ -1,5 +1,9 @@
 import type { Redis } from "ioredis";
-import { acquire } from "redis-lock-client";
+import { acquire, type Client } from "redis-lock-client";
+import { MemoryServer } from "redis-lock-client/testing";
+
+/** Compiles only if the types of the subpath are found without `exports`. */
+export const inMemory: Client = new MemoryServer();
 
 export async function sell(redis: Redis): Promise<void> {
   await using lock = await acquire(redis, "stock");

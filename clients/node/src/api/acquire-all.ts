@@ -1,0 +1,71 @@
+import type { Client } from "../adapters/clients.js";
+import { LockError } from "../protocol/errors.js";
+import { nullIfBusy } from "./acquire.js";
+import { HeldMultiLock } from "./held-multi-lock.js";
+import { keysOf } from "./keys.js";
+import type { MultiLock } from "./lock.js";
+import { MultiAcquisition } from "./multi-acquisition.js";
+import { type AcquireAllOptions, multiSettingsOf } from "./options.js";
+import type { Quorum } from "./quorum.js";
+import { sessionOf } from "./sessions.js";
+import { onAbort } from "./signals.js";
+import { runUnder } from "./work.js";
+
+/**
+ * Like `acquire`, for several keys as one lock: all of them or none, within one `wait`.
+ * Keys are acquired in the order of their bytes, so two such calls cannot deadlock.
+ */
+export function acquireAll(
+  client: Client | Quorum,
+  keys: readonly string[],
+  options: AcquireAllOptions = {},
+): Promise<MultiLock> {
+  return acquireAllWith(client, keys, options, Infinity);
+}
+
+/** Like `acquireAll`, but resolves to null if a key is busy. Asks once, unless it gets a `wait`. */
+export function tryAcquireAll(
+  client: Client | Quorum,
+  keys: readonly string[],
+  options: AcquireAllOptions = {},
+): Promise<MultiLock | null> {
+  return acquireAllWith(client, keys, options, 0).catch(nullIfBusy);
+}
+
+/** Like `withLock`, for several keys as one lock. */
+export function withLockAll<T>(
+  client: Client | Quorum,
+  keys: readonly string[],
+  work: (lock: MultiLock) => T | PromiseLike<T>,
+  options: AcquireAllOptions = {},
+): Promise<T> {
+  return runUnder(() => acquireAll(client, keys, options), work);
+}
+
+async function acquireAllWith(
+  client: Client | Quorum,
+  keys: readonly string[],
+  options: AcquireAllOptions,
+  defaultWait: number,
+): Promise<MultiLock> {
+  const ordered = keysOf(keys);
+  let settings = multiSettingsOf(options, defaultWait);
+  const { signal } = options;
+  const session = sessionOf(client);
+  const deadline = session.clock.now() + settings.wait;
+  for (;;) {
+    signal?.throwIfAborted();
+    const acquisition = new MultiAcquisition(session, settings, deadline);
+    const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
+    try {
+      return new HeldMultiLock(await acquisition.run(ordered), settings.failoverTimeout);
+    } catch (error) {
+      const isLost = error instanceof LockError && error.code === "lost";
+      if (!isLost || session.clock.now() >= deadline) throw error;
+    } finally {
+      if (stopListening) stopListening();
+    }
+    // A new default owner: the server may still have a key of the old one, and see a deadlock.
+    settings = multiSettingsOf(options, defaultWait);
+  }
+}

@@ -1,0 +1,54 @@
+import type { Lease } from "../lease/lease.js";
+import type { MultiLock } from "./lock.js";
+import { readingClock } from "./signals.js";
+
+/** The application's view of several leases as one lock. */
+export class HeldMultiLock implements MultiLock {
+  readonly tokens: ReadonlyMap<string, number>;
+  readonly signal: AbortSignal;
+  readonly #leases: readonly Lease[];
+  readonly #releaseTimeout: number | undefined;
+  #released: Promise<boolean> | undefined;
+
+  constructor(leases: readonly Lease[], releaseTimeout: number | undefined) {
+    this.#leases = leases;
+    this.#releaseTimeout = releaseTimeout;
+    this.tokens = new Map(leases.map(({ holder, token }) => [holder.name, token]));
+    const controller = new AbortController();
+    this.signal = readingClock(controller.signal, () => this.#check());
+    for (const lease of leases) {
+      const onLoss = () => controller.abort(lease.loss);
+      lease.listeners = new Set([onLoss]);
+      if (lease.isLost) onLoss();
+    }
+  }
+
+  get held(): boolean {
+    return !this.#released && this.#check();
+  }
+
+  release(): Promise<boolean> {
+    // First, since a listener that hears of a loss now may call this method itself.
+    this.#check();
+    this.#released ??= this.#releaseAll();
+    return this.#released;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (!(await this.release())) throw this.#leases.find(({ loss }) => loss)?.loss;
+  }
+
+  #check(): boolean {
+    return this.#leases.every((lease) => lease.check());
+  }
+
+  async #releaseAll(): Promise<boolean> {
+    for (const lease of this.#leases) lease.listeners?.clear();
+    const releases = this.#leases.map((lease) => lease.release(this.#releaseTimeout));
+    await Promise.allSettled(releases);
+    // A loss says more about the work than the error of another key's release.
+    if (this.#leases.some(({ loss }) => loss)) return false;
+    await Promise.all(releases);
+    return true;
+  }
+}

@@ -1,0 +1,82 @@
+import { type Acquisition, busyError } from "../acquire/acquisition.js";
+import type { Settings } from "../acquire/settings.js";
+import type { Lease } from "../lease/lease.js";
+import { isBusy } from "../protocol/errors.js";
+import { CANCELLATION_GRACE, GRACE } from "../protocol/protocol.js";
+import type { QuorumSession } from "../transport/quorum-session.js";
+import type { ServerSession } from "../transport/server-session.js";
+import type { Session } from "../transport/session.js";
+import { acquisitionOf } from "./acquire.js";
+
+/** One pass over several keys, in their order. It yields a running lease for each, or keeps none. */
+export class MultiAcquisition {
+  #leases: Lease[] = [];
+  #current: Acquisition<Session> | undefined;
+  #cancellation: { readonly reason: unknown; readonly until: number } | undefined;
+  #released: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly session: ServerSession | QuorumSession,
+    private readonly settings: Settings,
+    private readonly deadline: number,
+  ) {}
+
+  /** Rejects with the code `lost` as soon as an earlier key is lost. */
+  async run(keys: readonly string[]): Promise<Lease[]> {
+    this.session.addWaiter(this);
+    try {
+      for (const key of keys) await this.#acquire(key);
+      for (const lease of [...this.#leases]) lease.check();
+      this.#throwIfCancelled();
+      for (const lease of this.#leases) lease.listeners?.clear();
+      return this.#leases.splice(0);
+    } catch (error) {
+      await this.session.clock.before(this.#cleanUpUntil(), this.#release());
+      throw error;
+    } finally {
+      this.session.removeWaiter(this);
+    }
+  }
+
+  /** Ends the wait. Resolves when the place is given up and the earlier keys are released. */
+  async cancel(reason: unknown): Promise<void> {
+    this.#cancellation ??= { reason, until: this.session.clock.now() + CANCELLATION_GRACE };
+    await Promise.all([this.#current?.cancel(reason), this.#release()]);
+  }
+
+  async #acquire(key: string): Promise<void> {
+    this.#throwIfCancelled();
+    const { session, settings } = this;
+    const wait = Math.max(Math.ceil(this.deadline - session.clock.now()), 0);
+    this.#current = acquisitionOf(session, { ...settings, key, wait });
+    try {
+      const lease = await this.#current.run();
+      lease.listeners = new Set([() => void this.cancel(lease.loss)]);
+      lease.schedule();
+      this.#leases.push(lease);
+    } catch (error) {
+      throw isBusy(error) ? busyError(key, settings.wait) : error;
+    }
+  }
+
+  #throwIfCancelled(): void {
+    if (this.#cancellation) throw this.#cancellation.reason;
+  }
+
+  #release(): Promise<unknown> {
+    const leases = this.#leases.splice(0);
+    for (const lease of leases) lease.listeners?.clear();
+    // The caller gets the error that ended the wait. A lease that cannot be released expires.
+    const releases = leases.map((lease) => lease.release());
+    this.#released = Promise.allSettled([this.#released, ...releases]);
+    return this.#released;
+  }
+
+  /** Releases go on in the background after that. A silent server has used up the grace already. */
+  #cleanUpUntil(): number {
+    if (this.#cancellation) return this.#cancellation.until;
+    const now = this.session.clock.now();
+    const end = this.deadline + (this.settings.failoverTimeout ?? GRACE);
+    return Math.min(now + GRACE, Math.max(end, now + CANCELLATION_GRACE));
+  }
+}

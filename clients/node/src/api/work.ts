@@ -1,0 +1,29 @@
+import { types } from "node:util";
+import type { Lock, MultiLock } from "./lock.js";
+import { isAbortBy } from "./signals.js";
+
+/** Runs `work` between an acquisition and its release, as `withLock` describes. */
+export async function runUnder<L extends Lock | MultiLock, T>(
+  acquire: () => Promise<L>,
+  work: (lock: L) => T | PromiseLike<T>,
+): Promise<T> {
+  if (typeof work !== "function")
+    throw new TypeError("work must be a function, before the options");
+  const lock = await acquire();
+  let result: T;
+  try {
+    result = await work(lock);
+    if (types.isGeneratorObject(result)) {
+      throw new TypeError(
+        "work must not be a generator, which runs after the release: lock inside it",
+      );
+    }
+  } catch (error) {
+    const failure = isAbortBy(lock.signal, error) ? lock.signal.reason : error;
+    // The error of the work says more than one of the release.
+    await lock.release().catch(() => {});
+    throw failure;
+  }
+  await lock[Symbol.asyncDispose]();
+  return result;
+}

@@ -1,0 +1,125 @@
+// What the server's locks mean, as docs/commands.md has it. Time is an argument, in milliseconds.
+
+/** One LOCK.ACQUIRE. */
+export interface Ask {
+  readonly id: string;
+  readonly owner: string;
+  readonly ttl: number;
+  /** How many may hold the lock: undefined for an exclusive one, and Infinity for readers. */
+  readonly limit: number | undefined;
+  /** For how long to keep a place in the queue. 0 does not wait, and gives the place up. */
+  readonly keep: number;
+}
+
+export interface Hold {
+  readonly ask: Ask;
+  readonly token: number;
+  ends: number;
+}
+
+interface Place {
+  readonly ask: Ask;
+  ends: number;
+}
+
+export interface LockState {
+  holds: Hold[];
+  queue: Place[];
+}
+
+export class LockTable {
+  readonly #locks = new Map<string, LockState>();
+  #lastToken = 0;
+
+  /** `onGrant` gets the id of each request that is granted in the queue. */
+  constructor(private readonly onGrant: (id: string) => void) {}
+
+  /** The token, 0 for a place in the queue, or null for a busy lock. Throws on a deadlock. */
+  acquire(key: string, ask: Ask, now: number): number | null {
+    const lock = this.settle(key, now);
+    const granted = lock.holds.find((hold) => hold.ask.id === ask.id);
+    if (granted) {
+      granted.ends = now + ask.ttl;
+      return granted.token;
+    }
+    if (lock.queue.length === 0 && hasRoom(lock, ask)) {
+      this.#locks.set(key, lock);
+      return this.#grant(lock, ask, now + ask.ttl);
+    }
+    const place = lock.queue.find((each) => each.ask.id === ask.id);
+    if (place) {
+      place.ends = now + ask.keep;
+      this.settle(key, now);
+    } else if (ask.keep > 0) {
+      const cycle = this.#cycle(key, ask, ask.owner, now, new Set());
+      if (cycle) throw new Error(`DEADLOCK ${cycle.join(", ")}`);
+      lock.queue.push({ ask, ends: now + ask.keep });
+    }
+    return ask.keep > 0 ? 0 : null;
+  }
+
+  /** Makes a lease end `ttl` from now, so 0 releases it. Returns the reply of LOCK.RENEW. */
+  setLease(key: string, token: number, ttl: number, now: number): number {
+    const { holds } = this.settle(key, now);
+    const hold = holds.find((each) => each.token === token);
+    if (!hold) return holds.length > 0 ? 0 : -1;
+    hold.ends = now + ttl;
+    this.settle(key, now);
+    return 1;
+  }
+
+  heldKeys(now: number): string[] {
+    return [...this.#locks.keys()].filter((key) => this.settle(key, now).holds.length > 0);
+  }
+
+  /** Drops the leases and places that have expired, and grants the lock to those next in line. */
+  settle(key: string, now: number): LockState {
+    const lock = this.#locks.get(key) ?? { holds: [], queue: [] };
+    lock.holds = lock.holds.filter(({ ends }) => ends > now);
+    lock.queue = lock.queue.filter(({ ends }) => ends > now);
+    for (let next = lock.queue[0]; next && hasRoom(lock, next.ask); next = lock.queue[0]) {
+      lock.queue.shift();
+      // The lease starts when the waiter asks again. Until then the grant lasts as the place would.
+      this.#grant(lock, next.ask, next.ends);
+      this.onGrant(next.ask.id);
+    }
+    if (lock.holds.length === 0) this.#locks.delete(key);
+    return lock;
+  }
+
+  #grant(lock: LockState, ask: Ask, ends: number): number {
+    lock.holds.push({ ask, token: ++this.#lastToken, ends });
+    return this.#lastToken;
+  }
+
+  /** The waits that lead from a request back to the owner `start`, if there are any. */
+  #cycle(key: string, ask: Ask, start: string, now: number, seen: Set<string>): string[] | null {
+    // Any of the holders may give a permit back.
+    const wantsPermit = Number.isFinite(ask.limit);
+    for (const hold of this.settle(key, now).holds) {
+      const { owner } = hold.ask;
+      if (wantsPermit && owner !== ask.owner) continue;
+      const wait = `${ask.owner} waits for ${key} held by ${owner}`;
+      if (owner === start) return [wait];
+      if (seen.has(owner)) continue;
+      seen.add(owner);
+      for (const [nextKey, next] of this.#waitsOf(owner, now)) {
+        const rest = this.#cycle(nextKey, next, start, now, seen);
+        if (rest) return [wait, ...rest];
+      }
+    }
+    return null;
+  }
+
+  *#waitsOf(owner: string, now: number): Iterable<[key: string, ask: Ask]> {
+    for (const key of [...this.#locks.keys()]) {
+      for (const { ask } of this.settle(key, now).queue) if (ask.owner === owner) yield [key, ask];
+    }
+  }
+}
+
+function hasRoom({ holds }: LockState, { owner, limit }: Ask): boolean {
+  if (limit === undefined) return holds.length === 0;
+  const areShares = holds.every(({ ask }) => ask.limit !== undefined && ask.owner !== owner);
+  return areShares && holds.length < limit;
+}

@@ -1,0 +1,126 @@
+import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
+import type { Clock, Timer } from "../transport/clock.js";
+import { type Ask, type LockState, LockTable } from "./lock-table.js";
+
+/** The default of the server's `lock.max-keep`. */
+const MAX_KEEP = 60_000;
+const MAX_OWNER_BYTES = 512;
+const MAX_GRANTS_SHOWN = 100;
+
+/** Answers the package's requests from a table in memory, in place of a client and its server. */
+export class MemoryAdapter implements Adapter {
+  readonly keyPrefix = "";
+  readonly bypass = "never";
+  /** A notification names the request alone, so the waiter asks again and claims its grant. */
+  readonly table = new LockTable((id) => this.#subscriber?.(id));
+  isReachable = true;
+  #subscriber: ((message: string) => void) | undefined;
+  readonly #expiries = new Map<string, Timer>();
+
+  constructor(private readonly clock: Clock) {}
+
+  checkInternals(): void {}
+
+  isClosed(): boolean {
+    return false;
+  }
+
+  outage(): unknown {
+    if (this.isReachable) return undefined;
+    const message = "connect ECONNREFUSED: the MemoryServer is set to be unreachable";
+    return Object.assign(new Error(message), { code: "ECONNREFUSED" });
+  }
+
+  serverOf(): string {
+    return PRIMARY;
+  }
+
+  servers(): string[] {
+    return [PRIMARY];
+  }
+
+  async send(command: readonly (string | Buffer)[]): Promise<unknown> {
+    if (!this.isReachable) throw this.outage();
+    const [name = "", key = "", ...args] = command.map(String);
+    const reply = this.#run(name, key, args);
+    this.watchExpiry(key);
+    return reply;
+  }
+
+  open(): Connection {
+    return {
+      broken: new Promise(() => {}),
+      send: async (command) => (command[0] === "PING" ? "PONG" : this.send(command)),
+      subscribe: async (_channel, listener) => {
+        this.#subscriber = listener;
+      },
+      close() {},
+    };
+  }
+
+  /** While somebody waits for a key, hands it over as soon as a lease or a place expires. */
+  watchExpiry(key: string): void {
+    this.#expiries.get(key)?.cancel();
+    this.#expiries.delete(key);
+    const now = this.clock.now();
+    const { holds, queue } = this.table.settle(key, now);
+    if (queue.length === 0) return;
+    const due = [...holds, ...queue].reduce((first, { ends }) => Math.min(first, ends), Infinity);
+    const timer = this.clock.after(due - now, () => this.watchExpiry(key));
+    this.#expiries.set(key, timer);
+  }
+
+  #run(name: string, key: string, args: string[]): unknown {
+    const { table } = this;
+    const now = this.clock.now();
+    switch (name) {
+      case "LOCK.ACQUIRE":
+        return table.acquire(key, askOf(args), now);
+      case "LOCK.RENEW":
+        return table.setLease(key, Number(args[3]), Number(args[1]), now);
+      case "LOCK.RELEASE":
+        return table.setLease(key, Number(args[2]), 0, now);
+      case "LOCK.INFO":
+        return infoOf(table.settle(key, now), now);
+      default:
+        throw unsupported(name);
+    }
+  }
+}
+
+/** Has the code of an error reply, so that the package does not try again. */
+export function unsupported(command: string): Error {
+  return new Error(
+    `ERR MemoryServer does not run ${command}: it has locks only, and no guarded writes, ` +
+      "other Redis commands or quorum commands. Test those on a real server",
+  );
+}
+
+function askOf([owner = "", ttl, ...options]: string[]): Ask {
+  const valueAfter = (name: string) =>
+    options.includes(name) ? options[options.indexOf(name) + 1] : undefined;
+  const isShared = options.includes("SHARED");
+  const permits = valueAfter("LIMIT");
+  const keep = Number(valueAfter("QUEUE") ?? 0);
+  if (owner === "" || Buffer.byteLength(owner) > MAX_OWNER_BYTES) {
+    throw new Error(`ERR owner must be 1 to ${MAX_OWNER_BYTES} bytes long`);
+  }
+  if (owner === "*") throw new Error("ERR REQID needs an owner of yours, not '*'");
+  if (isShared && permits) throw new Error("ERR SHARED and LIMIT can't be given together");
+  if (keep > MAX_KEEP) throw new Error("ERR QUEUE is longer than lock.max-keep allows");
+  const limit = permits ? Number(permits) : isShared ? Infinity : undefined;
+  return { id: valueAfter("REQID") ?? "", owner, ttl: Number(ttl), limit, keep };
+}
+
+function infoOf({ holds, queue }: LockState, now: number): object {
+  const grants = holds.map(({ ask, token, ends }) => {
+    return { owner: ask.owner, token, ttl: ends === Infinity ? -1 : Math.ceil(ends - now) };
+  });
+  return {
+    state: holds.length > 0 ? "held" : "free",
+    mode: holds[0]?.ask.limit === undefined ? "exclusive" : "shared",
+    ttl: grants.reduce((longest, { ttl }) => Math.max(longest, ttl), -2),
+    waiters: queue.length,
+    grants: grants.slice(0, MAX_GRANTS_SHOWN),
+  };
+}
