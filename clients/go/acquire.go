@@ -20,8 +20,8 @@ func (s settings) grace() time.Duration { return max(s.failoverTimeout, grace) }
 type acquirer interface {
 	// run returns when there is an outcome, ctx ends, or the wait and the grace are over.
 	run(ctx context.Context) (*term, error)
-	// withdraw must follow, unless the caller takes a grant.
-	withdraw(ctx context.Context)
+	// withdraw must follow, unless the caller takes a grant. It goes on in the background, and then calls done.
+	withdraw(ctx context.Context, done func())
 	lastCause() error
 }
 

@@ -202,11 +202,14 @@ func (a *quorumAcquisition) abandon(ctx context.Context, h holder) {
 	}()
 }
 
-func (a *quorumAcquisition) withdraw(ctx context.Context) {
+func (a *quorumAcquisition) withdraw(ctx context.Context, done func()) {
 	if a.granted != nil {
 		a.abandon(ctx, a.granted.holder)
 	}
-	a.cleanUps.Wait()
+	go func() {
+		a.cleanUps.Wait()
+		done()
+	}()
 }
 
 func (a *quorumAcquisition) lastCause() error { return a.cause }

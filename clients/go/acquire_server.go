@@ -210,21 +210,28 @@ func (a *acquisition) stopListening() {
 
 func (a *acquisition) lastCause() error { return cmp.Or(a.cause, a.transport.cause(a.key)) }
 
-// giveUp repeats a release or a withdrawal after transient errors, until ctx ends.
+// giveUp repeats a release after transient errors, until ctx ends.
 func (a *acquisition) giveUp(ctx context.Context, c command) result {
 	last, _ := a.retry(ctx, releasing, maxTime, func() command { return c })
 	return last
 }
 
 // withdraw gives up the place or the grant. It retries for as long as the two can last.
-func (a *acquisition) withdraw(ctx context.Context) {
+func (a *acquisition) withdraw(ctx context.Context, done func()) {
 	if !a.isPending {
+		done()
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.keep+a.ttl)
-	defer cancel()
-	reply, _ := decodeAcquire(a.giveUp(ctx, a.acquire(a.id, a.mode, leaveQueue)))
-	if reply.kind == granted {
-		a.giveUp(ctx, a.release(reply.token))
+	send := func(c command, then func(result)) {
+		r := retry{route: a.route, priority: releasing, limit: min(a.keep, maxTime/2) + min(a.ttl, maxTime/2)}
+		r.build = func() command { return c }
+		r.start(context.WithoutCancel(ctx), func(last result, _ bool) { then(last) })
 	}
+	send(a.acquire(a.id, a.mode, leaveQueue), func(last result) {
+		if reply, _ := decodeAcquire(last); reply.kind == granted {
+			send(a.release(reply.token), func(result) { done() })
+		} else {
+			done()
+		}
+	})
 }

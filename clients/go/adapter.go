@@ -33,6 +33,8 @@ type adapter interface {
 func newAdapter(client redis.UniversalClient) adapter {
 	base := &clientAdapter{client: client}
 	switch client := client.(type) {
+	case memoryServer:
+		return &memoryAdapter{base, client}
 	case ringClient:
 		base.poolSize = client.Options().PoolSize
 		return newRingAdapter(base, client)

@@ -63,6 +63,16 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	if err != nil {
 		return nil, err
 	}
+	t, err := l.acquire(ctx, settings)
+	if err != nil {
+		return nil, err
+	}
+	lock := newLock(ctx, l, *t)
+	lock.failoverTimeout = settings.failoverTimeout
+	return lock, nil
+}
+
+func (l *Locks) acquire(ctx context.Context, settings settings) (*term, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -78,20 +88,15 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	isCancelled := wanted.Err() != nil
 	if err == nil && !isCancelled {
 		l.end(c)
-		lock := newLock(ctx, l, *t)
-		lock.failoverTimeout = settings.failoverTimeout
-		return lock, nil
+		return t, nil
 	}
-	go func() {
-		defer l.end(c)
-		a.withdraw(ctx)
-	}()
+	a.withdraw(ctx, func() { l.end(c) })
 	if !isCancelled {
 		return nil, err
 	}
 
 	if !l.session.isQuorum() {
-		l.session.transport.diagnose(key)
+		l.session.transport.diagnose(settings.key)
 	}
 	// The program may end next, and the withdrawal with it.
 	sleep(context.Background(), cancellationGrace, c.done)
@@ -117,14 +122,19 @@ func (l *Locks) Run(ctx context.Context, key string, work func(context.Context, 
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if failure := lock.Release(ctx); err == nil {
-			err = failure
-		} else if failure != nil && !errors.Is(err, failure) {
-			err = errors.Join(err, failure)
-		}
-	}()
+	defer func() { err = joinNew(err, lock.Release(ctx)) }()
 	return work(lock.Context(), lock)
+}
+
+// joinNew adds a failure to err, unless err says so already.
+func joinNew(err, failure error) error {
+	switch {
+	case err == nil:
+		return failure
+	case failure == nil || errors.Is(err, failure):
+		return err
+	}
+	return errors.Join(err, failure)
 }
 
 // Close fails waiting and later calls of Acquire with [ErrClosed], and gives up their places. It returns an error if

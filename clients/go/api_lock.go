@@ -15,8 +15,8 @@ type Lock struct {
 	lease   *lease
 	work    context.Context
 	endWork context.CancelCauseFunc
-	leave   func() (released <-chan struct{}, err error) // Ends this hold once.
-	hasLeft atomic.Bool                                  // This hold has ended, and others went on.
+	leave   func() (isLast bool, err error) // Ends this hold once.
+	hasLeft atomic.Bool                     // This hold has ended, and others went on.
 
 	failoverTimeout time.Duration // Zero if it is not set.
 }
@@ -28,7 +28,7 @@ func newLock(ctx context.Context, locks *Locks, t term) *Lock {
 func newHold(locks *Locks, lease *lease) *Lock {
 	work, endWork := context.WithCancelCause(lease.work)
 	l := &Lock{locks: locks, lease: lease, work: workContext{work, lease}, endWork: endWork}
-	l.leave = sync.OnceValues(func() (<-chan struct{}, error) { return lease.leave(l.failoverTimeout) })
+	l.leave = sync.OnceValues(func() (bool, error) { return lease.leave(l.failoverTimeout) })
 	return l
 }
 
@@ -73,13 +73,13 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 func (l *Lock) Release(ctx context.Context) error {
 	defer l.endWork(errReleased) // A later loss is of no concern to the work.
 	wasHeld, wasCancelled := l.Held(), ctx.Err() != nil
-	released, err := l.leave()
+	isLast, err := l.leave()
 	switch {
-	case released == nil:
+	case !isLast:
 		l.hasLeft.Store(true)
 		return err
 	case !wasHeld:
-		sleep(context.Background(), cancellationGrace, released)
+		sleep(context.Background(), cancellationGrace, l.lease.released)
 	case wasCancelled:
 		sleep(context.Background(), max(l.failoverTimeout, grace), l.lease.ended)
 	default:
@@ -102,7 +102,7 @@ func (l *Lock) Release(ctx context.Context) error {
 // A workContext reads the clock whenever it is asked. After a pause of the process, the work may run before any timer.
 type workContext struct {
 	context.Context
-	lease *lease
+	lease interface{ state() error }
 }
 
 // No context has a value for readClocks, so looking for one reaches the contexts of all outer locks.

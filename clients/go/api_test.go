@@ -17,14 +17,18 @@ func TestThePublicAPIIsThatOnFile(t *testing.T) {
 	}
 	listed := strings.Split(strings.TrimSpace(string(text)), "\n")
 	var declared []string
-	_, files := parseSource(t)
-	for _, file := range files {
-		ast.FileExports(file)
-		ast.Inspect(file, func(node ast.Node) bool {
-			lines := describeExport(node)
-			declared = append(declared, lines...)
-			return lines == nil
-		})
+	for folder, prefix := range map[string]string{".": "", "redislocktest": "redislocktest: "} {
+		_, files := parseSource(t, folder)
+		for _, file := range files {
+			ast.FileExports(file)
+			ast.Inspect(file, func(node ast.Node) bool {
+				lines := describeExport(node)
+				for _, line := range lines {
+					declared = append(declared, prefix+line)
+				}
+				return lines == nil
+			})
+		}
 	}
 	for _, line := range listed {
 		if !slices.Contains(declared, line) {

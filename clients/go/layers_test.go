@@ -20,8 +20,8 @@ func layerOf(file string) int {
 }
 
 // parseSource returns the files that ship.
-func parseSource(t *testing.T) (*token.FileSet, []*ast.File) {
-	names, _ := filepath.Glob("*.go")
+func parseSource(t *testing.T, folder string) (*token.FileSet, []*ast.File) {
+	names, _ := filepath.Glob(filepath.Join(folder, "*.go"))
 	positions := token.NewFileSet()
 	var files []*ast.File
 	for _, name := range names {
@@ -41,7 +41,7 @@ func parseSource(t *testing.T) (*token.FileSet, []*ast.File) {
 }
 
 func TestEachLayerUsesOnlyThoseBelow(t *testing.T) {
-	positions, files := parseSource(t)
+	positions, files := parseSource(t, ".")
 	for _, file := range files {
 		if name := positions.File(file.Pos()).Name(); layerOf(name) < 0 {
 			t.Errorf("%s must begin with one of %v", name, layers)
@@ -64,7 +64,7 @@ func TestOnlyAdaptersKnowGoRedis(t *testing.T) {
 		"api":      {"UniversalClient", "Options", "Cmd", "NewCmdResult"},
 		"protocol": {"Error", "Nil", "ErrClosed"},
 	}
-	positions, files := parseSource(t)
+	positions, files := parseSource(t, ".")
 	for _, file := range files {
 		layer := layers[max(layerOf(positions.File(file.Pos()).Name()), 0)]
 		ast.Inspect(file, func(node ast.Node) bool {

@@ -26,6 +26,7 @@ type lease struct {
 	renewals     context.Context // Ends when no renewal is wanted any more.
 	stopRenewals context.CancelFunc
 	ended        chan struct{}
+	released     chan struct{} // Closed when the release has finished, which may be after a loss.
 	job          job
 	holdUntil    time.Time // The end of the minimum hold.
 	extending    semaphore // Taken for all attempts of an extension, which replace a renewal that is due.
@@ -45,6 +46,7 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 		session:   s,
 		ctx:       context.WithoutCancel(ctx),
 		ended:     make(chan struct{}),
+		released:  make(chan struct{}),
 		holdUntil: time.Now().Add(t.minHold),
 		extending: make(semaphore, 1),
 		turn:      make(semaphore, 1),
@@ -55,8 +57,11 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 	l.renewals, l.stopRenewals = context.WithCancel(l.ctx)
 	l.job.run = l.tick
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.reschedule()
+	l.mu.Unlock()
+	if s.memory != nil {
+		s.memory.OnLockRevoked(t.token, l.deny)
+	}
 	return l
 }
 
@@ -94,57 +99,6 @@ func (l *lease) enter() bool {
 	}
 	l.holds++
 	return true
-}
-
-// leave ends a hold. The last one starts to release the lock, also a lost one, which the server may still have, and
-// gets a channel that closes when that has finished. The others get their outcome at once.
-func (l *lease) leave(patience time.Duration) (released <-chan struct{}, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.outcome == errReleased { // By export.
-		return nil, nil
-	}
-	if l.holds--; l.holds > 0 {
-		l.isHeld()
-		return nil, l.outcome
-	}
-	done := make(chan struct{})
-	go func(t term) {
-		defer close(done)
-		l.settle(l.release(t, patience))
-	}(l.term)
-	return done, nil
-}
-
-func (l *lease) release(t term, patience time.Duration) (wasHeld bool, err error) {
-	switch rest := l.holdLeft(); {
-	case rest == 0:
-		l.stopRenewals()
-	case l.session.isQuorum(): // Its nodes never shorten a lease.
-		time.AfterFunc(rest, func() { l.sendRelease(t, 0) })
-		return true, nil
-	default:
-		l.turn.take(l.ctx)
-		defer l.turn.give()
-	}
-	return l.sendRelease(t, patience)
-}
-
-// sendRelease releases the lock, or cuts its lease to the rest of the minimum hold.
-func (l *lease) sendRelease(t term, patience time.Duration) (wasHeld bool, err error) {
-	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
-	last, isRepeat := l.session.retryWithin(l.ctx, releasing, t.ttl, patience, func() command {
-		if rest := l.holdLeft(); rest > 0 {
-			return t.renew(&countedToken{value: t.token}, rest)
-		}
-		return t.release(t.token)
-	})
-	if isTTLRefusal(last.err) { // The server's limit has fallen. The lease stays as it is, and covers the hold.
-		return true, nil
-	}
-	wasHeld, err = decodeHeld(last)
-	// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
-	return wasHeld || isRepeat && !isRemembered && l.holdLeft() == 0, err
 }
 
 // settle ends the lease by the server's last word on it.

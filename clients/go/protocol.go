@@ -95,6 +95,8 @@ type result struct {
 	value any
 	err   error
 	sent  time.Time // Zero if the command never left the process.
+
+	wasRefused bool // The adapter knows that the command never left.
 }
 
 // isUnanswered reports whether the command may have taken effect, or still may, without a reply.

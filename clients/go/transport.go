@@ -188,7 +188,9 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 	sent := time.Now()
 	finish := func(results []result) {
 		for i, r := range batch {
-			results[i].sent = sent
+			if !results[i].wasRefused {
+				results[i].sent = sent
+			}
 			r.done(results[i])
 		}
 	}

@@ -1,11 +1,15 @@
 package redislock
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // A session has what all locks of one Redis client or quorum share.
 type session struct {
 	route
-	subscriber     *subscriber // Nil over a quorum.
+	subscriber     *subscriber  // Nil over a quorum.
+	memory         memoryServer // Nil for a real server.
 	scheduler      scheduler
 	ttlLimit       ttlLimit
 	hasLoggedQuiet atomic.Bool
@@ -14,7 +18,12 @@ type session struct {
 
 func newSession(adapter adapter) *session {
 	subscriber := newSubscriber(adapter)
-	return &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
+	s := &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
+	if adapter, ok := adapter.(*memoryAdapter); ok {
+		s.memory = adapter.server
+		s.memory.OnLockMessage(subscriber.channel, func(text string) { subscriber.deliver(decodeMessage(text, time.Now())) })
+	}
+	return s
 }
 
 // closeIdle closes the package's own connections that nobody needs now.

@@ -56,21 +56,22 @@ func withRunningTimeout(ctx context.Context, delay, limit time.Duration) (contex
 	ctx, cancel := context.WithCancel(ctx)
 	step := min(limit, slice)
 	due := time.Now().Add(delay + step)
-	timer := time.AfterFunc(delay+step, func() {
-		for {
-			if lag := time.Since(due); lag > timerLag { // A late last slice is repeated, each time shorter.
-				limit -= max(min(step, limit/2), timerLag)
-			} else {
-				limit -= step + lag
-			}
-			step = min(limit, slice)
-			due = time.Now().Add(step)
-			if limit <= 0 || !sleep(ctx, step, nil) {
-				cancel()
-				return
-			}
+	var endSlice func()
+	endSlice = func() {
+		if lag := time.Since(due); lag > timerLag { // A late last slice is repeated, each time shorter.
+			limit -= max(min(step, limit/2), timerLag)
+		} else {
+			limit -= step + lag
 		}
-	})
+		if limit <= 0 || ctx.Err() != nil {
+			cancel()
+			return
+		}
+		step = min(limit, slice)
+		due = time.Now().Add(step)
+		time.AfterFunc(step, endSlice)
+	}
+	timer := time.AfterFunc(delay+step, endSlice)
 	return ctx, func() {
 		timer.Stop()
 		cancel()

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"redislock"
+	"redislock/redislocktest"
 )
 
 func Example() {
@@ -40,6 +42,42 @@ func watchdog(ctx context.Context, locks *redislock.Locks) error {
 	return locks.Run(ctx, "order:17", func(ctx context.Context, lock *redislock.Lock) error {
 		return ship(ctx, lock.Token())
 	}, redislock.Wait(5*time.Second))
+}
+
+func TestLostOrder(t *testing.T) {
+	server := redislocktest.NewMemoryServer()
+	locks := redislock.New(server)
+
+	err := locks.Run(context.Background(), "order:17", func(ctx context.Context, lock *redislock.Lock) error {
+		if err := server.Revoke("order:17"); err != nil {
+			t.Fatal(err)
+		}
+		return ship(ctx, lock.Token())
+	})
+	if !errors.Is(err, redislock.ErrLost) || len(server.HeldKeys()) > 0 {
+		t.Error("the loss was missed:", err)
+	}
+}
+
+func transfer(ctx context.Context, tokens map[string]int64) error {
+	fmt.Println("transferred with tokens:", len(tokens))
+	return ctx.Err()
+}
+
+func severalKeys(ctx context.Context, locks *redislock.Locks) error {
+	keys := []string{"account:9", "account:4"}
+	return locks.RunAll(ctx, keys, func(ctx context.Context, lock *redislock.MultiLock) error {
+		return transfer(ctx, lock.Tokens()) // a token for each key
+	}, redislock.Wait(5*time.Second))
+}
+
+func try(ctx context.Context, locks *redislock.Locks) error {
+	lock, ok, err := locks.TryAcquire(ctx, "report")
+	if !ok {
+		return err // nil if the lock is busy
+	}
+	defer lock.Release(ctx)
+	return writeReport(lock.Context())
 }
 
 func fixedLease(ctx context.Context, locks *redislock.Locks) error {
@@ -120,6 +158,8 @@ func ExampleLocks() {
 	client.Set(ctx, "{item:7}:stock", 5, 0)
 	fmt.Println(errors.Join(
 		watchdog(ctx, locks),
+		severalKeys(ctx, locks),
+		try(ctx, locks),
 		fixedLease(ctx, locks),
 		reentrant(ctx, locks),
 		scheduledJob(ctx, locks),
@@ -131,6 +171,8 @@ func ExampleLocks() {
 	fmt.Println(client.Get(ctx, "{item:7}:stock").Val(), client.Exists(ctx, "order:17", "report", "nightly", "video:9").Val())
 	// Output:
 	// shipped with a token: true
+	// transferred with tokens: 2
+	// report
 	// report
 	// shipped with a token: true
 	// report

@@ -144,7 +144,7 @@ func TestReadmeShowsTheExamples(t *testing.T) {
 		if _, body, ok := strings.Cut(code, "func main() {"); ok {
 			code = strings.ReplaceAll(strings.TrimSuffix(body, "}\n"), "\n\t", "\n")
 		}
-		if !strings.Contains(unindented, code) {
+		if !strings.Contains(unindented, code) && !strings.Contains(string(examples), code) {
 			t.Errorf("no example has this:\n%s", block[1])
 		}
 	}

@@ -1,3 +1,6 @@
+// testing/synctest needs the timers of Go 1.23, which the go line of oldest.mod turns off.
+//go:debug asynctimerchan=0
+
 package redislock_test
 
 import (

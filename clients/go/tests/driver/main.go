@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"redislock"
+	"redislock/redislocktest"
 )
 
 type request struct {
@@ -43,6 +44,7 @@ type request struct {
 	Prefix, Channel, Setting                   string
 
 	Try, Fail       bool
+	Reachable       bool
 	Renew           *bool
 	HoldAtLeast     int `json:"hold_at_least"`
 	FailoverTimeout int `json:"failover_timeout"`
@@ -54,6 +56,13 @@ type request struct {
 }
 
 type answer map[string]any
+
+// anyLock is a lock of one key or of several.
+type anyLock interface {
+	Held() bool
+	Context() context.Context
+	Release(context.Context) error
+}
 
 var (
 	client      redis.UniversalClient
@@ -109,20 +118,20 @@ func (r request) perform(ctx context.Context) answer {
 		cancel.(context.CancelFunc)()
 		return answer{"ok": true}
 	case "release":
-		err := r.lock().Release(ctx)
+		err := r.anyLock().Release(ctx)
 		if err != nil && !errors.Is(err, redislock.ErrLost) {
 			return outcome(err)
 		}
 		return answer{"held": err == nil}
 	case "lost":
-		<-r.lock().Context().Done()
-		if context.Cause(r.lock().Context()) != redislock.ErrLost {
+		<-r.anyLock().Context().Done()
+		if context.Cause(r.anyLock().Context()) != redislock.ErrLost {
 			return nil
 		}
 		return answer{"lost": true}
 	case "held":
 		time.Sleep(milliseconds(r.Block))
-		return answer{"held": r.lock().Context().Err() == nil || r.lock().Held()}
+		return answer{"held": r.anyLock().Context().Err() == nil || r.anyLock().Held()}
 	case "extend":
 		return outcome(r.lock().Extend(ctx, milliseconds(r.TTL)))
 	case "export":
@@ -141,6 +150,15 @@ func (r request) perform(ctx context.Context) answer {
 		info, _ := inspections.Load(r.Inspected)
 		released, err := locks.ForceRelease(ctx, info.(redislock.Info).Holders[0])
 		return answer{"released": released}.unless(err)
+	case "occupy":
+		return outcome(memory().Occupy(r.Key))
+	case "revoke":
+		return outcome(memory().Revoke(r.Key))
+	case "set_reachable":
+		memory().SetReachable(r.Reachable)
+		return outcome(nil)
+	case "held_keys":
+		return answer{"keys": memory().HeldKeys()}
 	case "run":
 		return r.run(ctx)
 	case "contend":
@@ -177,10 +195,14 @@ func (r request) perform(ctx context.Context) answer {
 	panic("unknown request " + r.Op)
 }
 
-func (r request) lock() *redislock.Lock {
+func (r request) anyLock() anyLock {
 	lock, _ := held.Load(r.Lock)
-	return lock.(*redislock.Lock)
+	return lock.(anyLock)
 }
+
+func (r request) lock() *redislock.Lock { return r.anyLock().(*redislock.Lock) }
+
+func memory() *redislocktest.MemoryServer { return client.(*redislocktest.MemoryServer) }
 
 func (r request) options() (options []redislock.Option) {
 	if r.TTL != 0 {
@@ -210,7 +232,25 @@ func (r request) options() (options []redislock.Option) {
 	return options
 }
 
+func (r request) acquireAll(ctx context.Context) answer {
+	var lock *redislock.MultiLock
+	var err error
+	if r.Try {
+		lock, _, err = locks.TryAcquireAll(ctx, r.Keys, r.options()...)
+	} else {
+		lock, err = locks.AcquireAll(ctx, r.Keys, r.options()...)
+	}
+	if lock == nil {
+		return answer{"tokens": nil}.unless(err)
+	}
+	held.Store(r.ID, lock)
+	return answer{"tokens": lock.Tokens()}
+}
+
 func (r request) acquire(ctx context.Context) answer {
+	if r.Keys != nil {
+		return r.acquireAll(ctx)
+	}
 	if !r.Try {
 		return r.keep(locks.Acquire(ctx, r.Key, r.options()...))
 	}
@@ -365,6 +405,8 @@ func (r request) connect() {
 		client = redis.NewClient(coordinators[0])
 		locks = redislock.NewQuorum(coordinators...)
 		return
+	case "memory":
+		client = redislocktest.NewMemoryServer()
 	case "cluster":
 		client = redis.NewClusterClient(r.clientOptions(r.Port).Cluster())
 	default:

@@ -1,0 +1,89 @@
+package redislock
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+var errLostMeanwhile = fmt.Errorf("%w before all keys were acquired", ErrLost)
+
+// acquireRound acquires the keys in the given order. It gives all of them back if one fails or is lost.
+func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, deadline time.Time) (*MultiLock, error) {
+	m := &MultiLock{}
+	m.work, m.endWork = context.WithCancelCause(ctx)
+	wanted, cancel := context.WithCancelCause(m.work)
+	defer cancel(nil)
+	c := &call{cancel, make(chan struct{})}
+	if !l.begin(c) {
+		m.endWork(ErrClosed)
+		return nil, ErrClosed
+	}
+	defer l.end(c)
+
+	// The keys are released while the place for the next one is given up, so that one grace covers both.
+	cancelledAt := make(chan time.Time, 1)
+	keep := context.AfterFunc(wanted, func() {
+		cancelledAt <- time.Now()
+		m.startRelease()
+	})
+	err := l.acquireEach(wanted, m, keys, s, deadline)
+	isHeld := m.Held()
+	isCancelled := !keep()
+	if err == nil && isHeld && !isCancelled {
+		return m, nil
+	}
+
+	patience := grace
+	if err != ErrBusy { // A silent server has had its time.
+		patience = min(grace, time.Until(deadline)+s.grace())
+	}
+	switch {
+	case ctx.Err() != nil && isCancelled:
+		patience = cancellationGrace - time.Since(<-cancelledAt)
+		if err == nil || context.Cause(wanted) == ErrLost && context.Cause(ctx) != ErrLost {
+			err = ctx.Err()
+		}
+	case context.Cause(wanted) == ErrClosed:
+		err = ErrClosed
+	case !isHeld:
+		// The next round would wait for these keys anyway, and with the same Owner that would be a deadlock.
+		err = errLostMeanwhile
+		m.awaitRelease(ctx, max(time.Until(deadline), patience))
+		patience = 0
+	}
+	m.endWork(errReleased)
+	m.awaitRelease(context.Background(), patience)
+	return nil, err
+}
+
+func (l *Locks) acquireEach(ctx context.Context, m *MultiLock, keys []string, s settings, deadline time.Time) error {
+	for _, s.key = range keys {
+		if s.wait < forever {
+			s.wait = max(time.Until(deadline), 0)
+		}
+		t, err := l.acquire(ctx, s)
+		if err != nil {
+			return err
+		}
+		lock := newLock(context.WithoutCancel(ctx), l, *t)
+		lock.failoverTimeout = s.failoverTimeout
+		m.add(lock)
+	}
+	return nil
+}
+
+func (m *MultiLock) startRelease() {
+	for _, lock := range m.taken() {
+		go lock.leave()
+	}
+}
+
+// awaitRelease releases the keys, and leaves that to the background when ctx or the patience ends.
+func (m *MultiLock) awaitRelease(ctx context.Context, patience time.Duration) {
+	m.startRelease()
+	end := time.Now().Add(patience)
+	for _, lock := range m.taken() {
+		sleep(ctx, time.Until(end), lock.lease.released)
+	}
+}

@@ -1,0 +1,67 @@
+package redislock
+
+import "time"
+
+// leave ends a hold. The last one starts to release the lock, also a lost one, which the server may still have. The
+// others get their outcome at once.
+func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
+	t, isLast, err := l.endHold()
+	if !isLast {
+		return false, err
+	}
+	finish := func(wasHeld bool, err error) {
+		l.settle(wasHeld, err)
+		close(l.released)
+	}
+	switch rest := l.holdLeft(); {
+	case rest == 0:
+		l.stopRenewals()
+		l.startRelease(t, patience, finish)
+	case l.session.isQuorum(): // Its nodes never shorten a lease.
+		time.AfterFunc(rest, func() { l.startRelease(t, 0, func(bool, error) {}) })
+		finish(true, nil)
+	default:
+		go func() {
+			l.turn.take(l.ctx)
+			l.startRelease(t, patience, func(wasHeld bool, err error) {
+				l.turn.give()
+				finish(wasHeld, err)
+			})
+		}()
+	}
+	return true, nil
+}
+
+func (l *lease) endHold() (t term, isLast bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.outcome == errReleased { // By export.
+		return t, false, nil
+	}
+	if l.holds--; l.holds > 0 {
+		l.isHeld()
+		return t, false, l.outcome
+	}
+	return l.term, true, nil
+}
+
+// startRelease releases the lock in the background, or cuts its lease to the rest of the minimum hold.
+func (l *lease) startRelease(t term, patience time.Duration, done func(wasHeld bool, err error)) {
+	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
+	r := retry{route: l.session.route, priority: releasing, limit: t.ttl, patience: patience}
+	r.build = func() command {
+		if rest := l.holdLeft(); rest > 0 {
+			return t.renew(&countedToken{value: t.token}, rest)
+		}
+		return t.release(t.token)
+	}
+	r.start(l.ctx, func(last result, isRepeat bool) {
+		if isTTLRefusal(last.err) { // The server's limit has fallen. The lease stays as it is, and covers the hold.
+			done(true, nil)
+			return
+		}
+		wasHeld, err := decodeHeld(last)
+		// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
+		done(wasHeld || isRepeat && !isRemembered && l.holdLeft() == 0, err)
+	})
+}

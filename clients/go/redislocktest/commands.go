@@ -1,0 +1,149 @@
+package redislocktest
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// maxKeep is the default of the server's lock.max-keep.
+const maxKeep = time.Minute
+
+// An errorReply is what go-redis makes of an error from the server.
+type errorReply string
+
+func (e errorReply) Error() string { return string(e) }
+func (errorReply) RedisError()     {}
+
+func unsupported(what string) error {
+	return errorReply(fmt.Sprintf("ERR MemoryServer only keeps locks, and does not support %s: use a real server", what))
+}
+
+// A command answers one request of package redislock.
+type command struct {
+	arity int // How many arguments precede the options.
+	run   func(t *table, args []string, o options) (any, error)
+}
+
+var commands = map[string]*command{
+	"lock.acquire": {3, acquire},
+	"lock.renew":   {3, renew},
+	"lock.release": {2, release},
+	"lock.info":    {1, info},
+}
+
+type options map[string]string
+
+func execute(t *table, c *command, request []any) (any, error) {
+	var words []string
+	for _, argument := range request[1:] {
+		words = append(words, fmt.Sprint(argument))
+	}
+	if len(words) < c.arity {
+		return nil, errorReply("ERR wrong number of arguments")
+	}
+	o := options{}
+	for rest := words[c.arity:]; len(rest) > 0; rest = rest[1:] {
+		switch name := strings.ToUpper(rest[0]); name {
+		case "SHARED":
+			o[name] = "yes"
+		case "REQID", "QUEUE", "NOTIFY", "LIMIT", "TOKEN":
+			if rest = rest[1:]; len(rest) == 0 {
+				return nil, errorReply("ERR option " + name + " needs a value")
+			}
+			if o[name] != "" {
+				return nil, errorReply("ERR option " + name + " is given twice")
+			}
+			o[name] = rest[0]
+		default:
+			return nil, unsupported("the option " + name)
+		}
+	}
+	return c.run(t, words, o)
+}
+
+// number returns 0 for an option that is missing.
+func number(word string) int64 {
+	n, _ := strconv.ParseInt(word, 10, 64)
+	return n
+}
+
+func duration(word string) time.Duration { return time.Duration(number(word)) * time.Millisecond }
+
+func acquire(t *table, args []string, o options) (any, error) {
+	r := &request{
+		key: args[0], owner: args[1], ttl: duration(args[2]), id: o["REQID"], channel: o["NOTIFY"],
+		isShared: o["SHARED"] != "" || o["LIMIT"] != "", limit: int(number(o["LIMIT"])),
+		keep: duration(o["QUEUE"]), isLast: o["QUEUE"] == "0",
+	}
+	switch {
+	case r.id == "":
+		return nil, unsupported("LOCK.ACQUIRE without REQID")
+	case r.owner == "" || len(r.owner) > 512:
+		return nil, errorReply("ERR owner must be 1 to 512 bytes long")
+	case r.owner == "*":
+		return nil, errorReply("ERR REQID needs an owner of yours, not '*'")
+	case o["SHARED"] != "" && o["LIMIT"] != "":
+		return nil, errorReply("ERR SHARED and LIMIT can't be given together")
+	case o["LIMIT"] != "" && r.limit < 1:
+		return nil, errorReply("ERR limit must be positive")
+	case r.keep > maxKeep:
+		return nil, errorReply("ERR keep is longer than lock.max-keep allows")
+	}
+	switch token, outcome := t.acquire(r); outcome {
+	case busy:
+		return nil, redis.Nil
+	case ended:
+		return nil, errorReply("ENDED this request is over: its lock was released, or it gave up its place")
+	case deadlock:
+		return nil, errorReply(fmt.Sprintf("DEADLOCK %q would wait for itself through %q", r.owner, r.key))
+	default:
+		return token, nil
+	}
+}
+
+func renew(t *table, args []string, o options) (any, error) {
+	return changeHold(t, args, o, func(h *hold) { t.expireAfter(&h.expires, duration(args[2])) }), nil
+}
+
+func release(t *table, args []string, o options) (any, error) {
+	return changeHold(t, args, o, t.release), nil
+}
+
+// changeHold returns 1 if the owner has the hold, 0 if only others hold the lock, and -1 if it is free.
+func changeHold(t *table, args []string, o options, change func(*hold)) int64 {
+	l := t.locks[args[0]]
+	if l == nil {
+		return -1
+	}
+	h := l.holdOf(args[1])
+	if h == nil || o["TOKEN"] != "" && number(o["TOKEN"]) != h.token {
+		return 0
+	}
+	change(h)
+	return 1
+}
+
+func info(t *table, args []string, _ options) (any, error) {
+	l := t.locks[args[0]]
+	if l == nil {
+		return map[any]any{"state": "free", "ttl": int64(-2)}, nil
+	}
+	mode, longest := "exclusive", int64(-1)
+	if l.holds[0].isShared {
+		mode = "shared"
+	}
+	var grants []any
+	for _, h := range l.holds {
+		ttl := int64(-1)
+		if !h.expires.IsZero() {
+			ttl = h.expires.Sub(t.now).Milliseconds()
+		}
+		longest = max(longest, ttl)
+		grants = append(grants, map[any]any{"owner": h.owner, "token": h.token, "ttl": ttl})
+	}
+	return map[any]any{"state": "held", "mode": mode, "ttl": longest, "waiters": int64(len(l.queue)), "grants": grants}, nil
+}

@@ -1,0 +1,214 @@
+package redislocktest
+
+import (
+	"slices"
+	"time"
+)
+
+// A request asks for a lock. In a queue, it is a waiter's place.
+type request struct {
+	key, owner, id, channel string
+	ttl, keep               time.Duration // A keep of 0 asks for no place.
+	isShared                bool
+	limit                   int  // Zero: none.
+	isLast                  bool // It gives up the place.
+	expires                 time.Time
+}
+
+// A hold is a request that was granted. It never expires if that time is zero.
+type hold struct {
+	request
+	token    int64
+	onRevoke []func()
+}
+
+// A lock is in the table while somebody holds it.
+type lock struct {
+	holds []*hold
+	queue []*request
+}
+
+func (l *lock) holdOf(owner string) *hold {
+	if i := slices.IndexFunc(l.holds, func(h *hold) bool { return h.owner == owner }); i >= 0 {
+		return l.holds[i]
+	}
+	return nil
+}
+
+func (l *lock) admits(r *request) bool {
+	return len(l.holds) == 0 ||
+		r.isShared && l.holds[0].isShared && l.holdOf(r.owner) == nil && (r.limit == 0 || len(l.holds) < r.limit)
+}
+
+type outcome int
+
+const (
+	granted outcome = iota
+	queued
+	busy
+	ended
+	deadlock
+)
+
+// A table says what locks mean. It reads no clock: advance tells it the time.
+type table struct {
+	publish    func(channel, message string)
+	now        time.Time
+	nextExpiry time.Time // No hold or place expires before it. Zero if none will.
+	lastToken  int64
+	locks      map[string]*lock
+	holds      map[int64]*hold // By token.
+	contended  map[*lock]bool  // The locks that have waiters.
+	withdrawn  map[string]bool // By id, since a withdrawal can overtake its request.
+}
+
+func newTable(publish func(channel, message string)) *table {
+	return &table{
+		publish: publish,
+		locks:   map[string]*lock{}, holds: map[int64]*hold{}, contended: map[*lock]bool{}, withdrawn: map[string]bool{},
+	}
+}
+
+func (t *table) hasWaiters() bool { return len(t.contended) > 0 }
+
+// advance ends the holds and places that have expired.
+func (t *table) advance(now time.Time) {
+	if t.now = now; t.nextExpiry.IsZero() || now.Before(t.nextExpiry) {
+		return
+	}
+	t.nextExpiry = time.Time{}
+	for key, l := range t.locks {
+		l.queue = slices.DeleteFunc(l.queue, t.hasExpired)
+		t.endHolds(key, func(h *hold) bool { return t.hasExpired(&h.request) })
+	}
+}
+
+// hasExpired also notes an expiry that is still to come.
+func (t *table) hasExpired(r *request) bool {
+	if r.expires.After(t.now) {
+		t.expireAfter(&r.expires, r.expires.Sub(t.now))
+		return false
+	}
+	return !r.expires.IsZero()
+}
+
+func (t *table) expireAfter(expires *time.Time, length time.Duration) {
+	if *expires = t.now.Add(length); t.nextExpiry.IsZero() || expires.Before(t.nextExpiry) {
+		t.nextExpiry = *expires
+	}
+}
+
+func (t *table) acquire(r *request) (token int64, _ outcome) {
+	if t.locks[r.key] == nil {
+		t.locks[r.key] = &lock{}
+	}
+	l := t.locks[r.key]
+	defer t.serve(r.key)
+	wasWithdrawn := t.withdrawn[r.id]
+	if r.isLast {
+		t.withdrawn[r.id] = true
+	}
+	h := l.holdOf(r.owner)
+	place := slices.IndexFunc(l.queue, func(waiter *request) bool { return waiter.id == r.id })
+	switch {
+	case h != nil && h.id == r.id:
+	case wasWithdrawn:
+		return 0, ended
+	case len(l.queue) == 0 && l.admits(r):
+		h = t.grant(l, r)
+	case place >= 0 && r.isLast:
+		l.queue = slices.Delete(l.queue, place, place+1)
+		return 0, busy
+	case r.keep == 0:
+		return 0, busy
+	case place >= 0:
+		t.expireAfter(&l.queue[place].expires, r.keep)
+		return 0, queued
+	case t.waitsFor(r, r.owner, map[*lock]bool{}):
+		return 0, deadlock
+	default:
+		t.expireAfter(&r.expires, r.keep)
+		l.queue = append(l.queue, r)
+		return 0, queued
+	}
+	t.expireAfter(&h.expires, r.ttl)
+	return h.token, granted
+}
+
+// waitsFor reports whether a request waits for an owner, directly or through other waiters. Like the server, it does not
+// follow a wait for a permit.
+func (t *table) waitsFor(r *request, owner string, seen map[*lock]bool) bool {
+	l := t.locks[r.key]
+	if r.limit > 0 || seen[l] {
+		return false
+	}
+	seen[l] = true
+	if l.holdOf(owner) != nil {
+		return true
+	}
+	for other := range t.contended {
+		for _, waiter := range other.queue {
+			if l.holdOf(waiter.owner) != nil && t.waitsFor(waiter, owner, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (t *table) occupy(key string) bool {
+	if t.locks[key] != nil {
+		return false
+	}
+	t.locks[key] = &lock{}
+	t.grant(t.locks[key], &request{key: key, owner: "somebody else"})
+	return true
+}
+
+func (t *table) revoke(key string) bool {
+	if t.locks[key] == nil {
+		return false
+	}
+	for _, h := range t.locks[key].holds {
+		for _, tell := range h.onRevoke {
+			tell()
+		}
+	}
+	t.endHolds(key, func(*hold) bool { return true })
+	return true
+}
+
+func (t *table) release(h *hold) { t.endHolds(h.key, func(other *hold) bool { return other == h }) }
+
+func (t *table) grant(l *lock, r *request) *hold {
+	t.lastToken++
+	h := &hold{request: *r, token: t.lastToken}
+	l.holds, t.holds[h.token] = append(l.holds, h), h
+	return h
+}
+
+func (t *table) endHolds(key string, ends func(*hold) bool) {
+	l := t.locks[key]
+	l.holds = slices.DeleteFunc(l.holds, func(h *hold) bool {
+		if ends(h) {
+			delete(t.holds, h.token)
+		}
+		return t.holds[h.token] == nil
+	})
+	t.serve(key)
+}
+
+// serve grants a lock to the waiters whose turn it is. Until they ask again, they have it for the rest of their keep.
+func (t *table) serve(key string) {
+	l := t.locks[key]
+	for ; len(l.queue) > 0 && l.admits(l.queue[0]); l.queue = l.queue[1:] {
+		h := t.grant(l, l.queue[0])
+		t.publish(h.channel, h.id)
+	}
+	if t.contended[l] = true; len(l.queue) == 0 {
+		delete(t.contended, l)
+	}
+	if len(l.holds) == 0 {
+		delete(t.locks, key)
+	}
+}

@@ -1,0 +1,163 @@
+package redislock_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"redislock"
+	"redislock/redislocktest"
+)
+
+// inMemory runs a test on a fake clock. It fails if a goroutine is left, though nothing is closed.
+func inMemory(t *testing.T, test func(*testing.T, *redislocktest.MemoryServer, *redislock.Locks)) {
+	synctest.Test(t, func(t *testing.T) {
+		server := redislocktest.NewMemoryServer()
+		test(t, server, redislock.New(server))
+	})
+}
+
+func wantHeld(t *testing.T, server *redislocktest.MemoryServer, keys ...string) {
+	t.Helper()
+	if held := server.HeldKeys(); !slices.Equal(held, keys) {
+		t.Fatalf("held are %q, not %q", held, keys)
+	}
+}
+
+func wantError(t *testing.T, err, kind error) {
+	t.Helper()
+	if !errors.Is(err, kind) {
+		t.Fatalf("the error is %v, not %v", err, kind)
+	}
+}
+
+func wantTime(t *testing.T, began time.Time, least, most time.Duration) {
+	t.Helper()
+	if took := time.Since(began); took < least || took > most {
+		t.Fatalf("it took %v, not %v to %v", took, least, most)
+	}
+}
+
+func TestMemoryHandsOverAndRevokesWithoutTime(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		began, lock := time.Now(), acquire(t, locks, t.Context())
+		waiter := acquireAndRelease(t.Context(), redislock.New(server), t.Name())
+		synctest.Wait()
+		check(t, server.Revoke(t.Name()))
+		wantError(t, context.Cause(lock.Context()), redislock.ErrLost)
+		check(t, <-waiter)
+		wantError(t, lock.Release(t.Context()), redislock.ErrLost)
+		wantTime(t, began, 0, 0)
+	})
+}
+
+func TestMemoryLeasesFollowTheFakeClock(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		ctx, began := t.Context(), time.Now()
+		acquire(t, locks, ctx, redislock.Fixed(), redislock.TTL(time.Hour+time.Second))
+		next := acquire(t, locks, ctx)
+		wantTime(t, began, time.Hour+time.Second, time.Hour+time.Second)
+		time.Sleep(time.Hour)
+		if !next.Held() {
+			t.Error("the lease was not renewed")
+		}
+		wantHeld(t, server, t.Name())
+	})
+}
+
+func TestMemoryOutageLeavesNoGoroutine(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		ctx, began := t.Context(), time.Now()
+		lock := acquire(t, locks, ctx)
+		waiter := acquireAndRelease(ctx, locks, t.Name(), redislock.Wait(28*time.Second))
+		synctest.Wait()
+		server.SetReachable(false)
+		wantError(t, <-waiter, syscall.ECONNREFUSED)
+		<-lock.Context().Done()
+		wantTime(t, began, 30*time.Second, 30*time.Second)
+		wantError(t, lock.Release(ctx), redislock.ErrLost)
+		_, _, err := locks.TryAcquire(ctx, "other")
+		wantError(t, err, syscall.ECONNREFUSED)
+		wantHeld(t, server)
+	})
+}
+
+func TestMemoryGrantsNothingForARefusedRequest(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		server.SetReachable(false)
+		wantError(t, <-acquireAndRelease(t.Context(), locks, "k", redislock.Wait(0)), syscall.ECONNREFUSED)
+		server.SetReachable(true)
+		time.Sleep(time.Minute)
+		if token := acquire(t, locks, t.Context()).Token(); token != 1 {
+			t.Error("there were grants before", token)
+		}
+	})
+}
+
+func TestMemoryEndsARequestThatItsWithdrawalOvertook(t *testing.T) {
+	ctx, server := t.Context(), redislocktest.NewMemoryServer()
+	check(t, server.Do(ctx, "LOCK.ACQUIRE", "k", "o", 30000, "REQID", "id", "QUEUE", 0).Err())
+	check(t, server.Do(ctx, "LOCK.RELEASE", "k", "o").Err())
+	if err := server.Do(ctx, "LOCK.ACQUIRE", "k", "o", 30000, "REQID", "id").Err(); !strings.HasPrefix(fmt.Sprint(err), "ENDED") {
+		t.Error(err)
+	}
+	wantHeld(t, server)
+}
+
+func TestMemoryNamesItselfForWhatItLacks(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		ctx, pipeline := t.Context(), server.TxPipeline()
+		pipeline.Incr(ctx, "n")
+		_, pipelined := pipeline.Exec(ctx)
+		_, subscribed := server.Subscribe(ctx, "news").Receive(ctx)
+		guarded := acquire(t, locks, ctx).Guard(ctx, "INCR", []string{"n"}).Err()
+		for _, err := range []error{server.Get(ctx, "n").Err(), pipelined, subscribed, guarded} {
+			if !strings.Contains(fmt.Sprint(err), "MemoryServer only keeps locks") {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestMemoryRunsHooks(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		server.AddHook(prefixHook{})
+		lock := acquire(t, locks, context.WithValue(t.Context(), tenant{}, "shop:"))
+		check(t, server.Revoke("shop:"+t.Name()))
+		wantError(t, context.Cause(lock.Context()), redislock.ErrLost)
+	})
+}
+
+// Only the locks order the writes, so the race detector sees any overlap.
+func TestMemoryProtectsTransfersFromRaces(t *testing.T) {
+	server := redislocktest.NewMemoryServer()
+	balances := [4]int{}
+	var workers sync.WaitGroup
+	for worker := range 8 {
+		workers.Go(func() {
+			for round := range 50 {
+				from, to := (worker+round)%4, (worker*round)%4
+				keys := []string{fmt.Sprint(from), fmt.Sprint(to)}
+				if err := redislock.New(server).RunAll(t.Context(), keys, func(context.Context, *redislock.MultiLock) error {
+					balances[from]--
+					balances[to]++
+					return nil
+				}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	if balances[0]+balances[1]+balances[2]+balances[3] != 0 {
+		t.Error(balances)
+	}
+	wantHeld(t, server)
+}

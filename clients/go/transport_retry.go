@@ -1,0 +1,76 @@
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// A retry repeats a request after transient errors, until its context or its limit ends.
+type retry struct {
+	route
+	priority priority
+	limit    time.Duration
+	// If set, the caller stops waiting after it. In the first round, each coordinator but the last gets only its share.
+	patience time.Duration
+	build    func() command
+
+	attempts int
+	cause    error
+	last     result
+	isRepeat bool // An attempt before the last may have taken effect, or still may.
+}
+
+// retry runs a retry on the caller's goroutine.
+func (r route) retry(ctx context.Context, p priority, limit time.Duration, build func() command) (last result, isRepeat bool) {
+	limited, cancel := withRunningTimeout(ctx, 0, limit)
+	defer cancel()
+	state := retry{route: r, priority: p, limit: limit, build: build}
+	for pauses := r.backoff(); !state.step(ctx, limited); {
+		sleep(limited, pauses.next(), nil)
+	}
+	return state.last, state.isRepeat
+}
+
+// start runs a retry in the background. No goroutine waits during a pause, which testing/synctest would take for a leak.
+func (r *retry) start(ctx context.Context, done func(last result, isRepeat bool)) {
+	limited, cancel := withRunningTimeout(ctx, 0, r.limit)
+	pauses := r.backoff()
+	var next func()
+	next = func() {
+		if !r.step(ctx, limited) {
+			time.AfterFunc(pauses.next(), next)
+			return
+		}
+		cancel()
+		done(r.last, r.isRepeat)
+	}
+	go next()
+}
+
+// step makes an attempt if there is time, and reports whether r.last is the outcome.
+func (r *retry) step(ctx, limited context.Context) bool {
+	if limited.Err() == nil {
+		if r.last = r.send(limited); !isTransient(r.last.err) {
+			return true
+		}
+		r.isRepeat = r.isRepeat || !r.last.sent.IsZero()
+		if r.last.err != errNoReply {
+			r.cause = r.last.err
+		}
+	}
+	if ctx.Err() != nil {
+		r.last = result{err: withCause(ctx.Err(), r.cause)}
+	} else {
+		r.last = result{err: cmp.Or(r.cause, errNoReply)}
+	}
+	return limited.Err() != nil
+}
+
+func (r *retry) send(ctx context.Context) result {
+	if r.attempts++; r.patience > 0 && r.isQuorum() && r.attempts < len(r.quorum.coordinators) {
+		share := r.patience / time.Duration(len(r.quorum.coordinators))
+		return r.quorum.send(ctx, r.priority, min(share, r.limit/4), r.limit, r.build())
+	}
+	return r.attempt(ctx, r.priority, r.limit, r.build())
+}
