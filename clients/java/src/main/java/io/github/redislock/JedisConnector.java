@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.adapter.jedis.JedisAdapter;
+import io.github.redislock.internal.api.BuiltInConnector;
 
 import redis.clients.jedis.UnifiedJedis;
 

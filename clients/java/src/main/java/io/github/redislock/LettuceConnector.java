@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.adapter.lettuce.LettuceAdapter;
+import io.github.redislock.internal.api.BuiltInConnector;
 import io.lettuce.core.api.StatefulConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 

@@ -40,6 +40,11 @@ public final class RedisLock implements Lock {
         T call() throws E;
     }
 
+    /** How a thread waits for its acquisition: interruptibly or not. */
+    interface Waiting<E extends Exception> {
+        Optional<Grant> await(Acquisition acquisition) throws E;
+    }
+
     private final RedisLocks locks;
     private final String key;
     private final Settings settings;
@@ -49,7 +54,7 @@ public final class RedisLock implements Lock {
         this(locks, key, options, settingsOf(options));
     }
 
-    private RedisLock(RedisLocks locks, String key, LockOptions options, Settings settings) {
+    RedisLock(RedisLocks locks, String key, LockOptions options, Settings settings) {
         this.locks = locks;
         this.key = key;
         this.settings = settings;
@@ -106,7 +111,7 @@ public final class RedisLock implements Lock {
      */
     @Override
     public void lock() {
-        enter(Protocol.FOREVER);
+        enter(Protocol.FOREVER, Acquisition::await);
     }
 
     /** As {@link #lock()}, but an interrupted thread gives up. */
@@ -119,7 +124,7 @@ public final class RedisLock implements Lock {
     @Override
     public boolean tryLock() {
         try {
-            return enter(0);
+            return enter(0, Acquisition::await);
         } catch (LockException.Deadlock deadlock) {
             return false;
         }
@@ -303,7 +308,7 @@ public final class RedisLock implements Lock {
         return handles().acquireAsync(nanos(wait), lease -> lease.map(LockHandle::new));
     }
 
-    private static Settings settingsOf(LockOptions options) {
+    static Settings settingsOf(LockOptions options) {
         Settings settings = Settings.of(options.ttl(), options.keep(), options.limit());
         // The record cannot gain a component, so only identity tells its default from 30 seconds
         // that the application has set.
@@ -312,11 +317,11 @@ public final class RedisLock implements Lock {
                 : settings;
     }
 
-    private static long nanos(Duration wait) {
+    static long nanos(Duration wait) {
         return TimeUnit.NANOSECONDS.convert(Objects.requireNonNull(wait, "wait"));
     }
 
-    private static <E extends Exception> Work<Void, E> withoutResult(Task<E> task) {
+    static <E extends Exception> Work<Void, E> withoutResult(Task<E> task) {
         Objects.requireNonNull(task, "task");
         return () -> {
             task.run();
@@ -326,18 +331,23 @@ public final class RedisLock implements Lock {
 
     private <T, E extends Exception> T callAndUnlock(Work<T, E> work) throws E {
         ThreadHolds.Hold hold = hold();
+        return callThen(work, () -> unlockAfterWork(hold));
+    }
+
+    /** As try and finally, but a failure of the work goes before one of unlocking. */
+    static <T, E extends Exception> T callThen(Work<T, E> work, Runnable unlock) throws E {
         T result;
         try {
             result = work.call();
         } catch (Throwable failure) {
             try {
-                unlockAfterWork(hold);
+                unlock.run();
             } catch (RuntimeException second) {
                 failure.addSuppressed(second);
             }
             throw failure;
         }
-        unlockAfterWork(hold);
+        unlock.run();
         return result;
     }
 
@@ -377,13 +387,13 @@ public final class RedisLock implements Lock {
         hold.lease().listeners.close();
     }
 
-    private boolean enter(long wait) {
+    <E extends Exception> boolean enter(long wait, Waiting<E> waiting) throws E {
         if (reenter()) {
             return true;
         }
         Acquisition acquisition = start(wait);
         try {
-            return bind(acquisition.await());
+            return bind(waiting.await(acquisition));
         } finally {
             leave(acquisition);
         }
@@ -393,15 +403,7 @@ public final class RedisLock implements Lock {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
-        if (reenter()) {
-            return true;
-        }
-        Acquisition acquisition = start(wait);
-        try {
-            return bind(acquisition.awaitInterruptibly());
-        } finally {
-            leave(acquisition);
-        }
+        return enter(wait, Acquisition::awaitInterruptibly);
     }
 
     /**

@@ -1,19 +1,18 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.acquire.Acquirer;
-import io.github.redislock.internal.adapter.CustomAdapter;
+import io.github.redislock.internal.api.BuiltInConnector;
 import io.github.redislock.internal.api.Inspection;
 import io.github.redislock.internal.api.ThreadHolds;
 import io.github.redislock.internal.lease.ExportedLock;
 import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.LockState;
-import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Session;
-import io.github.redislock.internal.transport.Transport;
 
+import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
 
@@ -41,7 +40,8 @@ public final class RedisLocks implements AutoCloseable {
 
     public RedisLocks(RedisConnector redis) {
         this(
-                new ServerSession(transportOf(Objects.requireNonNull(redis, "redis"))),
+                new ServerSession(
+                        BuiltInConnector.transportOf(Objects.requireNonNull(redis, "redis"))),
                 List.of(redis));
     }
 
@@ -61,7 +61,7 @@ public final class RedisLocks implements AutoCloseable {
     public static RedisLocks quorum(List<? extends RedisConnector> coordinators) {
         List<RedisConnector> connectors = List.copyOf(coordinators);
         return new RedisLocks(
-                new QuorumSession(connectors.stream().map(RedisLocks::transportOf).toList()),
+                new QuorumSession(connectors.stream().map(BuiltInConnector::transportOf).toList()),
                 connectors);
     }
 
@@ -94,6 +94,26 @@ public final class RedisLocks implements AutoCloseable {
     public RedisReadWriteLock getReadWriteLock(String key, LockOptions options) {
         return new RedisReadWriteLock(
                 get(key, options.withShared()), get(key, options.withLimit(1)));
+    }
+
+    /**
+     * Returns one lock for several keys, with the {@linkplain LockOptions#DEFAULT default options}.
+     */
+    public RedisMultiLock getMultiLock(Collection<String> keys) {
+        return getMultiLock(keys, LockOptions.DEFAULT);
+    }
+
+    /**
+     * Returns one lock for several keys. Their order does not matter, and duplicates count once.
+     *
+     * @throws IllegalArgumentException if there are no keys, or the options are shared or have a
+     *     limit
+     */
+    public RedisMultiLock getMultiLock(Collection<String> keys, LockOptions options) {
+        return new RedisMultiLock(
+                this,
+                Objects.requireNonNull(keys, "keys"),
+                Objects.requireNonNull(options, "options"));
     }
 
     /**
@@ -138,11 +158,5 @@ public final class RedisLocks implements AutoCloseable {
     public void close() {
         acquirer.close();
         connectors.forEach(RedisConnector::close);
-    }
-
-    private static Transport transportOf(RedisConnector redis) {
-        return redis instanceof BuiltInConnector builtIn
-                ? builtIn.transport
-                : new Transport(new CustomAdapter(redis), Scheduler.SYSTEM);
     }
 }

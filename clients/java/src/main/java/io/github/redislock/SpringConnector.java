@@ -1,7 +1,9 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.adapter.spring.SpringAdapter;
+import io.github.redislock.internal.api.BuiltInConnector;
 import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Transport;
 
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 
@@ -30,6 +32,7 @@ public final class SpringConnector extends BuiltInConnector {
      */
     public SpringConnector(RedisConnectionFactory factory) {
         super(SpringAdapter.of(Objects.requireNonNull(factory, "factory")));
+        Transport transport = transportOf(this);
         // Loading a Redis client's classes can take longer than the first tryLock() waits.
         CompletableFuture<Void> connected =
                 CompletableFuture.runAsync(transport.adapter::findPrimary, Scheduler.SYSTEM);

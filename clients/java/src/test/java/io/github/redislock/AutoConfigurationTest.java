@@ -1,9 +1,13 @@
 package io.github.redislock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.testing.MemoryServer;
+import io.github.redislock.testing.MemoryServerConfiguration;
 
 import net.javacrumbs.shedlock.core.LockExtender;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -15,11 +19,13 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Import;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 
 import java.lang.reflect.Proxy;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -38,6 +44,9 @@ class AutoConfigurationTest {
 
     @EnableSchedulerLock(defaultLockAtMostFor = "10m")
     static class Scheduling {}
+
+    @Import(MemoryServerConfiguration.class)
+    static class InMemory {}
 
     static class Jobs {
         @SchedulerLock(name = "report", lockAtLeastFor = "5m")
@@ -70,6 +79,36 @@ class AutoConfigurationTest {
         assertTrue(locks.forceRelease(locks.inspect(key).holders().get(0)));
         jobs.report(() -> LockExtender.extendActiveLock(Duration.ofHours(2), Duration.ofHours(1)));
         assertEquals(3_540_000, server.timeLeft(key), 60_000);
+    }
+
+    @Test
+    void aMemoryServerTakesThePlaceOfTheRealOne() throws Exception {
+        context.register(InMemory.class, Scheduling.class, Jobs.class);
+        start();
+        assertLocksAreInMemory();
+        assertEquals(":0", server.call("DBSIZE"));
+    }
+
+    /**
+     * A slice has no auto-configuration of this package's, but may have the application's beans.
+     */
+    @Test
+    void aMemoryServerAlsoServesATestSlice() {
+        context.register(InMemory.class, Scheduling.class, Jobs.class);
+        context.registerBean("own", RedisLocks.class, () -> new RedisLocks(new MemoryServer()));
+        context.refresh();
+        assertLocksAreInMemory();
+    }
+
+    private void assertLocksAreInMemory() {
+        MemoryServer memory = context.getBean(MemoryServer.class);
+        memory.occupy("k");
+        assertFalse(context.getBean(RedisLocks.class).get("k").tryLock());
+        AtomicInteger runs = new AtomicInteger();
+        context.getBean(Jobs.class).report(runs::incrementAndGet);
+        context.getBean(Jobs.class).report(runs::incrementAndGet);
+        assertEquals(1, runs.get());
+        assertEquals(List.of("job-lock:default:report", "k"), memory.heldKeys());
     }
 
     @Test

@@ -20,13 +20,17 @@ class ReadmeTest {
     private static final String EXAMPLE =
             """
             import io.github.redislock.*;
+            import io.github.redislock.testing.MemoryServer;
             import io.lettuce.core.RedisClient;
+            import java.io.UncheckedIOException;
             import java.time.Duration;
             import java.util.List;
+            import java.util.Map;
             import java.util.concurrent.CompletableFuture;
             import java.util.stream.Stream;
             import java.util.concurrent.TimeUnit;
             import org.springframework.integration.support.locks.LockRegistry;
+            import static org.junit.jupiter.api.Assertions.*;
 
             public class Example implements java.util.concurrent.Callable<String> {
                 private String done = "";
@@ -37,6 +41,10 @@ class ReadmeTest {
 
                 private void writeReport() {
                     done += "report written, ";
+                }
+
+                private void transfer(long firstToken, long secondToken) {
+                    done += "transferred, ";
                 }
 
                 @Override
@@ -55,7 +63,7 @@ class ReadmeTest {
                 .matcher(Files.readString(Path.of("README.md")))
                 .results()
                 .map(piece -> piece.group(1))
-                .collect(Collectors.joining());
+                .collect(Collectors.joining()) + springBlock(2);
         try (TestServer server = new TestServer();
                 ServerProcess second = server.startCoordinator();
                 URLClassLoader loader = new URLClassLoader(new URL[] {folder.toUri().toURL()})) {
@@ -69,16 +77,22 @@ class ReadmeTest {
                     .run(null, null, null, "-cp", classPath, "-d", folder.toString(), source.toString()));
             Callable<?> example = (Callable<?>) loader.loadClass("Example").getConstructor().newInstance();
             assertEquals(
-                    "17 shipped, report written, 18 shipped, report written, 17 shipped, 19 shipped, 21 shipped, "
-                            + "20 shipped, report written, report written, 17 shipped, 17 shipped, ",
+                    "17 shipped, 18 shipped, report written, 17 shipped, transferred, 17 shipped, report written, "
+                            + "report written, 21 shipped, 20 shipped, report written, 19 shipped, 17 shipped, ",
                     example.call());
         }
     }
 
     @Test
     void theSpringPageQuotesTheExample() throws Exception {
-        String quoted = Files.readString(Path.of("SPRING.md")).split("```(java\n)?")[1];
+        String quoted = springBlock(0);
         Path example = Path.of("../../examples/spring-boot/src/main/java/shop/OrderController.java");
         assertTrue(Files.readString(example).contains(quoted.indent(4)), quoted);
+        Path test = Path.of("../../examples/spring-boot/src/test/java/shop/OrderControllerTest.java");
+        assertTrue(Files.readString(test).contains(springBlock(1)), springBlock(1));
+    }
+
+    private static String springBlock(int number) throws Exception {
+        return Files.readString(Path.of("SPRING.md")).split("```(java\n)?")[2 * number + 1];
     }
 }

@@ -30,7 +30,15 @@ class StructureTest {
 
     /** From the bottom up. */
     private static final List<String> LAYERS =
-            List.of("protocol", "runtime", "adapter", "transport", "lease", "acquire", "api");
+            List.of(
+                    "protocol",
+                    "runtime",
+                    "adapter",
+                    "transport",
+                    "lease",
+                    "acquire",
+                    "api",
+                    "testing");
 
     /** Public types cannot move into the folder of their layer. */
     private static final Map<String, String> PUBLIC_TYPES =
@@ -88,8 +96,16 @@ class StructureTest {
     @Test
     void thePublicApiIsTheListedOne() throws IOException {
         List<String> arguments = new ArrayList<>(List.of("-protected", "-constants"));
-        try (Stream<Path> files = Files.list(CLASSES.resolve(ROOT.replace('.', '/')))) {
-            files.filter(Files::isRegularFile).map(Path::toString).sorted().forEach(arguments::add);
+        try (Stream<Path> files = Files.walk(CLASSES)) {
+            // Connectors inherit their methods.
+            files.filter(Files::isRegularFile)
+                    .map(Path::toString)
+                    .filter(
+                            file ->
+                                    !file.contains("/internal/")
+                                            || file.endsWith("/BuiltInConnector.class"))
+                    .sorted()
+                    .forEach(arguments::add);
         }
         String api =
                 Stream.of(
@@ -112,7 +128,11 @@ class StructureTest {
     private static int level(String type) {
         String[] parts = type.split("[.$]");
         String layer =
-                parts[0].equals("internal") ? parts[1] : PUBLIC_TYPES.getOrDefault(parts[0], "api");
+                switch (parts[0]) {
+                    case "internal" -> parts[1];
+                    case "testing" -> parts[0];
+                    default -> PUBLIC_TYPES.getOrDefault(parts[0], "api");
+                };
         assertTrue(LAYERS.contains(layer), type + " is in no layer");
         return LAYERS.indexOf(layer);
     }

@@ -6,6 +6,8 @@ import io.github.redislock.LockInfo;
 import io.github.redislock.LockOptions;
 import io.github.redislock.RedisLock;
 import io.github.redislock.RedisLocks;
+import io.github.redislock.RedisMultiLock;
+import io.github.redislock.testing.MemoryServer;
 
 import org.json.JSONObject;
 
@@ -14,6 +16,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.InputStreamReader;
 import java.io.OutputStream;
+import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -44,6 +47,8 @@ import java.util.stream.Stream;
 public final class Driver {
     private static final Map<String, Object> OK = Map.of("ok", true);
     private static final Map<String, Object> BUSY = Map.of("error", "busy");
+    private static final PrintStream ANSWERS =
+            new PrintStream(System.out, true, StandardCharsets.UTF_8);
     static final Executor NEW_THREAD = task -> daemon(task).start();
     private static final Map<Class<?>, String> ERRORS =
             Map.of(
@@ -65,6 +70,7 @@ public final class Driver {
     private final List<Application> applications = new CopyOnWriteArrayList<>();
     private volatile Application application;
     private volatile RedisLocks locks;
+    private volatile MemoryServer memory;
 
     private Driver() {}
 
@@ -174,6 +180,12 @@ public final class Driver {
             case "connect" -> connect(request);
             case "get" -> application.get(request.getString("key"));
             case "blpop" -> application.blpop(request.getString("key"));
+            case "occupy" -> memory.occupy(request.getString("key"));
+            case "revoke" -> memory.revoke(request.getString("key"));
+            case "set_reachable" -> memory.setReachable(request.getBoolean("reachable"));
+            case "held_keys" -> {
+                return Map.of("keys", memory.heldKeys());
+            }
             case "close" -> locks.close();
             case "disconnect" -> disconnect();
             case "misconfigure" -> {
@@ -196,7 +208,10 @@ public final class Driver {
         if (tls) {
             trust(Path.of(request.getString("tls_ca")));
         }
-        if (request.getString("kind").equals("quorum")) {
+        if (request.getString("kind").equals("memory")) {
+            memory = new MemoryServer();
+            locks = new RedisLocks(memory);
+        } else if (request.getString("kind").equals("quorum")) {
             for (Object port : request.getJSONArray("ports")) {
                 open(request, "standalone", (Integer) port);
             }
@@ -277,6 +292,9 @@ public final class Driver {
     private Map<String, Object> acquire(Holder holder, JSONObject request)
             throws InterruptedException {
         try {
+            if (request.has("keys")) {
+                return acquireAll(holder, request);
+            }
             RedisLock lock = lockOf(request);
             boolean isHeld =
                     request.optBoolean("handle")
@@ -289,6 +307,20 @@ public final class Driver {
         } finally {
             holder.endIfEmpty();
         }
+    }
+
+    private Map<String, Object> acquireAll(Holder holder, JSONObject request)
+            throws InterruptedException {
+        List<String> keys =
+                request.getJSONArray("keys").toList().stream().map(String::valueOf).toList();
+        RedisMultiLock lock = locks.getMultiLock(keys, options(request));
+        if (!request.isNull("failover_timeout")) {
+            lock = lock.withFailoverTimeout(Duration.ofMillis(request.getLong("failover_timeout")));
+        }
+        if (holder.acquireAll(lock, request)) {
+            return Map.of("tokens", lock.tokens());
+        }
+        return request.optBoolean("try") ? Map.of("tokens", JSONObject.NULL) : BUSY;
     }
 
     private Map<String, Object> holdMany(Holder holder, JSONObject request)
@@ -374,7 +406,7 @@ public final class Driver {
     }
 
     private static void answer(int id, Map<String, Object> fields) {
-        System.out.println(new JSONObject(fields).put("id", id));
+        ANSWERS.println(new JSONObject(fields).put("id", id));
     }
 
     /** Makes a certificate authority known to all clients of this process. */

@@ -3,6 +3,7 @@ package io.github.redislock.driver;
 import io.github.redislock.LockException;
 import io.github.redislock.LockHandle;
 import io.github.redislock.RedisLock;
+import io.github.redislock.RedisMultiLock;
 
 import org.json.JSONObject;
 
@@ -15,6 +16,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
 import java.util.function.Consumer;
 
 /** The thread that holds the locks of one request, and runs the later requests about them. */
@@ -24,11 +26,12 @@ final class Holder {
 
     private final List<RedisLock> held = new ArrayList<>();
     private LockHandle handle;
+    private RedisMultiLock several;
     private Thread acquiring;
     private boolean isCancelled;
 
     /** Locks with the method that an application would choose for the request's wait. */
-    static boolean lock(RedisLock lock, JSONObject request) throws InterruptedException {
+    static boolean lock(Lock lock, JSONObject request) throws InterruptedException {
         if (request.isNull("wait")) {
             lock.lockInterruptibly();
             return true;
@@ -37,14 +40,27 @@ final class Holder {
         return wait == 0 ? lock.tryLock() : lock.tryLock(wait, TimeUnit.MILLISECONDS);
     }
 
-    boolean acquire(RedisLock lock, JSONObject request) throws InterruptedException {
+    private boolean lockUnlessCancelled(Lock lock, JSONObject request) throws InterruptedException {
         setAcquiring(Thread.currentThread());
         try {
-            if (!lock(lock, request)) {
-                return false;
-            }
+            return lock(lock, request);
         } finally {
             setAcquiring(null);
+        }
+    }
+
+    boolean acquireAll(RedisMultiLock lock, JSONObject request) throws InterruptedException {
+        if (!lockUnlessCancelled(lock, request)) {
+            return false;
+        }
+        lock.onLost(() -> lost.complete(null));
+        several = lock;
+        return true;
+    }
+
+    boolean acquire(RedisLock lock, JSONObject request) throws InterruptedException {
+        if (!lockUnlessCancelled(lock, request)) {
+            return false;
         }
         lock.onLost(() -> lost.complete(null));
         held.add(lock);
@@ -128,6 +144,9 @@ final class Holder {
     }
 
     boolean isHeld() {
+        if (several != null) {
+            return several.isHeld();
+        }
         if (handle != null) {
             return handle.isHeld();
         }
@@ -143,11 +162,11 @@ final class Holder {
         if (handle != null) {
             return handle.release() ? 1 : 0;
         }
-        if (held.get(0).getHoldCount() <= 1) {
+        if (several != null || held.get(0).getHoldCount() <= 1) {
             thread.shutdown();
         }
         int count = 0;
-        for (RedisLock lock : held) {
+        for (Lock lock : several == null ? held : List.of(several)) {
             try {
                 lock.unlock();
                 count++;
@@ -159,7 +178,7 @@ final class Holder {
     }
 
     void endIfEmpty() {
-        if (held.isEmpty()) {
+        if (held.isEmpty() && several == null) {
             thread.shutdown();
         }
     }

@@ -73,6 +73,12 @@ public interface Adapter {
     /** Subscribes, or throws. May block for as long as the subscription lasts. */
     void subscribe(Subscription subscription);
 
+    /**
+     * Runs a listener, which may block, when a grant is taken from its holder, or now if it has
+     * ended. A real server does not tell, so there the next renewal finds out.
+     */
+    default void onRevoked(Key key, long token, Runnable listener) {}
+
     /** Returns whether a subscription can be ended and made again. */
     default boolean canResubscribe() {
         return true;

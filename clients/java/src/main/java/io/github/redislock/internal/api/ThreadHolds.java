@@ -4,6 +4,7 @@ import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Protocol;
 
 import java.lang.management.ManagementFactory;
+import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -23,6 +24,9 @@ public final class ThreadHolds {
     public record Hold(Lease lease, int grantedLimit, List<Integer> entries) {}
 
     public final Map<String, Hold> byKey = new HashMap<>();
+
+    /** The entries into each lock on several keys, the innermost first. */
+    public final Map<List<String>, Deque<HoldGroup>> groups = new HashMap<>();
 
     private String name;
 

@@ -75,6 +75,7 @@ public final class Lease {
         session.keepConnectedUntil(lease.outcome);
         lease.outcome.whenComplete((wasHeld, failure) -> lease.stop());
         lease.schedule();
+        session.transports().get(0).adapter.onRevoked(grant.key(), grant.token(), lease::onRevoked);
         return lease;
     }
 
@@ -118,6 +119,18 @@ public final class Lease {
     /** Returns whether the server has confirmed a release, or there is nothing left to release. */
     public boolean isSettled() {
         return outcome.isDone();
+    }
+
+    public boolean wasReleased() {
+        return hasOutcome(true);
+    }
+
+    public boolean wasLost() {
+        return hasOutcome(false);
+    }
+
+    private boolean hasOutcome(boolean wasHeld) {
+        return outcome.isDone() && !outcome.isCompletedExceptionally() && outcome.join() == wasHeld;
     }
 
     /**
@@ -167,7 +180,7 @@ public final class Lease {
     }
 
     /** Reports what a caller that has left would have been told. A loss is logged anyway. */
-    private void warnIfReleaseFails() {
+    public void warnIfReleaseFails() {
         outcome.exceptionally(
                 failure -> {
                     Log.warn(grant.key().name(), "was not released", Errors.describe(failure));
@@ -202,6 +215,11 @@ public final class Lease {
             listeners.fire();
         }
         Log.warn(grant.key().name(), "was lost", cause);
+    }
+
+    private void onRevoked() {
+        lose("it was revoked");
+        listeners.awaitFired();
     }
 
     private void detach() {

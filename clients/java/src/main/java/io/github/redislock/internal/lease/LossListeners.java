@@ -24,6 +24,10 @@ public final class LossListeners {
         }
     }
 
+    public synchronized void remove(Runnable listener) {
+        waiting.remove(listener);
+    }
+
     /** Returns whether the listeners were told of a loss. */
     public synchronized boolean hasFired() {
         return isLost && !isClosed;
@@ -41,13 +45,20 @@ public final class LossListeners {
      * caller.
      */
     public void close() {
-        CompletableFuture<Void> fired;
         synchronized (this) {
             waiting.clear();
+        }
+        awaitFired();
+        isClosed = true;
+    }
+
+    /** Waits for the listeners that have fired, for the grace at most. */
+    public void awaitFired() {
+        CompletableFuture<Void> fired;
+        synchronized (this) {
             fired = finished;
         }
         Scheduler.await(fired, Protocol.GRACE);
-        isClosed = true;
     }
 
     /** Lets no listener start any more, without waiting for those that run. */

@@ -1,7 +1,9 @@
-package io.github.redislock;
+package io.github.redislock.internal.api;
 
+import io.github.redislock.RedisConnector;
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.adapter.CustomAdapter;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Request;
@@ -16,16 +18,22 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 
 /**
- * A connector of this package. {@link RedisLocks} uses its transport directly; the public methods
+ * A connector of this package. {@code RedisLocks} uses its transport directly; the public methods
  * serve applications that wrap it in a connector of their own.
  */
-abstract class BuiltInConnector implements RedisConnector {
-    final Transport transport;
-
+public abstract class BuiltInConnector implements RedisConnector {
+    private final Transport transport;
     private final Set<Subscription> subscriptions = ConcurrentHashMap.newKeySet();
 
-    BuiltInConnector(Adapter adapter) {
+    protected BuiltInConnector(Adapter adapter) {
         transport = new Transport(adapter, Scheduler.SYSTEM);
+    }
+
+    /** Returns the transport of a connector of this package, or a new one for any other. */
+    public static Transport transportOf(RedisConnector connector) {
+        return connector instanceof BuiltInConnector builtIn
+                ? builtIn.transport
+                : new Transport(new CustomAdapter(connector), Scheduler.SYSTEM);
     }
 
     @Override
