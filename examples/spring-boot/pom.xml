@@ -14,6 +14,11 @@
   <artifactId>shop</artifactId>
   <version>0</version>
 
+  <properties>
+    <!-- The JVM of the test lives for seconds, and starts faster without the optimizing compiler. -->
+    <argLine>-XX:TieredStopAtLevel=1</argLine>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>io.github.redislock</groupId>
