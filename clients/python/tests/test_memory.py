@@ -1,6 +1,7 @@
 """What only Python has of locks in memory. The conformance suite compares them with a server."""
 
 import asyncio
+import pathlib
 import subprocess
 import sys
 import time
@@ -9,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from redis_lock_client import AsyncLock, Lock, LockLost
+from redis_lock_client import AsyncLock, Lock, LockBusy, LockLost
 from redis_lock_client.compat import RedisPyLock
 from redis_lock_client.testing import MemoryServer
 from testkit import wait_until
@@ -105,3 +106,10 @@ def test_the_main_module_does_not_import_it():
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert "redis_lock_client" in modules
     assert "redis_lock_client.testing" not in modules
+
+
+def test_the_example_of_the_readme_passes():
+    page = (pathlib.Path(__file__).parents[1] / "README.md").read_text()
+    names = {"Lock": Lock, "LockBusy": LockBusy}
+    exec(page.partition("## Test your code")[2].split("```")[1].removeprefix("python"), names)
+    names["test_ship_order"]()

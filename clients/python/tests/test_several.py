@@ -76,13 +76,18 @@ def test_the_error_of_the_work_goes_before_the_loss(client):
     assert client.keys() == []
 
 
-def test_two_losses_cancel_the_work_once(server):
+def test_two_losses_cancel_the_work_once_and_leave_the_other_key_until_it_ends(server):
     async def main():
         async with redis.asyncio.Redis(port=server.port) as client:
             with pytest.raises(LockLost):
                 async with AsyncMultiLock(client, ["a", "b", "c"], ttl=1.5):
-                    await client.delete("a", "b")
-                    await asyncio.Event().wait()
+                    try:
+                        await client.delete("a", "b")
+                        await asyncio.Event().wait()
+                    finally:
+                        await asyncio.sleep(0.6)
+                        others = await client.keys()
+            assert others == [b"c"]
             await asyncio.sleep(0.05)
             assert await client.keys() == []
 

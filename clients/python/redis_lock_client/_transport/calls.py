@@ -30,7 +30,8 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
             await session.transport.drain_if_starved()
         else:
             await session.transport.send_as_caller(request, until, replied.wait)
-        if (left := until - session.runtime.now()) > 0:
+        # A reply that came while `wake` was put in place may have missed it.
+        if not request.has_reply and (left := until - session.runtime.now()) > 0:
             await replied.wait(left)
 
 

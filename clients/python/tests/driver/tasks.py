@@ -70,6 +70,15 @@ async def trying(lock):
         raise LockLost
 
 
+@contextlib.asynccontextmanager
+async def holding(lock):
+    """Unlike `async with lock`, a loss does not end it, so scenarios can see the other keys."""
+    await lock.acquire()
+    yield lock
+    if not await lock.release():
+        raise LockLost
+
+
 class Tasks:
     def __init__(self):
         self.clients, self.client = [], None
@@ -118,7 +127,7 @@ class Tasks:
         if request.get("try"):
             await self.hold(request, lock, trying(lock))
         else:
-            await self.hold(request, lock, lock)
+            await self.hold(request, lock, holding(lock) if "keys" in request else lock)
 
     async def resume(self, request):
         lock = await AsyncLock.resume(self.client, request["handle"])
@@ -168,7 +177,12 @@ class Tasks:
         return {"held": work.was_held}
 
     async def lost(self, request):
-        await self.work[request["lock"]].was_told.wait()
+        work = self.work[request["lock"]]
+        if isinstance(work.lock, AsyncMultiLock):
+            while work.lock.held:
+                await asyncio.sleep(0.05)
+            return None if work.is_ending else {"lost": True}
+        await work.was_told.wait()
         return {"lost": True}
 
     async def held(self, request):
