@@ -42,9 +42,10 @@ export abstract class Acquisition<S extends Session> {
   ) {
     const { wait, ttl, followsLimit, holdAtLeast, failoverTimeout = GRACE } = settings;
     this.clock = session.clock;
-    this.deadline = this.clock.now() + wait;
+    const now = this.clock.now();
+    this.deadline = now + wait;
     this.end = this.deadline + failoverTimeout;
-    const { ttlLimit } = session;
+    const ttlLimit = session.ttlLimit(now);
     this.ttl = followsLimit && ttlLimit >= holdAtLeast ? Math.min(ttl, ttlLimit) : ttl;
     this.wasClientOpen = !session.isClientClosed();
   }
@@ -108,6 +109,15 @@ export abstract class Acquisition<S extends Session> {
     this.session.noteOutage(this.session.outage() ?? error);
   }
 
+  /** The lease of a grant, unless a third of its ttl may have passed. */
+  protected freshLease(holder: Holder, token: number, sent: number): Lease | undefined {
+    const now = this.clock.now();
+    if (now > sent + this.ttl / 3) return undefined;
+    const term = this.newTerm(now);
+    term.start(sent, this.ttl);
+    return new Lease(this.session, holder, token, term);
+  }
+
   /** The lease of a grant, started anew if the reply was late. Undefined if it has ended. */
   protected async runningLease(
     holder: Holder,
@@ -141,7 +151,10 @@ export abstract class Acquisition<S extends Session> {
     request.onRetry = (error) => {
       if (request.attempts === FAILURES_OF_AN_OUTAGE) this.noteFailure(error, request.attempts);
     };
-    const reply = await this.clock.before(request.expires, this.session.send(request));
+    const pending = this.session.send(request);
+    const timer = this.clock.at(request.expires, () => request.cancel());
+    const reply = await pending;
+    timer.cancel();
     this.#endRequest();
     this.throwIfCancelled();
     // Only a closed client makes a transient error final.

@@ -52,10 +52,10 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     const { keep } = this.settings;
     let joinsQueue = subscriber.isRunning;
     const firstSent = this.clock.now();
-    while (this.clock.now() < this.deadline) {
+    for (let now = firstSent; now < this.deadline; now = this.clock.now()) {
       this.throwIfCancelled();
       // Set up first: a notification can overtake the reply.
-      const notified = this.nextWake();
+      const notified = joinsQueue && this.nextWake();
       if (joinsQueue) subscriber.add(this.#id, (message) => this.wake?.(message));
       const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
       const reply = await this.#send(this.#command(this.#id, options), "acquire", this.deadline);
@@ -64,7 +64,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
       if (result.kind === "failed") throw result.error;
       if (result.kind === "granted") return this.#accept(result.token, reply.sent);
       if (result.kind === "ended") return undefined;
-      if (joinsQueue) {
+      if (notified) {
         const until = Math.min(reply.sent + this.#pollInterval(), this.deadline);
         const message = await this.clock.before(until, notified);
         const lease = message && this.#announcedLease(message, firstSent);
@@ -133,9 +133,13 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
   }
 
   /** Turns a grant into a lease that is still running, or releases it. */
-  async #accept(token: number, sent: number): Promise<Lease | undefined> {
-    const holder = this.#holder;
+  #accept(token: number, sent: number): Lease | Promise<Lease | undefined> {
     this.session.hasLoggedQuiet = false;
+    return this.freshLease(this.#holder, token, sent) ?? this.#acceptLate(token, sent);
+  }
+
+  async #acceptLate(token: number, sent: number): Promise<Lease | undefined> {
+    const holder = this.#holder;
     const lease = await this.runningLease(holder, token, sent, holder.ttl);
     if (lease) return lease;
     if (!(await this.#send(holder.release(token), "release", this.end)))
@@ -144,7 +148,8 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
   }
 
   #command(id: string, options: readonly string[]): Command {
-    return this.#holder.acquire(id, [...this.settings.mode, ...options]);
+    const { mode } = this.settings;
+    return this.#holder.acquire(id, mode.length > 0 ? [...mode, ...options] : options);
   }
 
   #send(command: Command, priority: Priority, until: number): Promise<Reply | undefined> {

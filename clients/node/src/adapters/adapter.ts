@@ -35,6 +35,8 @@ export interface Adapter {
   servers(): string[];
   /** Sends over the application's connection. */
   send(command: Command): Promise<unknown>;
+  /** Lets the requests that follow at once share one write, if the library does not see to that. */
+  gatherWrites?(): void;
   /** Connects with the client's settings. For `PRIMARY` that asks Sentinel or DNS again. */
   open(server: string): Connection;
 }

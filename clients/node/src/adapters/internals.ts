@@ -12,7 +12,10 @@ export interface IoRedisInternals {
   readonly prevCondition?: { readonly select: number };
   /** Required in a cluster: the nodes of each slot. */
   readonly slots?: string[][];
-  /** Without it, errors lack their cause and the package's connections keep the process alive. */
+  /**
+   * Without it, errors lack their cause, each request is a write of its own, and the package's
+   * connections keep the process alive.
+   */
   readonly stream?: Socket;
   /** Without it, ioredis 5 can be closed without failing its waiters. */
   readonly manuallyClosing?: boolean;

@@ -87,6 +87,14 @@ export class IoRedisAdapter implements Adapter {
     return client.call.call(maker, ...command);
   }
 
+  gatherWrites(): void {
+    const { stream } = this.#client;
+    if (stream?.writableCorked !== 0) return;
+    stream.cork();
+    // Fake timers hold back nextTick() and queueMicrotask(), and would stall the connection.
+    void Promise.resolve().then(() => stream.uncork());
+  }
+
   open(server: string): Connection {
     const client = this.#client;
     const nodes = client.nodes?.();

@@ -65,16 +65,21 @@ export async function resume(client: Client | Quorum, handle: string): Promise<L
   return new HeldLock(lease);
 }
 
-async function acquireWith(
+function acquireWith(
   client: Client | Quorum,
   key: string,
   options: AcquireOptions,
   defaultWait: number,
 ): Promise<Lock> {
-  const settings = settingsOf(key, options, defaultWait);
-  const { signal } = options;
-  signal?.throwIfAborted();
-  return acquireIn(sessionOf(client), settings, signal);
+  try {
+    const settings = settingsOf(key, options, defaultWait);
+    const { signal } = options;
+    signal?.throwIfAborted();
+    return acquireIn(sessionOf(client), settings, signal);
+  } catch (error) {
+    // An async function would cost every lock three more promises.
+    return Promise.reject(error);
+  }
 }
 
 export async function acquireIn(

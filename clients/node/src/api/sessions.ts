@@ -1,7 +1,7 @@
 import type { Client } from "../adapters/clients.js";
 import { adapterOf } from "../adapters/detect.js";
 import { identityOf, withoutView } from "../adapters/internals.js";
-import { Clock } from "../transport/clock.js";
+import { LazyClock } from "../transport/lazy-clock.js";
 import { QuorumSession } from "../transport/quorum-session.js";
 import { ServerSession } from "../transport/server-session.js";
 import type { Quorum } from "./quorum.js";
@@ -18,7 +18,7 @@ const shared = globalThis as { [SESSIONS]?: Sessions };
 shared[SESSIONS] ??= { servers: new WeakMap(), quorums: new WeakMap() };
 const { servers, quorums } = shared[SESSIONS];
 
-const clock = new Clock();
+const clock = new LazyClock();
 
 export function sessionOf(client: Client | Quorum): ServerSession | QuorumSession {
   if (!isQuorum(client)) return serverSessionOf(client);

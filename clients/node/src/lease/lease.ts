@@ -97,7 +97,7 @@ export class Lease {
       return false;
     }
     this.#stop("released");
-    const until = Math.min(term.end, session.clock.now() + timeout);
+    const until = timeout < Infinity ? Math.min(term.end, session.clock.now() + timeout) : term.end;
     if (this.#renewal && !holder.isQuorum && term.holdLeft(this.session.clock.now()) > 0) {
       await this.session.clock.before(until, this.#renewal.reply);
     }

@@ -1,7 +1,7 @@
 // Constants, commands and replies, as docs/contributing/clients.md specifies them.
 // Times are in milliseconds.
 
-import { randomUUID } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { inspect } from "node:util";
 import { LockError, messageOf } from "./errors.js";
@@ -141,6 +141,7 @@ export function confirms({ value }: Reply): boolean {
 
 /** Both libraries can be set to return integers as strings. */
 function integerOf(value: unknown): number | undefined {
+  if (Number.isInteger(value)) return value as number;
   const isInteger = typeof value !== "object" && /^-?\d+$/.test(String(value));
   return isInteger ? Number(value) : undefined;
 }
@@ -190,11 +191,21 @@ export function backoff(failures: number, longest = MAX_BACKOFF): number {
   return Math.min(MIN_BACKOFF * 2 ** (failures - 1), longest) * (0.5 + Math.random() / 2);
 }
 
+const ID_LENGTH = 32;
+/** The digits of many ids, since each call for random bytes is slow. */
+let digits = "";
+let used = 0;
+
 export function randomId(): string {
-  return randomUUID().replaceAll("-", "");
+  if (used === digits.length) [digits, used] = [randomBytes(4096).toString("hex"), 0];
+  used += ID_LENGTH;
+  return digits.slice(used - ID_LENGTH, used);
 }
+
+let processName: string | undefined;
 
 /** Tells operators which process holds a lock. */
 export function defaultOwner(): string {
-  return `${hostname()}:${process.pid}:${randomId()}`;
+  processName ??= `${hostname()}:${process.pid}:`;
+  return processName + randomId();
 }

@@ -23,6 +23,11 @@ export class Clock {
     return { cancel: () => clearTimeout(timer) };
   }
 
+  /** Like `after`, but at an instant, and for an action that is nearly always cancelled soon. */
+  timeout(due: number, action: () => void, isAwaited = false): Timer {
+    return this.after(due - this.now(), action, isAwaited);
+  }
+
   every(interval: number, action: () => void): Timer {
     const tick = () => {
       timer = this.after(interval, tick);
@@ -36,24 +41,57 @@ export class Clock {
     return new Promise((resolve) => this.after(deadline - this.now(), resolve, true));
   }
 
+  /** Runs an action at the deadline, after the replies that came. Keeps the process alive. */
+  at(deadline: number, action: (nothing: undefined) => void): Timer {
+    return this.timeout(deadline, () => afterReading(action), true);
+  }
+
   /** A promise's value, or undefined at the deadline. Keeps the process alive until then. */
   before<T>(deadline: number, promise: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
-      const timer = this.after(deadline - this.now(), () => afterReading(resolve), true);
-      promise.finally(timer.cancel).then(resolve, reject);
+      const timer = this.at(deadline, resolve);
+      promise.then(
+        (value) => {
+          timer.cancel();
+          resolve(value);
+        },
+        (error) => {
+          timer.cancel();
+          reject(error);
+        },
+      );
     });
   }
 
-  /** Rejects when the process could have read a reply for the length of the limit. */
-  attempt<T>(promise: Promise<T>, limit = ATTEMPT_TIMEOUT): Promise<T> {
+  /**
+   * Rejects when the process could have read a reply for the length of the limit.
+   * `onFailure` gets the error first, whichever it is.
+   */
+  attempt<T>(
+    promise: Promise<T>,
+    limit = ATTEMPT_TIMEOUT,
+    onFailure?: (error: unknown) => void,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
       let stepsLeft = STEPS;
-      const timer = this.every(limit / STEPS, () => {
-        if (--stepsLeft > 0) return;
+      let isOver = false;
+      const fail = (error: unknown) => {
+        if (isOver) return;
+        isOver = true;
         timer.cancel();
-        afterReading(() => reject(new TimeoutError("timeout waiting for a reply")));
-      });
-      promise.finally(timer.cancel).then(resolve, reject);
+        onFailure?.(error);
+        reject(error);
+      };
+      const step = () => {
+        if (--stepsLeft > 0) timer = this.after(limit / STEPS, step);
+        else afterReading(() => fail(new TimeoutError("timeout waiting for a reply")));
+      };
+      let timer = this.timeout(this.now() + limit / STEPS, step);
+      promise.then((value) => {
+        isOver = true;
+        timer.cancel();
+        resolve(value);
+      }, fail);
     });
   }
 }

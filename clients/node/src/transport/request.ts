@@ -68,7 +68,9 @@ export class Queue<T> {
   }
 
   shift(): T | undefined {
-    if (this.#front.length === 0) [this.#front, this.#back] = [this.#back.reverse(), this.#front];
+    if (this.#front.length > 0) return this.#front.pop();
+    if (this.#back.length === 0) return undefined;
+    [this.#front, this.#back] = [this.#back.reverse(), this.#front];
     return this.#front.pop();
   }
 }

@@ -1,7 +1,7 @@
 import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
 import { addressOf, pickRandom } from "../adapters/cluster.js";
 import { messageOf } from "../protocol/errors.js";
-import { type Command, codeOf, GUARD, isDemotion, LOOKUP_INTERVAL } from "../protocol/protocol.js";
+import { ATTEMPT_TIMEOUT, type Command, codeOf, GUARD, isDemotion, LOOKUP_INTERVAL } from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
 
 /** Longer than the renewal interval of the default lease. */
@@ -47,8 +47,8 @@ export class Router {
     return this.#connections.size > 0;
   }
 
-  /** `onLateReply` gets the reply to an attempt that has timed out. */
-  async send(command: Command, onLateReply: Listener): Promise<unknown> {
+  /** `onLateReply` gets the reply to an attempt that has timed out. May also throw at once. */
+  send(command: Command, onLateReply: Listener): Promise<unknown> {
     const { adapter } = this;
     const server = adapter.serverOf(command[1]);
     if (!adapter.isClosed()) {
@@ -60,16 +60,14 @@ export class Router {
       if (outage) throw this.#suspect(server, server, outage);
     }
     const reply = adapter.send(command);
-    try {
-      return await this.clock.attempt(reply);
-    } catch (error) {
+    return this.clock.attempt(reply, ATTEMPT_TIMEOUT, (error) => {
       const onRecovery = (value: unknown) => {
         this.#bypasses.delete(server);
         onLateReply(value);
       };
       reply.then(onRecovery, () => {});
-      throw this.#suspect(server, server, error);
-    }
+      this.#suspect(server, server, error);
+    });
   }
 
   /** Sends over a connection of the package's own. */

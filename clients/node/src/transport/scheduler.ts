@@ -13,7 +13,7 @@ export class Scheduler {
   add(lease: Scheduled, due: number): void {
     let group = this.#groups.get(due);
     if (!group) {
-      const timer = this.clock.after(due - this.clock.now(), () => this.#wake(due));
+      const timer = this.clock.timeout(due, () => this.#wake(due));
       group = { leases: new Set(), timer };
       this.#groups.set(due, group);
     }

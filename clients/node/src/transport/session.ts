@@ -48,8 +48,8 @@ export abstract class Session {
   abstract outage(): unknown;
 
   /** The longest lease that the server is known to allow. */
-  get ttlLimit(): number {
-    return this.clock.now() < this.#ttlLimit.until ? this.#ttlLimit.ttl : Infinity;
+  ttlLimit(now: number): number {
+    return now < this.#ttlLimit.until ? this.#ttlLimit.ttl : Infinity;
   }
 
   /** The ttl to ask for instead, if the error refuses `asked` and `atLeast` is still allowed. */

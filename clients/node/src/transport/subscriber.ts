@@ -53,7 +53,7 @@ export class Subscriber {
   }
 
   remove(id: string): void {
-    if (this.#listeners.delete(id)) this.#lastUsed = this.clock.now();
+    if (this.#listeners.size > 0 && this.#listeners.delete(id)) this.#lastUsed = this.clock.now();
   }
 
   /** Subscribes again, because the primary may have changed. */

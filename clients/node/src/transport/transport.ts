@@ -13,7 +13,8 @@ class Lane {
 
 /** Bounds, orders and retries the requests of all locks. */
 export class Transport {
-  readonly #lanes = new Map<string, Lane>();
+  readonly #renewals = new Map<string, Lane>();
+  readonly #others = new Map<string, Lane>();
 
   constructor(
     private readonly adapter: Adapter,
@@ -22,28 +23,39 @@ export class Transport {
   ) {}
 
   send(request: Request): Promise<Reply | undefined> {
-    const name = `${request.priority === "renewal"} ${this.adapter.serverOf(request.command[1])}`;
-    const lane = this.#lanes.get(name) ?? new Lane();
-    this.#lanes.set(name, lane);
-    (request.priority === "acquire" ? lane.ordinary : lane.urgent).push(request);
-    this.#drain(lane);
+    const lane = this.#laneOf(request);
+    // Requests wait only while the lane is full.
+    if (lane.inFlight < IN_FLIGHT) void this.#attempt(lane, request);
+    else (request.priority === "acquire" ? lane.ordinary : lane.urgent).push(request);
     return request.reply;
+  }
+
+  #laneOf({ priority, command }: Request): Lane {
+    const lanes = priority === "renewal" ? this.#renewals : this.#others;
+    const server = this.adapter.serverOf(command[1]);
+    let lane = lanes.get(server);
+    if (!lane) {
+      lane = new Lane();
+      lanes.set(server, lane);
+    }
+    return lane;
   }
 
   #drain(lane: Lane): void {
     while (lane.inFlight < IN_FLIGHT) {
       const request = lane.urgent.shift() ?? lane.ordinary.shift();
       if (!request) return;
-      if (request.isWanted(this.clock.now())) void this.#attempt(lane, request);
+      void this.#attempt(lane, request);
     }
   }
 
   async #attempt(lane: Lane, request: Request): Promise<void> {
     const { command, priority } = request;
     const sent = this.clock.now();
+    if (!request.isWanted(sent)) return;
     const finish = (value: unknown) => request.finish({ sent, value });
     const isLast = priority === "withdrawal" && this.adapter.isClosed();
-    lane.inFlight++;
+    if (lane.inFlight++ > 0) this.adapter.gatherWrites?.();
     request.attempts++;
     try {
       finish(await (isLast ? this.router.bypass(command) : this.router.send(command, finish)));
