@@ -52,9 +52,12 @@ test("held locks and an outage keep no process alive", async () => {
     const server = new MemoryServer();
     const first = await acquire(server, "k");
     await Promise.all([acquire(server, "k"), first.release()]);
-    server.setReachable(false);`;
+    server.setReachable(false);
+    console.log(process.getActiveResourcesInfo().includes("Timeout"));`;
   const options = { cwd: new URL(".", import.meta.url), timeout: 25_000 };
-  await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], options);
+  const words = ["--input-type=module", "-e", program];
+  const { stdout } = await promisify(execFile)(process.execPath, words, options);
+  assert.equal(stdout, "false\n");
 });
 
 test("several keys refuse what is no list of keys, and the options of other kinds", async () => {

@@ -1,7 +1,14 @@
 import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
 import { addressOf, pickRandom } from "../adapters/cluster.js";
 import { messageOf } from "../protocol/errors.js";
-import { ATTEMPT_TIMEOUT, type Command, codeOf, GUARD, isDemotion, LOOKUP_INTERVAL } from "../protocol/protocol.js";
+import {
+  ATTEMPT_TIMEOUT,
+  type Command,
+  codeOf,
+  GUARD,
+  isDemotion,
+  LOOKUP_INTERVAL,
+} from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
 
 /** Longer than the renewal interval of the default lease. */

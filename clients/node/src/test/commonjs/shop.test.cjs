@@ -10,3 +10,7 @@ test("no sale is lost", async () => {
     await redis.quit();
   }
 }, 60_000);
+
+test("the package reports its version", () => {
+  expect(require("redis-lock-client/package.json").version).toMatch(/^\d+\.\d+\.\d+$/);
+});

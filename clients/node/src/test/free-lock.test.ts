@@ -1,0 +1,94 @@
+// Timeouts that get their timer late, and requests that share a write.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Redis } from "ioredis";
+import { acquire } from "../index.js";
+import { randomId } from "../protocol/protocol.js";
+import type { Timer } from "../transport/clock.js";
+import { LazyClock } from "../transport/lazy-clock.js";
+import { FakeClock } from "./leases/fakes.js";
+import { Server } from "./server.js";
+
+/** A LazyClock over a time that the test moves, and the timers that it has set. */
+function setUp(t: { mock: typeof test.mock }) {
+  const fake = new FakeClock();
+  const timers: { isAwaited: boolean; timer: Timer }[] = [];
+  t.mock.method(performance, "now", () => fake.time);
+  const clock = new LazyClock();
+  clock.after = (delay, action, isAwaited = false) => {
+    const timer = fake.after(delay, action);
+    timers.push({ isAwaited, timer });
+    return timer;
+  };
+  return { fake, clock, timers, start: fake.time };
+}
+
+test("timeouts that are cancelled soon share one timer", async (t) => {
+  const { fake, clock, timers, start } = setUp(t);
+  for (let n = 0; n < 100; n++) clock.timeout(start + 500, assert.fail, true).cancel();
+  await fake.pass(start + 1000);
+  assert.equal(timers.length, 1);
+});
+
+test("a timeout fires on time, and can be cancelled after it got its timer", async (t) => {
+  const { fake, clock, start } = setUp(t);
+  const delays = [1, 9, 10, 11, 19, 20, 21, 500];
+  const fired: number[] = [];
+  for (const delay of delays) clock.timeout(start + delay, () => fired.push(fake.time - start));
+  const cancelled = clock.timeout(start + 400, assert.fail);
+  await fake.pass(start + 100);
+  cancelled.cancel();
+  await fake.pass(start + 1000);
+  assert.deepEqual(fired, delays);
+});
+
+test("after a blocked event loop, a timeout that is overdue fires in the first turn", async (t) => {
+  const { fake, clock, start } = setUp(t);
+  const action = t.mock.fn();
+  clock.timeout(start + 500, action);
+  fake.time += 1000;
+  await fake.pass(fake.time);
+  assert.equal(action.mock.callCount(), 1);
+});
+
+test("only a timeout that a caller waits for keeps the process alive, from its start", async (t) => {
+  const { fake, clock, timers, start } = setUp(t);
+  const awaited = () => timers.splice(0).map(({ isAwaited }) => isAwaited);
+  clock.timeout(start + 500, () => {});
+  assert.deepEqual(awaited(), [false]);
+  clock.timeout(start + 500, () => {}, true);
+  assert.deepEqual(awaited(), [true]);
+  await fake.pass(start + 100);
+  assert.deepEqual(awaited(), [false, true]);
+});
+
+test("later timeouts fire after fake timers have dropped the shared timer", async (t) => {
+  const { fake, clock, timers } = setUp(t);
+  clock.timeout(clock.now() + 500, () => {});
+  for (const { timer } of timers) timer.cancel();
+  fake.time += 100;
+  const action = t.mock.fn();
+  clock.timeout(clock.now() + 500, action);
+  await fake.pass(fake.time + 500);
+  assert.equal(action.mock.callCount(), 1);
+});
+
+test("ids stay whole and different across refills of their digits", () => {
+  const ids = Array.from({ length: 2000 }, randomId);
+  assert.equal(new Set(ids.filter((id) => /^[0-9a-f]{32}$/.test(id))).size, ids.length);
+});
+
+test("callers that lock at once share writes, and leave the connection uncorked", async (t) => {
+  const server = await Server.start();
+  const redis = new Redis(server.port);
+  t.after(() => {
+    redis.disconnect();
+    return server.stop();
+  });
+  await redis.ping();
+  const pending = Array.from({ length: 20 }, (_, n) => acquire(redis, `k${n}`));
+  assert.equal(redis.stream.writableCorked, 1);
+  for (const lock of await Promise.all(pending)) assert(await lock.release());
+  assert.equal(redis.stream.writableCorked, 0);
+});
