@@ -250,7 +250,8 @@ on_every_server! {
         let figures = json["figures"].as_object().unwrap();
         let mut names: Vec<&String> = figures.keys().collect();
         names.sort();
-        let info = server.info("lock");
+        let mut info = server.info("lock");
+        info.remove("lock_version");
         let mut expected: Vec<&str> = info.keys().map(|name| &name["lock_".len()..]).collect();
         expected.sort_unstable();
         assert_eq!(names, expected);

@@ -92,6 +92,7 @@ required! {
     RedisModule_GetSharedAPI,
     RedisModule_HashSet,
     RedisModule_HoldString,
+    RedisModule_InfoAddFieldCString,
     RedisModule_InfoAddFieldULongLong,
     RedisModule_InfoAddSection,
     RedisModule_IsModuleNameBusy,

@@ -6,7 +6,7 @@ use super::module::Module;
 use super::panic::guard;
 use super::state::with_state;
 use redis_module::raw;
-use std::ffi::{CStr, c_int};
+use std::ffi::{CStr, CString, c_int};
 use std::ptr;
 
 /// Adds the section to the server's `INFO`.
@@ -42,6 +42,16 @@ unsafe extern "C" fn on_info<M: Module>(
             if unsafe { api!(RedisModule_InfoAddSection(info, c"".as_ptr())) } != OK {
                 // The client asked for other sections only.
                 return;
+            }
+            if let Ok(version) = CString::new(M::VERSION) {
+                // SAFETY: as above, and both texts end with a NUL.
+                unsafe {
+                    api!(RedisModule_InfoAddFieldCString(
+                        info,
+                        c"version".as_ptr(),
+                        version.as_ptr()
+                    ))
+                };
             }
             for (name, value) in shared.module.info() {
                 // SAFETY: as above, and the name ends with a NUL.

@@ -97,6 +97,9 @@ on_every_server! {
         ]
         .map(|number| number.parse::<i64>().unwrap());
         assert_eq!(listed(&server).field("ver"), major * 10_000 + minor * 100 + patch);
+        for module in ["lock", "quorum"] {
+            assert_eq!(server.info(module)[&format!("{module}_version")], env!("CARGO_PKG_VERSION"));
+        }
         let log = server.log();
         let [line] = own_lines(&log)[..] else {
             panic!("not just one line about the module\n{log}");

@@ -331,7 +331,7 @@ fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     let own = lines.iter().filter_map(|(field, value)| {
         let field = field
             .strip_prefix("lock_")
-            .filter(|_| !is_deprecated(field))?;
+            .filter(|name| *name != "version" && !is_deprecated(field))?;
         let number = value.parse().unwrap_or_else(|_| panic!("{field}: {value}"));
         Some((field.to_owned(), number))
     });

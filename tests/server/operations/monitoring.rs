@@ -21,6 +21,7 @@ fn figures(server: &Server) -> BTreeSet<String> {
         .into_iter()
         .flatten()
         .map(|(name, _)| name)
+        .filter(|name| !name.ends_with("_version"))
         .collect()
 }
 
