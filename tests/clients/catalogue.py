@@ -123,6 +123,7 @@ CLIENTS = (
     scenario("scheduled_job"),
     scenario("cache_rebuild"),
     scenario("hot_lock"),
+    scenario("transfer"),
     scenario("nested_calls"),
     scenario("leader_election", has_cluster=False),
     scenario("server_loss", has_cluster=False),
