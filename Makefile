@@ -222,34 +222,42 @@ test-oldest: servers ## Load the tarball in a Debian 11 and take a lock there, a
 	scripts/fetch-servers valkey-9.1.2
 	scripts/test-oldest dist/redis-lock-*-$(shell uname -m)-unknown-linux-gnu.tar.gz .servers/valkey-9.1.2/valkey-server
 
-# The module of a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
+# The releases that have no tag.
+COMMIT_0.1.0 := 4eb956f
+COMMIT_0.1.1 := ed93e7a
+COMMIT_0.1.2 := c3d81f5
+commit = $(or $(COMMIT_$(1)),$(1))
+
+# The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
 RELEASES := $(abspath $(TARGET))/releases
 $(RELEASES)/%/$(LIBRARY):
-	source=$$(mktemp -d) && git archive $* | tar -xm -C "$$source" && \
+	source=$$(mktemp -d) && git archive $(call commit,$*) | tar -xm -C "$$source" && \
 	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) && \
 	  rm -r "$$source"
 	mkdir -p $(@D) && mv $(RELEASES)/debug/$(subst lock,*,$(LIBRARY)) $(@D)
 
-# A quorum is upgraded from the first release. So are a primary and its replica, unless BEFORE=v1.2.3 names another.
-FIRST := 4eb956f
-BEFORE ?= $(FIRST)
+# A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
+FIRST := 0.1.0
+BEFORE ?= 0.1.0 0.1.1 0.1.2
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
-test-upgrade: export REDIS_LOCK_MODULE_BEFORE = $(RELEASES)/$(BEFORE)/$(LIBRARY)
-test-upgrade: servers $(RELEASES)/$(FIRST)/$(LIBRARY) $(RELEASES)/$(BEFORE)/$(LIBRARY) ## Upgrade running servers from an earlier release, and roll back
-	scripts/test server -k upgrades_and_roll_backs -k first_release $(call on,full)
+test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
+	scripts/test server -k first_release $(call on,full)
+	for release in $(BEFORE); do \
+	  REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$$release/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full) || exit; \
+	done
 
-# The released packages run their own scenarios, all of which have an underscore in their names. The default server
-# stands in for the three that they ask for.
+# RELEASE=0.1.1 names the earlier one. Released packages run their own scenarios, all of which have an underscore in their
+# names. For 0.1.1, the default server stands in for the three that they ask for.
 .PHONY: test-clients-released
-test-clients-released: RELEASED := $(RELEASES)/ed93e7a-source
-test-clients-released: OLD_MODULE ?= $(RELEASED)/target/debug/$(LIBRARY)
+RELEASE ?= 0.1.2
+test-clients-released: RELEASED := $(RELEASES)/$(RELEASE)-source
+test-clients-released: OLD_MODULE ?= $(RELEASES)/$(RELEASE)/$(LIBRARY)
 test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-clients-released: servers build ## Run the client packages on the module of ed93e7a, and its packages on this module
+test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
-	mkdir -p $(RELEASED) && git archive ed93e7a | tar -x -C $(RELEASED)
-	[ -f $(OLD_MODULE) ] || cargo build --locked --manifest-path $(RELEASED)/Cargo.toml --target-dir $(RELEASED)/target
+	mkdir -p $(RELEASED) && git archive $(call commit,$(RELEASE)) | tar -x -C $(RELEASED)
 	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --old-module --skip tests installs
-	for name in redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
+	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
 	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only _
 
 # The Redis client that the Python package is tested with.
@@ -259,10 +267,10 @@ $(TARGET)/runbooks/redis: clients/python/requirements.txt
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 .PHONY: test-runbooks
 test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
-test-runbooks: servers $(RELEASES)/ed93e7a/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
+test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.2/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	cargo build --locked --workspace --lib --bins --tests
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
-	  $(RELEASES)/ed93e7a $(abspath $(TARGET))/debug/redis-lock --on $(ON)
+	  $(RELEASES) $(abspath $(TARGET))/debug/redis-lock --on $(ON)
 
 # These two need root. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps

@@ -55,7 +55,7 @@ def parse_options():
         "--only", nargs="+", metavar="WORD", help="just the scenarios with one of these words"
     )
     parser.add_argument("--skip", nargs="+", choices=STEPS, default=[], help="steps to leave out")
-    parser.add_argument("--old-module", action="store_true", help="the module is that of ed93e7a")
+    parser.add_argument("--old-module", action="store_true", help="the module is of an older release")
     parser.add_argument("--jobs", type=int, default=16, help="scenarios that run side by side")
     options = parser.parse_args()
     if options.only:

@@ -26,12 +26,13 @@ def cases():
     oldest = flavours.oldest("redis")
     return [
         (upgrade.upgrade, redis, Monitored),
-        (upgrade.upgrade, valkey, Monitored),
+        (upgrade.from_last_release, valkey, Monitored),
         (refusals.hanging_sentinel, valkey),
         (upgrade.restart_nodes_without_persistence, redis),
         (upgrade.upgrade, valkey, Sharded),
         (upgrade.upgrade, oldest, Replicated),
         (upgrade.upgrade, redis, Quorum),
+        (upgrade.from_last_release, valkey, Quorum),
         (refusals.sentinel_logins, valkey),
         (first_installation.install, redis, Monitored),
         (advice.with_replicas, redis, Monitored),
@@ -66,7 +67,7 @@ def run_case(options, case):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("before", type=Path, help="absolute folder of the modules of ed93e7a")
+    parser.add_argument("releases", type=Path, help="absolute folder with the modules of releases")
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[], help="run the cases with any of these words")

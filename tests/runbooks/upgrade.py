@@ -14,6 +14,10 @@ from testkit.deployments import Installed, Quorum, Sharded
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
 PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 
+# The last release whose failovers have no proof, and the last of all.
+WITHOUT_PROOFS = "0.1.1"
+LAST = "0.1.2"
+
 
 def rounds(deployment, before):
     """Yields the release to install, the page's steps, and how many proofs that takes."""
@@ -25,20 +29,23 @@ def rounds(deployment, before):
     last = ["3. Move the clients"] if is_plain(deployment) else []
     last.append("4. Restart the old primary")
     manual = runbook.manual_steps(deployment)
-    yield present, [*first, *manual, "Without a proof", *last], 0
-    yield present, [*first, runbook.program_step(deployment), *last], 1
+    by_program = [*first, runbook.program_step(deployment), *last], 1
+    without_proof = [*first, *manual, "Without a proof", *last], 0
+    between_releases = without_proof if before.name == WITHOUT_PROOFS else by_program
+    yield present, *between_releases
+    yield present, *by_program
     yield present, [*first, *manual, "Carry the proof", *last], 1
     if isinstance(deployment, Sharded) and "valkey" not in deployment.flavour:
         # The first primary is replaced again. No command shows when Redis would vote for that.
         time.sleep(2 * deployment.timeout_s)
-    yield before, [*first, *manual, "Without a proof", *last], 0
+    yield before, *between_releases
 
 
 def serving(deployment):
     return deployment.servers[0] if isinstance(deployment, Quorum) else deployment.primary()
 
 
-def maintain(deployment, options):
+def maintain(deployment, options, before):
     """Returns the headings of the blocks that it ran."""
     executed, expected_proofs = set(), 0
     with contextlib.ExitStack() as stack:
@@ -46,7 +53,7 @@ def maintain(deployment, options):
         stack.callback(proxy.stop)
         load = Load(connect(deployment, proxy))
         stack.callback(load.close)
-        for release, steps, proofs in rounds(deployment, options.before):
+        for release, steps, proofs in rounds(deployment, before):
             runbook.run(
                 deployment,
                 steps,
@@ -57,7 +64,7 @@ def maintain(deployment, options):
             executed.update(steps)
             load.check(serving(deployment))
             for server in deployment.servers:
-                assert ("lock_quiet_reason" in server.info("lock")) == (release != options.before)
+                assert ("lock_version" in server.info("lock")) == (release != before)
             expected_proofs += proofs
             logs = "".join(server.log() for server in deployment.servers)
             assert logs.count("accepted the old primary's proof") == expected_proofs
@@ -75,13 +82,17 @@ def examine_mixed_releases(deployment, options):
     assert f"{replica}: WARNING: Its module is newer" in output, output
 
 
-def upgrade(options, flavour, layout):
+def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
     """With passwords, and the documented users on servers and Sentinels."""
-    module = options.before / MODULE.name
+    module = options.releases / release / MODULE.name
     with deployed(layout, flavour, module, is_secured=True, **PATIENT) as deployment:
         if is_plain(deployment):
             examine_mixed_releases(deployment, options)
-        return maintain(deployment, options)
+        return maintain(deployment, options, module.parent)
+
+
+def from_last_release(options, flavour, layout):
+    return upgrade(options, flavour, layout, LAST)
 
 
 def restart_nodes_without_persistence(options, flavour):
