@@ -94,7 +94,7 @@ func (l *lease) renew(ctx context.Context, r renewal) error {
 	}
 }
 
-// followLimit reports whether the next renewal asks for less, because the server refused this one.
+// followLimit makes the next renewal ask for less if the server refused this one, and reports whether to send it at once.
 func (l *lease) followLimit(err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,8 @@ func (l *lease) followLimit(err error) bool {
 	h.minHold = l.holdLeft()
 	isShorter := l.session.ttlLimit.follow(err, &h)
 	l.term.ttl = h.ttl
-	return isShorter
+	// The rest of a minimum hold is always a little shorter than last time, so that alone is no reason to skip the pause.
+	return isShorter && h.ttl > h.minHold
 }
 
 func (l *lease) attempt(ctx context.Context, r renewal) error {
