@@ -149,7 +149,14 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 	if a.firstSent.IsZero() {
 		a.firstSent = time.Now()
 	}
-	return a.transport.send(ctx, priority, a.acquire(a.id, a.mode, queue))
+	c := a.acquire(a.id, a.mode, queue)
+	switch direct, isAnswered := a.sendDirect(ctx, c); {
+	case isAnswered:
+		return direct
+	case !direct.sent.IsZero():
+		a.isPending = true
+	}
+	return a.transport.send(ctx, priority, c)
 }
 
 func (a *acquisition) awaitTurn(ctx context.Context, kind replyKind) {

@@ -31,7 +31,7 @@ type adapter interface {
 
 // newAdapter goes by methods, so that it also recognises a client that is embedded in a type of the application.
 func newAdapter(client redis.UniversalClient) adapter {
-	base := &clientAdapter{client: client}
+	base := &clientAdapter{client: client, hasOwnHooks: hookDetector(client)}
 	switch client := client.(type) {
 	case memoryServer:
 		return &memoryAdapter{base, client}
@@ -44,7 +44,7 @@ func newAdapter(client redis.UniversalClient) adapter {
 	case singleClient:
 		base.poolSize = client.Options().PoolSize
 	}
-	return base
+	return withDirect(base)
 }
 
 type singleClient interface{ Options() *redis.Options }
@@ -56,10 +56,13 @@ type clientAdapter struct {
 
 	// A pipeline has other hooks than Do, and one context for all commands. A hook may change keys, for example by a
 	// tenant's prefix, so a pipeline could lock another key.
-	hasHooks atomic.Bool
+	hasHooks    atomic.Bool
+	hasOwnHooks func() bool // Those of the client itself, as opposed to its nodes.
 }
 
-// noteHooks looks at the client or one of its nodes. Hooks can be added at any time, and never removed.
+func (a *clientAdapter) mayChangeKeys() bool { return a.hasHooks.Load() || a.hasOwnHooks() }
+
+// noteHooks looks at a node of the client. Hooks can be added at any time, and never removed.
 func (a *clientAdapter) noteHooks(client redis.UniversalClient) {
 	if !a.hasHooks.Load() && mayHaveHooks(client) {
 		a.hasHooks.Store(true)
@@ -72,8 +75,7 @@ func (a *clientAdapter) limits() (connections, batchSize int) {
 		poolSize = 10 * runtime.GOMAXPROCS(0) // The default of go-redis.
 	}
 	half := max(poolSize/2, 1)
-	a.noteHooks(a.client)
-	if a.hasHooks.Load() {
+	if a.mayChangeKeys() {
 		return min(half, maxInFlight), 1
 	}
 	connections = min(half, maxConnections)

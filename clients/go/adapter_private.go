@@ -2,6 +2,9 @@ package redislock
 
 import (
 	"reflect"
+	"runtime"
+	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -11,31 +14,76 @@ import (
 //	name                             if it changes
 //	hooksMixin, its state and slice  the client counts as having hooks, which is slower and safe
 //	the address "FailoverClient"     waiters poll after a failover, until their connection is closed
+//	WithTimeout copies the Options   every request goes through another goroutine, which is slower and safe
+//	the package of the default Dialer  likewise
 //
 // A countedToken also relies on one call of MarshalBinary for each write of a command.
 
 // followsSentinel reports whether a client came from redis.NewFailoverClient.
 func followsSentinel(options *redis.Options) bool { return options.Addr == "FailoverClient" }
 
-// mayHaveHooks reports false only for a client that is known to send commands as they are. go-redis does not export
-// its hooks, so this reads its fields, and a version with other fields counts as having hooks.
-func mayHaveHooks(client redis.UniversalClient) bool {
+// hasCallbacks reports whether a new connection or a command runs code of the application, which may block.
+func hasCallbacks(options *redis.Options) bool {
+	dialer := runtime.FuncForPC(reflect.ValueOf(options.Dialer).Pointer())
+	if !strings.HasPrefix(dialer.Name(), reflect.TypeFor[redis.Options]().PkgPath()+".") {
+		return true
+	}
+	for _, name := range []string{
+		"OnConnect", "Limiter", "CredentialsProvider", "CredentialsProviderContext", "StreamingCredentialsProvider",
+	} {
+		// Older versions lack some of them.
+		if callback := field(reflect.ValueOf(options), name); callback.IsValid() && !callback.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+// withDeadlines returns a copy of a client that keeps to the deadline of a context, or nil.
+func withDeadlines(client *redis.Client, timeout time.Duration) *redis.Client {
+	clone := client.WithTimeout(timeout)
+	if clone.Options() == client.Options() {
+		return nil
+	}
+	clone.Options().ContextTimeoutEnabled = true
+	return clone
+}
+
+// mayHaveHooks reports false only for a client that is known to send commands as they are.
+func mayHaveHooks(client redis.UniversalClient) bool { return hookDetector(client)() }
+
+// hookDetector returns mayHaveHooks for one client, quick enough for each request. go-redis does not export its hooks,
+// so this reads its fields, and a version with other fields counts as having hooks.
+func hookDetector(client redis.UniversalClient) func() bool {
+	unknown := func() bool { return true }
 	switch client.(type) {
 	case *redis.Client, *redis.ClusterClient, *redis.Ring:
 	default:
-		return true // The application's own type may override Do.
+		return unknown // The application's own type may override Do.
 	}
-	hooks := field(reflect.ValueOf(client), "hooksMixin")
+	mixin := field(reflect.ValueOf(client), "hooksMixin")
+	load := func() reflect.Value { return mixin }
 	// Newer versions keep the list behind an atomic pointer. Older ones read their hooks without a mutex, too.
-	if state := field(hooks, "state"); state.Kind() == reflect.Pointer && !state.IsNil() {
-		load := reflect.NewAt(state.Type().Elem(), state.UnsafePointer()).MethodByName("Load")
-		if !load.IsValid() || load.Type().NumIn() != 0 || load.Type().NumOut() != 1 {
-			return true
+	if state := field(mixin, "state"); state.Kind() == reflect.Pointer && !state.IsNil() {
+		pointer := reflect.NewAt(state.Type().Elem(), state.UnsafePointer())
+		method, ok := pointer.Type().MethodByName("Load")
+		if !ok || method.Type.NumIn() != 1 || method.Type.NumOut() != 1 {
+			return unknown
 		}
-		hooks = load.Call(nil)[0]
+		receiver := []reflect.Value{pointer}
+		load = func() reflect.Value { return reflect.Indirect(method.Func.Call(receiver)[0]) }
 	}
-	list := field(hooks, "slice")
-	return !list.IsValid() || list.Type() != reflect.TypeFor[[]redis.Hook]() || list.Len() > 0
+	if load().Kind() != reflect.Struct {
+		return unknown
+	}
+	list, ok := load().Type().FieldByName("slice")
+	if !ok || list.Type != reflect.TypeFor[[]redis.Hook]() {
+		return unknown
+	}
+	return func() bool {
+		hooks := load()
+		return !hooks.IsValid() || hooks.FieldByIndex(list.Index).Len() > 0
+	}
 }
 
 // field returns the zero Value if there is no such field.

@@ -13,6 +13,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// Version is the release of redis-lock that this package belongs to.
+const Version = "0.1.3"
+
 // Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {
 	session *session
@@ -99,7 +102,7 @@ func (l *Locks) acquire(ctx context.Context, settings settings) (*term, error) {
 		l.session.transport.diagnose(settings.key)
 	}
 	// The program may end next, and the withdrawal with it.
-	sleep(context.Background(), cancellationGrace, c.done)
+	sleep(context.Background(), l.session.cancellationGraceLeft(), c.done)
 	if context.Cause(wanted) == ErrClosed {
 		return nil, ErrClosed
 	}

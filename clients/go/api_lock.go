@@ -72,19 +72,20 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 // after that.
 func (l *Lock) Release(ctx context.Context) error {
 	defer l.endWork(errReleased) // A later loss is of no concern to the work.
-	wasHeld, wasCancelled := l.Held(), ctx.Err() != nil
+	began, wasHeld, wasCancelled := time.Now(), l.Held(), ctx.Err() != nil
 	isLast, err := l.leave()
-	switch {
+	switch spent := time.Since(began); {
 	case !isLast:
 		l.hasLeft.Store(true)
 		return err
 	case !wasHeld:
-		sleep(context.Background(), cancellationGrace, l.lease.released)
+		sleep(context.Background(), cancellationGrace-spent, l.lease.released)
+	case l.lease.state() != nil:
 	case wasCancelled:
-		sleep(context.Background(), max(l.failoverTimeout, grace), l.lease.ended)
+		sleep(context.Background(), max(l.failoverTimeout, grace)-spent, l.lease.ended)
 	default:
-		if !sleep(ctx, cmp.Or(l.failoverTimeout, maxTime), l.lease.ended) {
-			sleep(context.Background(), cancellationGrace, l.lease.ended)
+		if !sleep(ctx, cmp.Or(l.failoverTimeout, maxTime)-spent, l.lease.ended) {
+			sleep(context.Background(), l.lease.session.cancellationGraceLeft(), l.lease.ended)
 		}
 	}
 	outcome := l.lease.state()

@@ -6,10 +6,13 @@ import (
 	"time"
 )
 
-var hostname, _ = os.Hostname()
+var ownerPrefix = func() string {
+	hostname, _ := os.Hostname()
+	return fmt.Sprintf("%s:%d:", hostname, os.Getpid())
+}()
 
 func newSettings(key string, options []Option) (settings, error) {
-	owner := fmt.Sprintf("%s:%d:%s", hostname, os.Getpid(), randomID())
+	owner := ownerPrefix + randomID()
 	s := settings{holder: holder{key: key, owner: owner, ttl: 30 * time.Second, followsLimit: true}}
 	s.wait, s.keep = forever, 10*time.Second
 	for _, option := range options {

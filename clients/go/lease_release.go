@@ -16,7 +16,11 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 	switch rest := l.holdLeft(); {
 	case rest == 0:
 		l.stopRenewals()
-		l.startRelease(t, patience, finish)
+		if r, isOver := l.releaseDirect(t); isOver {
+			finish(decodeHeld(r))
+		} else {
+			l.startRelease(t, patience, finish)
+		}
 	case l.session.isQuorum(): // Its nodes never shorten a lease.
 		time.AfterFunc(rest, func() { l.startRelease(t, 0, func(bool, error) {}) })
 		finish(true, nil)
@@ -43,6 +47,15 @@ func (l *lease) endHold() (t term, isLast bool, err error) {
 		return t, false, l.outcome
 	}
 	return l.term, true, nil
+}
+
+// releaseDirect makes a first attempt on the caller's goroutine, unless that could outlast the lease.
+func (l *lease) releaseDirect(t term) (_ result, isOver bool) {
+	if time.Until(t.end) <= directTimeout {
+		return result{}, false
+	}
+	r, isAnswered := l.session.sendDirect(l.ctx, t.release(t.token))
+	return r, isAnswered && !isTransient(r.err)
 }
 
 // startRelease releases the lock in the background, or cuts its lease to the rest of the minimum hold.

@@ -39,6 +39,9 @@ func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
 
 // errorCode returns the first word of an error reply, and "" for any other error.
 func errorCode(err error) string {
+	if err == nil { // Before reply is allocated.
+		return ""
+	}
 	var reply redis.Error
 	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
 		return ""

@@ -35,6 +35,7 @@ type server struct {
 	queues   [priorities]list.List
 	borrowed int  // Connections in use, those whose attempt has timed out included.
 	mixed    int  // Connections that carry more than renewals.
+	isPrompt bool // The last attempt had a prompt reply.
 	failed   bool // The last attempt did not reach a primary.
 	outage   outage
 	cause    error // The client's last error, if no reply has come since.
@@ -44,15 +45,18 @@ type server struct {
 // and then share a pipeline.
 type transport struct {
 	adapter   adapter
-	recovered func() // Called when a server replies after a failure: it may be another one.
+	direct    *directAdapter // The same, if it is of that kind.
+	recovered func()         // Called when a server replies after a failure: it may be another one.
 
 	mu                             sync.Mutex
 	servers                        map[string]*server
 	lookups, recoveries, diagnosis rateLimit
+	lastSlowDirect                 time.Time
 }
 
 func newTransport(adapter adapter, recovered func()) *transport {
-	return &transport{adapter: adapter, recovered: recovered, servers: map[string]*server{}}
+	direct, _ := adapter.(*directAdapter)
+	return &transport{adapter: adapter, direct: direct, recovered: recovered, servers: map[string]*server{}}
 }
 
 // send makes one attempt. It returns errNoReply as soon as ctx ends.
@@ -212,14 +216,25 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 
 	t.mu.Lock()
 	t.observe(s, results[len(results)-1].err)
+	s.isPrompt = !s.failed && time.Since(sent) < promptReply
+	t.giveBack(s, isMixed)
+	t.mu.Unlock()
+	if isInTime {
+		finish(results)
+	}
+}
+
+// giveBack ends the use of a connection. It needs t.mu.
+func (t *transport) giveBack(s *server, isMixed bool) {
 	s.borrowed--
 	if isMixed {
 		s.mixed--
 	}
-	t.dispatch(s)
-	t.mu.Unlock()
-	if isInTime {
-		finish(results)
+	for p := range priorities {
+		if s.queues[p].Len() > 0 {
+			t.dispatch(s)
+			return
+		}
 	}
 }
 

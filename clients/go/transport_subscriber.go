@@ -66,6 +66,12 @@ func (s *subscriber) isRunning() bool {
 	return s.cancel != nil
 }
 
+func (s *subscriber) hasWaiters() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waiters > 0
+}
+
 // addWaiter subscribes in the background, and keeps the subscription until removeWaiter.
 func (s *subscriber) addWaiter() {
 	s.mu.Lock()

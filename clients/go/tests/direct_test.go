@@ -1,0 +1,139 @@
+package redislock_test
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"redislock"
+)
+
+// A slowLink delays the server's replies, and counts the connections that the client closes.
+type slowLink struct {
+	delay, closed atomic.Int64
+	client        *redis.Client
+	locks         *redislock.Locks
+}
+
+func newSlowLink(t *testing.T) *slowLink {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	link := &slowLink{client: redis.NewClient(&redis.Options{Addr: listener.Addr().String()})}
+	link.locks = redislock.New(link.client)
+	t.Cleanup(func() {
+		link.client.Close()
+		listener.Close()
+	})
+	go func() {
+		for near, err := listener.Accept(); err == nil; near, err = listener.Accept() {
+			go link.relay(near)
+		}
+	}()
+	return link
+}
+
+func (l *slowLink) relay(near net.Conn) {
+	defer near.Close()
+	far, err := net.Dial("tcp", address)
+	if err != nil {
+		return
+	}
+	defer far.Close()
+	go func() {
+		reply := make([]byte, 4096)
+		for size, err := far.Read(reply); err == nil; size, err = far.Read(reply) {
+			time.Sleep(time.Duration(l.delay.Load()))
+			near.Write(reply[:size])
+		}
+	}()
+	io.Copy(far, near)
+	l.closed.Add(1)
+}
+
+// untilDirect repeats a case until its first slow request was a direct one. On a busy machine it may not be.
+func untilDirect(t *testing.T, run func(link *slowLink, lock *redislock.Lock)) {
+	t.Parallel()
+	until(t, "a direct request times out", func() bool {
+		link := newSlowLink(t)
+		check(t, <-acquireAndRelease(t.Context(), link.locks, t.Name()))
+		lock := acquire(t, link.locks, t.Context())
+		before := link.closed.Load()
+		link.delay.Store(int64(150 * time.Millisecond))
+		run(link, lock)
+		closed := link.closed.Load() - before
+		if closed > 1 {
+			t.Error("closed connections:", closed)
+		}
+		return closed > 0
+	})
+}
+
+func TestASlowSpellCostsOneConnectionAndNoLock(t *testing.T) {
+	untilDirect(t, func(link *slowLink, lock *redislock.Lock) {
+		check(t, <-acquireAndRelease(t.Context(), link.locks, t.Name()+":other", redislock.Wait(0), redislock.FailoverTimeout(time.Minute)))
+		check(t, lock.Release(t.Context()))
+	})
+}
+
+func TestARepeatedReleaseIsNoLoss(t *testing.T) {
+	client := newClient(t)
+	untilDirect(t, func(_ *slowLink, lock *redislock.Lock) {
+		next := make(chan *redislock.Lock)
+		go func() {
+			lock, _ := redislock.New(client).Acquire(t.Context(), t.Name())
+			next <- lock
+		}()
+		until(t, "somebody waits", func() bool { return waiters(client, t.Name()) == 1 })
+		check(t, lock.Release(t.Context()))
+		check(t, (<-next).Release(t.Context()))
+	})
+}
+
+func TestACancelledDirectRequestIsWithdrawn(t *testing.T) {
+	client := newClient(t)
+	untilDirect(t, func(link *slowLink, lock *redislock.Lock) {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := link.locks.Acquire(ctx, t.Name()+":other")
+		wantError(t, err, context.DeadlineExceeded)
+		check(t, lock.Release(t.Context()))
+		until(t, "the grant is released", func() bool { return client.Exists(t.Context(), t.Name()+":other").Val() == 0 })
+	})
+}
+
+func TestAHookThatComesLateSeesEveryRequest(t *testing.T) {
+	ctx, client := context.WithValue(t.Context(), tenant{}, "shop:"), newClient(t)
+	locks := redislock.New(client)
+	for range 10 {
+		check(t, <-acquireAndRelease(ctx, locks, t.Name()))
+	}
+	client.AddHook(prefixHook{})
+	lock := acquire(t, locks, ctx)
+	if newClient(t).Exists(ctx, "shop:"+t.Name()).Val() != 1 {
+		t.Error("the hook was bypassed")
+	}
+	check(t, lock.Release(ctx))
+}
+
+func TestNoConnectionIsClosedWhileSomebodyWaits(t *testing.T) {
+	t.Parallel()
+	link := newSlowLink(t)
+	lock := acquire(t, redislock.New(newClient(t)), t.Context())
+	waiter := acquireAndRelease(t.Context(), link.locks, t.Name())
+	until(t, "somebody waits", func() bool { return waiters(link.client, t.Name()) == 1 })
+	check(t, <-acquireAndRelease(t.Context(), link.locks, t.Name()+":other"))
+	before := link.closed.Load()
+	link.delay.Store(int64(150 * time.Millisecond))
+	check(t, <-acquireAndRelease(t.Context(), link.locks, t.Name()+":other"))
+	if link.closed.Load() != before {
+		t.Error("a connection was closed")
+	}
+	link.delay.Store(0)
+	check(t, lock.Release(t.Context()))
+	check(t, <-waiter)
+}
