@@ -15,7 +15,7 @@ import (
 //	hooksMixin, its state and slice  the client counts as having hooks, which is slower and safe
 //	the address "FailoverClient"     waiters poll after a failover, until their connection is closed
 //	WithTimeout copies the Options   every request goes through another goroutine, which is slower and safe
-//	the package of the default Dialer  likewise
+//	the default Dialer's package     likewise
 //
 // A countedToken also relies on one call of MarshalBinary for each write of a command.
 

@@ -51,8 +51,10 @@ func (l *slowLink) relay(near net.Conn) {
 			near.Write(reply[:size])
 		}
 	}()
-	io.Copy(far, near)
-	l.closed.Add(1)
+	// With an empty pool, the package dials once to learn whether the server is down, and sends nothing.
+	if sent, _ := io.Copy(far, near); sent > 0 {
+		l.closed.Add(1)
+	}
 }
 
 // untilDirect repeats a case until its first slow request was a direct one. On a busy machine it may not be.
