@@ -17,17 +17,19 @@
 //! ```
 
 // Each layer uses only those that follow it in this list, which `tests/layers.rs` checks:
-// api, acquire, lease, transport, adapter, runtime, protocol.
+// testing, api, acquire, lease, transport, adapter, runtime, protocol.
 mod acquire;
 mod adapter;
 mod api;
 mod lease;
 mod protocol;
 mod runtime;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod transport;
 
 pub use adapter::Source;
-pub use api::{Lock, LockGuard, Locks};
+pub use api::{Lock, LockGuard, Locks, MultiLock, MultiLockGuard};
 pub use protocol::{Error, HolderInfo, LockInfo};
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use regex_lite::Regex;
 use source::files;
 
 /// Each uses only itself and those before it.
-const LAYERS: [&str; 7] = [
+const LAYERS: [&str; 8] = [
     "protocol",
     "runtime",
     "adapter",
@@ -17,6 +17,7 @@ const LAYERS: [&str; 7] = [
     "lease",
     "acquire",
     "api",
+    "testing",
 ];
 
 /// Each file of a layer, with that layer's index and the code without comments.

@@ -6,7 +6,7 @@ use std::error::Error as StdError;
 use std::thread;
 use std::time::Duration;
 
-use redis_lock_client::{Error, Lock, Locks};
+use redis_lock_client::{Error, Lock, Locks, MultiLock};
 use server::{Server, wait_until};
 
 type Outcome = Result<(), Box<dyn StdError>>;
@@ -121,6 +121,11 @@ async fn ship(order: u64, token: u64) {
 
 async fn write_report() {}
 
+async fn transfer(from: u64, to: u64) {
+    tokio::task::yield_now().await;
+    assert!(to < from, "account:4 is acquired first");
+}
+
 #[tokio::test]
 async fn readme_first_program() -> Outcome {
     let server = Server::start();
@@ -168,6 +173,33 @@ async fn readme_locks_on_a_server() -> Outcome {
         server
             .call::<String>(&["INFO", "lock"])
             .contains("lock_grants:4\r")
+    );
+    assert_eq!(server.call::<u64>(&["DBSIZE"]), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn readme_try_and_several_keys() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+
+    if let Some(lock) = Lock::new("report").try_acquire(&locks).await? {
+        write_report().await;
+        lock.release().await?;
+    }
+
+    let accounts = MultiLock::new(["account:9", "account:4"]).wait(Duration::from_secs(5));
+    let lock = accounts.acquire_all(&locks).await?;
+    let tokens = lock.tokens();
+    tokio::select! {
+        () = transfer(tokens["account:9"], tokens["account:4"]) => lock.release().await?,
+        () = lock.lost() => println!("stopped"),
+    }
+
+    assert!(
+        server
+            .call::<String>(&["INFO", "lock"])
+            .contains("lock_grants:3\r")
     );
     assert_eq!(server.call::<u64>(&["DBSIZE"]), 0);
     Ok(())
@@ -280,7 +312,7 @@ async fn inspection_reads_resp3_and_any_owner() -> Outcome {
     Ok(())
 }
 
-/// Each piece of its code is above, line by line, but for its imports and the head of `main`.
+/// Each piece of its code is above or in `memory.rs`, line by line, but for its imports and the head of `main`.
 #[test]
 fn the_code_of_the_readme_is_tested() {
     let lines = |code: &str| -> String {
@@ -302,10 +334,11 @@ fn the_code_of_the_readme_is_tested() {
         .skip(1)
         .filter_map(|rest| rest.split("```").next())
         .collect();
-    assert_eq!(pieces.len(), 9);
+    assert_eq!(pieces.len(), 12);
     for piece in pieces {
         assert!(
-            lines(include_str!("locks.rs")).contains(&lines(piece)),
+            lines(concat!(include_str!("locks.rs"), include_str!("memory.rs")))
+                .contains(&lines(piece)),
             "not tested:\n{piece}"
         );
     }

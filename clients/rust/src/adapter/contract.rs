@@ -1,5 +1,8 @@
 //! What the package needs of a Redis library.
 
+#[cfg(feature = "testing")]
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use redis::{Cmd, RedisResult, Value};
@@ -17,6 +20,15 @@ pub(crate) trait Adapter: Send + Sync {
     fn server_of(&self, _key: &str) -> usize {
         0
     }
+
+    /// Tells the holder at once when a test revokes this grant. A real server tells nobody.
+    #[cfg(feature = "testing")]
+    fn report_revocation(&self, _key: &str, _token: u64, _holder: Arc<dyn Revocable>) {}
+}
+
+#[cfg(feature = "testing")]
+pub(crate) trait Revocable: Send + Sync {
+    fn revoke(&self);
 }
 
 /// Sends `PING` on the connection of a subscription.

@@ -12,4 +12,6 @@ mod contract;
 pub(crate) use cluster::ClusterAdapter;
 pub use connection::Source;
 pub(crate) use connection::SourceAdapter;
+#[cfg(feature = "testing")]
+pub(crate) use contract::Revocable;
 pub(crate) use contract::{Adapter, Connection, Dialer, Ping, Subscription};

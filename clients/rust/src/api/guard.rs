@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use redis::{Cmd, FromRedisValue};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::locks::Locks;
 use crate::lease::{Lease, Renewal, schedule};
 use crate::protocol::{Error, MAX_TIME, round_down};
 use crate::transport::Session;
@@ -18,7 +19,7 @@ use crate::transport::Session;
 /// [`release`](Self::release) or [`Locks::close`](crate::Locks::close) at the end of a program.
 #[must_use = "a lock is released when it is dropped"]
 pub struct LockGuard {
-    lease: Arc<Lease>,
+    pub(super) lease: Arc<Lease>,
     hold: Arc<Hold>,
 }
 
@@ -31,8 +32,10 @@ struct Hold {
 }
 
 impl LockGuard {
-    pub(super) async fn new(session: Arc<Session>, lease: Lease) -> Self {
-        let lease = Arc::new(lease);
+    pub(super) async fn new(locks: &Locks, lease: Lease) -> Self {
+        let (session, lease) = (locks.session.clone(), Arc::new(lease));
+        #[cfg(feature = "testing")]
+        lease.watch_for_revocation();
         schedule(lease.clone(), &session.alarm);
         let hold = Arc::new(Hold {
             session,
@@ -185,6 +188,16 @@ impl LockGuard {
         let outcome = self.lease.while_held(self.lease.release()).await?;
         hold.needs_release = false;
         outcome
+    }
+
+    /// Releases a lock that no caller has seen. Unlike `release`, this also waits for the reply if
+    /// the lock is lost.
+    pub(super) async fn give_up(self) {
+        if let Some(mut hold) = Arc::into_inner(self.hold) {
+            self.lease.begin_release();
+            let _ = self.lease.release().await;
+            hold.needs_release = false;
+        }
     }
 }
 

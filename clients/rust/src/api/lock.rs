@@ -20,7 +20,7 @@ pub struct Lock {
     key: String,
     owner: Option<String>,
     settings: Settings,
-    wait: Option<Duration>,
+    pub(super) wait: Option<Duration>,
     failover_timeout: Duration,
     keep: Duration,
     mode: Mode,
@@ -187,13 +187,29 @@ impl Lock {
     }
 
     async fn acquire_within(&self, locks: &Locks, wait: Duration) -> Result<LockGuard, Error> {
+        self.acquire_as(locks, &self.key, self.choose_owner(), wait)
+            .await
+    }
+
+    pub(super) fn choose_owner(&self) -> String {
+        self.owner.clone().unwrap_or_else(default_owner)
+    }
+
+    /// Acquires any key with the settings of this lock.
+    pub(super) async fn acquire_as(
+        &self,
+        locks: &Locks,
+        key: &str,
+        owner: String,
+        wait: Duration,
+    ) -> Result<LockGuard, Error> {
         if self.settings.min_hold > self.settings.ttl {
             return Err(Error::Invalid("hold_at_least must not exceed ttl"));
         }
-        let session = &locks.0;
+        let session = &locks.session;
         let holder = Holder {
-            key: self.key.clone(),
-            owner: self.owner.clone().unwrap_or_else(default_owner),
+            key: key.to_owned(),
+            owner,
             settings: Settings {
                 ttl: session.route.ttl_limit().first_ttl(self.settings),
                 ..self.settings
@@ -226,7 +242,7 @@ impl Lock {
             _ = is_closed.wait_for(|is_closed| *is_closed) => return Err(Error::Closed),
             outcome = acquisition => outcome?,
         };
-        Ok(LockGuard::new(session.clone(), lease).await)
+        Ok(LockGuard::new(locks, lease).await)
     }
 }
 

@@ -18,9 +18,15 @@ use crate::transport::{CALL_TIMEOUT, Coordinators, Lane, Route, Session};
 ///
 /// Create one of these for a server, and clone it.
 #[derive(Clone)]
-pub struct Locks(pub(crate) Arc<Session>);
+pub struct Locks {
+    pub(super) session: Arc<Session>,
+}
 
 impl Locks {
+    pub(crate) fn with(session: Arc<Session>) -> Self {
+        Self { session }
+    }
+
     /// Uses a connection, and the client that made it.
     ///
     /// The application may share the connection. But a server replies in order, so a blocking
@@ -32,9 +38,9 @@ impl Locks {
     {
         #[cfg(feature = "cluster")]
         if let Some(adapter) = ClusterAdapter::recognise(&client, &connection) {
-            return Self(Session::new(adapter));
+            return Self::with(Session::new(adapter));
         }
-        Self(Session::new(SourceAdapter::new(client, connection)))
+        Self::with(Session::new(SourceAdapter::new(client, connection)))
     }
 
     /// Connects to a cluster, and reconnects with all settings of its client, such as
@@ -50,7 +56,7 @@ impl Locks {
     ) -> redis::RedisResult<Self> {
         let connection = cluster.get_async_connection().await?;
         let adapter = ClusterAdapter::new(Some(cluster), node, connection);
-        Ok(Self(Session::new(adapter)))
+        Ok(Self::with(Session::new(adapter)))
     }
 
     /// Acquires locks over a quorum (Redlock), with a client for each coordinator. Requests go to
@@ -62,7 +68,7 @@ impl Locks {
     pub fn quorum(coordinators: impl IntoIterator<Item = redis::Client>) -> Self {
         let coordinators = Coordinators::new(coordinators);
         assert!(coordinators.count() > 0, "a quorum needs a coordinator");
-        Self(Session::quorum(coordinators))
+        Self::with(Session::quorum(coordinators))
     }
 
     /// Takes over a lock from [`LockGuard::export`], and starts its lease anew.
@@ -77,11 +83,11 @@ impl Locks {
         let handle = Handle::parse(handle).ok_or(Error::Invalid(
             "the handle is malformed, or its key or owner is not UTF-8",
         ))?;
-        if *self.0.is_closed.borrow() {
+        if *self.session.is_closed.borrow() {
             return Err(Error::Closed);
         }
-        let lease = handle.resume(self.0.route.clone()).await?;
-        Ok(LockGuard::new(self.0.clone(), lease).await)
+        let lease = handle.resume(self.session.route.clone()).await?;
+        Ok(LockGuard::new(self, lease).await)
     }
 
     /// Tells whether a lock is held, by whom, and for how long.
@@ -90,7 +96,7 @@ impl Locks {
     ///
     /// [`Error::Redis`], within three seconds.
     pub async fn inspect(&self, key: &str) -> Result<LockInfo, Error> {
-        let route = self.0.route.clone();
+        let route = self.session.route.clone();
         let last = route
             .retry(key, Lane::Inspection, CALL_TIMEOUT, || route.info(key))
             .await?;
@@ -109,7 +115,7 @@ impl Locks {
     ///
     /// [`Error::Redis`].
     pub async fn force_release(&self, holder: &HolderInfo) -> Result<bool, Error> {
-        let (route, key) = (self.0.route.clone(), &holder.key);
+        let (route, key) = (self.session.route.clone(), &holder.key);
         for released in 0..holder.holds {
             let mut release = route.release(key, &holder.owner_bytes, holder.token);
             if !route.is_quorum() {
@@ -132,7 +138,7 @@ impl Locks {
     ///
     /// Locks that are held stay held until their release.
     pub async fn close(&self) {
-        self.0.close().await;
+        self.session.close().await;
     }
 }
 
@@ -140,7 +146,7 @@ impl fmt::Debug for Locks {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("Locks")
-            .field("is_closed", &*self.0.is_closed.borrow())
+            .field("is_closed", &*self.session.is_closed.borrow())
             .finish_non_exhaustive()
     }
 }

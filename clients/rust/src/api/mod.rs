@@ -3,7 +3,11 @@
 mod guard;
 mod lock;
 mod locks;
+mod multi_guard;
+mod multi_lock;
 
 pub use guard::LockGuard;
 pub use lock::Lock;
 pub use locks::Locks;
+pub use multi_guard::MultiLockGuard;
+pub use multi_lock::MultiLock;

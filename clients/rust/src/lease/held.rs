@@ -159,8 +159,11 @@ impl Lease {
             _ => None,
         };
         let mut backoff = self.route.backoff();
+        // Read anew only after a pause. The rest shrinks during each round trip, so with a module
+        // that names no limit there would always be a shorter lease to ask for at once.
+        let mut min_hold = self.hold_left();
         while let Err(error) = self.attempt(renewal).await {
-            if !matches!(renewal, Renewal::Extension(_)) && self.follow_limit(&error) {
+            if !matches!(renewal, Renewal::Extension(_)) && self.follow_limit(&error, min_hold) {
                 continue;
             }
             if !is_transient(&error) && !matches!(renewal, Renewal::Due) {
@@ -168,17 +171,18 @@ impl Lease {
             }
             locked(&self.state).cause = Some(error);
             sleep(backoff.next().min(MIN_BACKOFF.max(self.ttl() / 10))).await;
+            min_hold = self.hold_left();
         }
         Ok(())
     }
 
     /// Returns whether the next renewal asks for less, because the server refused this one.
-    fn follow_limit(&self, error: &RedisError) -> bool {
+    fn follow_limit(&self, error: &RedisError, min_hold: Duration) -> bool {
         let term = &mut locked(&self.state).term;
         let mut settings = Settings {
             ttl: term.ttl,
             follows_limit: term.follows_limit,
-            min_hold: self.hold_left(),
+            min_hold,
             ..self.holder.settings
         };
         let is_shorter = self.route.ttl_limit().follow(error, &mut settings);
@@ -345,5 +349,22 @@ impl Lease {
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);
         }
+    }
+}
+
+#[cfg(feature = "testing")]
+impl Lease {
+    pub(crate) fn watch_for_revocation(self: &Arc<Self>) {
+        if let Route::Server(transport, _) = &self.route {
+            let adapter = &transport.adapter;
+            adapter.report_revocation(&self.holder.key, self.token, self.clone());
+        }
+    }
+}
+
+#[cfg(feature = "testing")]
+impl crate::adapter::Revocable for Lease {
+    fn revoke(&self) {
+        self.lose(locked(&self.state), "a test revoked it");
     }
 }

@@ -1,6 +1,9 @@
 //! The driver of this package for the conformance suite, which describes the requests and the
 //! answers.
 
+mod memory;
+mod several;
+
 use std::collections::HashMap;
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +19,7 @@ use redis::{
     Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo, RedisError,
     TlsCertificates, cmd,
 };
+use redis_lock_client::testing::MemoryServer;
 use redis_lock_client::{Error as LockError, Lock, LockGuard, LockInfo, Locks};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -28,6 +32,8 @@ type Outcome = Result<Value, LockError>;
 struct Application {
     locks: Locks,
     client: Client,
+    /// Has the locks if the kind is `memory`.
+    memory: MemoryServer,
     /// For the application's own commands.
     connection: OnceCell<MultiplexedConnection>,
     /// By the id of their request.
@@ -98,11 +104,18 @@ async fn perform(application: &Application, request: &Value, mut later: Orders) 
     let Application {
         locks,
         client,
+        memory,
         connection,
         inspections,
     } = application;
     let key = text(request, "key");
     match text(request, "op") {
+        "occupy" | "revoke" | "set_reachable" | "held_keys" => {
+            return Ok(memory::control(memory, request));
+        }
+        "acquire" if request["keys"].is_array() => {
+            return several::acquire(locks, request, later).await;
+        }
         "acquire" => {
             let lock = lock(key, request);
             let acquisition = async {
@@ -402,13 +415,15 @@ impl log::Log for StandardError {
 }
 
 async fn connect(request: &Value) -> Option<Application> {
+    let memory = MemoryServer::new();
     loop {
-        match open(request).await {
+        match open(request, &memory).await {
             Ok((locks, client)) => {
                 answer(request, Ok(json!({"ok": true})));
                 return Some(Application {
                     locks,
                     client,
+                    memory,
                     connection: OnceCell::new(),
                     inspections: Mutex::default(),
                 });
@@ -458,7 +473,10 @@ fn client(request: &Value, port: &Value) -> Result<Client, Box<dyn Error>> {
 }
 
 /// Creates the client and its connection as an application would: with their default settings.
-async fn open(request: &Value) -> Result<(Locks, Client), Box<dyn Error>> {
+async fn open(request: &Value, memory: &MemoryServer) -> Result<(Locks, Client), Box<dyn Error>> {
+    if request["kind"] == "memory" {
+        return Ok((memory.locks(), client(request, &request["port"])?));
+    }
     if request["kind"] == "quorum" {
         let ports = request["ports"].as_array().ok_or("ports")?;
         let clients: Result<Vec<_>, _> = ports.iter().map(|port| client(request, port)).collect();

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tokio::task::{LocalSet, yield_now};
 use tokio::time::{Instant, advance, sleep, sleep_until};
 
@@ -24,18 +24,12 @@ const MS: Duration = Duration::from_millis(1);
 
 #[test]
 fn every_case_holds() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/leases.json");
-    let table: Json = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let table = table();
     let cases = table["cases"].as_array().unwrap();
     assert!(!cases.is_empty());
     let fails = |case: &&Json| {
         println!("{}", case["name"]);
-        let outcome = catch_unwind(|| {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-            LocalSet::new().block_on(&runtime, run(&table, case));
-        });
-        outcome.is_err()
+        catch_unwind(|| check(&table, case)).is_err()
     };
     let failed: Vec<_> = cases
         .iter()
@@ -43,6 +37,40 @@ fn every_case_holds() {
         .map(|case| &case["name"])
         .collect();
     assert!(failed.is_empty(), "{failed:#?}");
+}
+
+/// The rest of the hold shrinks during each round trip, so there is always a shorter lease to try.
+#[test]
+fn a_renewal_pauses_while_the_hold_exceeds_a_limit_that_the_module_does_not_name() {
+    let refusal = "ERR ttl is longer than lock.max-ttl allows";
+    let renewal = r"LOCK.RENEW k o \d+ TOKEN 7";
+    let case = json!({
+        "settings": {"ttl": null, "hold_at_least": 28000},
+        "opening": "held",
+        "steps": [
+            {"do": "request", "request": "LOCK.RENEW k o 30000 TOKEN 7", "max": 10000},
+            {"do": "pass", "ms": 20},
+            {"do": "answer", "error": refusal},
+            {"do": "request", "request": renewal},
+            {"do": "pass", "ms": 20},
+            {"do": "answer", "error": refusal, "name": "refused"},
+            {"do": "request", "request": renewal, "from": "refused", "min": 25, "max": 60},
+            {"do": "answer", "reply": 1},
+            {"do": "held", "held": true, "told": false},
+        ],
+    });
+    check(&table(), &case);
+}
+
+fn table() -> Json {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/leases.json");
+    serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+}
+
+fn check(table: &Json, case: &Json) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+    LocalSet::new().block_on(&runtime, run(table, case));
 }
 
 async fn run(table: &Json, case: &Json) {
@@ -59,7 +87,7 @@ async fn run(table: &Json, case: &Json) {
         settings[name] = value.clone();
     }
     let mut runner = Runner {
-        application: Application::new(Locks(session), &settings),
+        application: Application::new(Locks::with(session), &settings),
         server,
         times: HashMap::from([("start".to_owned(), Instant::now())]),
         taken: Vec::new(),

@@ -1,0 +1,140 @@
+//! Reads the requests that this package sends, and replies from the table as the module would.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use redis::{Arg, Cmd, RedisError, RedisResult, Value, make_extension_error};
+use tokio::time::Instant;
+
+use super::table::{Cycle, Entry, Request, Table};
+use crate::protocol::{MAX_TIME, Mode, Queue, Reply, milliseconds};
+
+// What a server with default settings refuses must not pass a test.
+const MAX_KEEP: Duration = Duration::from_secs(60);
+const MAX_OWNER_BYTES: usize = 512;
+
+pub(super) fn execute(table: &mut Table, command: &Cmd, now: Instant) -> RedisResult<Value> {
+    let words = command.args_iter().map(|word| match word {
+        Arg::Simple(bytes) => String::from_utf8_lossy(bytes),
+        _ => "0".into(),
+    });
+    let words: Vec<_> = words.collect();
+    let mut end_after = |key, owner, token, ttl| {
+        let exists = table.end_at(key, owner, number(token)?, now + ttl);
+        Ok(Value::Int(exists.into()))
+    };
+    match words.iter().map(AsRef::as_ref).collect::<Vec<_>>()[..] {
+        ["LOCK.RENEW", key, owner, ttl, "TOKEN", token] => end_after(key, owner, token, time(ttl)?),
+        ["LOCK.RELEASE", key, owner, "TOKEN", token, ..] => {
+            end_after(key, owner, token, Duration::ZERO)
+        }
+        [
+            "LOCK.ACQUIRE",
+            key,
+            owner,
+            ttl,
+            "REQID",
+            id,
+            ref options @ ..,
+        ] => {
+            let (request, queue) = parse_request(owner, id, options)?;
+            match table.acquire(key, request, Some(time(ttl)?), queue, now) {
+                Ok(Reply::Granted(token)) => Ok(integer(token)),
+                Ok(Reply::Queued) => Ok(Value::Int(0)),
+                Ok(Reply::Busy | Reply::Ended) => Ok(Value::Nil),
+                Err(Cycle(waits)) => Err(make_extension_error("DEADLOCK".into(), Some(waits))),
+            }
+        }
+        ["LOCK.INFO", key] => Ok(describe(table.get(key).unwrap_or(&Entry::default()), now)),
+        _ => Err(refusal(&format!(
+            "MemoryServer keeps locks and no data, so it does not run {}: use a real server",
+            words[0]
+        ))),
+    }
+}
+
+fn parse_request<'a>(
+    owner: &str,
+    id: &str,
+    options: &[&'a str],
+) -> RedisResult<(Request, Queue<'a>)> {
+    if !(1..=MAX_OWNER_BYTES).contains(&owner.len()) {
+        return Err(refusal("owner must be 1 to 512 bytes long"));
+    }
+    if owner == "*" {
+        return Err(refusal("REQID needs an owner of yours, not '*'"));
+    }
+    let (mode, options) = match options {
+        ["SHARED", rest @ ..] => (Mode::Shared, rest),
+        ["LIMIT", limit, rest @ ..] => (Mode::Limit(number(limit)?), rest),
+        rest => (Mode::Exclusive, rest),
+    };
+    let queue = match *options {
+        [] => Queue::Skip,
+        ["QUEUE", "0"] => Queue::Leave,
+        ["QUEUE", keep, "NOTIFY", channel] => match time(keep)? {
+            keep if keep <= MAX_KEEP => Queue::Join { keep, channel },
+            _ => return Err(refusal("QUEUE is longer than lock.max-keep allows")),
+        },
+        _ => return Err(refusal("MemoryServer does not know these options")),
+    };
+    let (owner, id) = (owner.to_owned(), id.to_owned());
+    Ok((Request { owner, id, mode }, queue))
+}
+
+/// The fields of `LOCK.INFO` that the package reads.
+fn describe(entry: &Entry, now: Instant) -> Value {
+    let ttl =
+        |end: Option<Instant>| end.map_or(Value::Int(-1), |end| integer(milliseconds(end - now)));
+    let grants = entry.holds.iter().map(|hold| {
+        map([
+            ("owner", text(&hold.request.owner)),
+            ("token", integer(hold.token)),
+            ("ttl", ttl(hold.end)),
+        ])
+    });
+    let mode = match entry.holds.first() {
+        None => Value::Nil,
+        Some(_) if entry.is_exclusive() => text("exclusive"),
+        Some(_) => text("shared"),
+    };
+    map([
+        ("mode", mode),
+        (
+            "ttl",
+            ttl(entry.holds.iter().filter_map(|hold| hold.end).max()),
+        ),
+        ("waiters", integer(entry.queue.len())),
+        ("grants", Value::Array(grants.collect())),
+    ])
+}
+
+fn map<const N: usize>(fields: [(&str, Value); N]) -> Value {
+    Value::Map(fields.map(|(name, value)| (text(name), value)).into())
+}
+
+fn text(text: &str) -> Value {
+    Value::BulkString(text.into())
+}
+
+fn integer(number: impl TryInto<i64>) -> Value {
+    Value::Int(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn number<T: FromStr>(word: &str) -> RedisResult<T> {
+    word.parse().map_err(|_| out_of_range(word))
+}
+
+fn time(word: &str) -> RedisResult<Duration> {
+    let time = Some(Duration::from_millis(number(word)?));
+    time.filter(|time| *time <= MAX_TIME)
+        .ok_or_else(|| out_of_range(word))
+}
+
+fn out_of_range(word: &str) -> RedisError {
+    refusal(&format!("{word} is not an integer or out of range"))
+}
+
+fn refusal(detail: &str) -> RedisError {
+    make_extension_error("ERR".into(), Some(detail.into()))
+}

@@ -1,0 +1,221 @@
+//! Who holds and who waits for each key, by the rules of `docs/commands.md`. No I/O and no clock.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::protocol::{Mode, Queue, Reply};
+
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) owner: String,
+    pub(super) id: String,
+    pub(super) mode: Mode,
+}
+
+pub(super) struct Hold {
+    pub(super) request: Request,
+    pub(super) token: u64,
+    /// None for a key that a test has occupied.
+    pub(super) end: Option<Instant>,
+}
+
+pub(super) struct Place {
+    request: Request,
+    channel: String,
+    end: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Entry {
+    pub(super) holds: Vec<Hold>,
+    pub(super) queue: VecDeque<Place>,
+}
+
+impl Entry {
+    pub(super) fn is_exclusive(&self) -> bool {
+        let first = self.holds.first();
+        first.is_some_and(|hold| matches!(hold.request.mode, Mode::Exclusive))
+    }
+
+    fn owners(&self) -> impl Iterator<Item = &str> {
+        self.holds.iter().map(|hold| hold.request.owner.as_str())
+    }
+
+    fn has_room_for(&self, request: &Request) -> bool {
+        let limit = match request.mode {
+            Mode::Exclusive => 1,
+            Mode::Shared => usize::MAX,
+            Mode::Limit(limit) => limit as usize,
+        };
+        self.holds.len() < limit
+            && !self.is_exclusive()
+            && self.owners().all(|owner| owner != request.owner)
+    }
+
+    /// As on the server, a wait for a permit is part of no cycle.
+    fn is_awaited_by(&self, owner: &str) -> bool {
+        self.queue.iter().any(|Place { request, .. }| {
+            request.owner == owner && !matches!(request.mode, Mode::Limit(_))
+        })
+    }
+}
+
+/// The waits that a request would have closed to a cycle, in words.
+pub(super) struct Cycle(pub(super) String);
+
+#[derive(Default)]
+pub(super) struct Table {
+    /// Only the keys that are held.
+    entries: BTreeMap<String, Entry>,
+    last_token: u64,
+    /// By channel, the ids of requests that were granted in the queue and have not been told.
+    messages: BTreeMap<String, VecDeque<String>>,
+}
+
+impl Table {
+    /// Ends the leases and places whose time is over, and serves the queues. It must precede every
+    /// other call.
+    pub(super) fn settle(&mut self, now: Instant) {
+        self.entries.retain(|_, entry| {
+            entry
+                .holds
+                .retain(|hold| hold.end.is_none_or(|end| now < end));
+            entry.queue.retain(|place| now < place.end);
+            while let Some(place) = entry.queue.pop_front() {
+                if !entry.has_room_for(&place.request) {
+                    entry.queue.push_front(place);
+                    break;
+                }
+                let messages = self.messages.entry(place.channel).or_default();
+                messages.push_back(place.request.id.clone());
+                self.last_token += 1;
+                // The waiter's next request sets the lease.
+                entry.holds.push(Hold {
+                    request: place.request,
+                    token: self.last_token,
+                    end: Some(place.end),
+                });
+            }
+            !entry.holds.is_empty()
+        });
+    }
+
+    /// When time alone may next give a lock to a waiter.
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        let ends = self.entries.values().filter_map(|entry| {
+            let leases = entry.holds.iter().filter_map(|hold| hold.end);
+            Some(leases.fold(entry.queue.front()?.end, Instant::min))
+        });
+        ends.min()
+    }
+
+    pub(super) fn take_message(&mut self, channel: &str) -> Option<String> {
+        self.messages.get_mut(channel)?.pop_front()
+    }
+
+    pub(super) fn held_keys(&self) -> Vec<String> {
+        self.entries.keys().cloned().collect()
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Entry> {
+        self.entries.get(key)
+    }
+
+    /// A `ttl` of `None` never ends.
+    pub(super) fn acquire(
+        &mut self,
+        key: &str,
+        request: Request,
+        ttl: Option<Duration>,
+        queue: Queue<'_>,
+        now: Instant,
+    ) -> Result<Reply, Cycle> {
+        let end = ttl.map(|ttl| now + ttl);
+        let entry = self.entries.entry(key.to_owned()).or_default();
+        let is_copy = |earlier: &Request| earlier.id == request.id;
+        if let Some(hold) = entry.holds.iter_mut().find(|hold| is_copy(&hold.request)) {
+            hold.end = end;
+            return Ok(Reply::Granted(hold.token));
+        }
+        if entry.queue.is_empty() && entry.has_room_for(&request) {
+            self.last_token += 1;
+            let token = self.last_token;
+            entry.holds.push(Hold {
+                request,
+                token,
+                end,
+            });
+            return Ok(Reply::Granted(token));
+        }
+        let Queue::Join { keep, channel } = queue else {
+            entry.queue.retain(|place| !is_copy(&place.request));
+            return Ok(Reply::Busy);
+        };
+        let rank = entry.queue.iter().position(|place| is_copy(&place.request));
+        let place = Place {
+            request,
+            channel: channel.to_owned(),
+            end: now + keep,
+        };
+        match rank {
+            Some(rank) => entry.queue[rank] = place,
+            None => self.join(key, place)?,
+        }
+        Ok(Reply::Queued)
+    }
+
+    fn join(&mut self, key: &str, place: Place) -> Result<(), Cycle> {
+        let Request { owner, mode, .. } = &place.request;
+        if !matches!(mode, Mode::Limit(_))
+            && let Some(waits) = self.waits_leading_to(owner, owner, key, &mut BTreeSet::new())
+        {
+            return Err(Cycle(waits));
+        }
+        let entry = self.entries.entry(key.to_owned()).or_default();
+        entry.queue.push_back(place);
+        Ok(())
+    }
+
+    /// Follows the wait of `waiter` for `key` to its holders, and their waits, up to `goal`.
+    fn waits_leading_to<'a>(
+        &'a self,
+        goal: &str,
+        waiter: &str,
+        key: &str,
+        seen: &mut BTreeSet<&'a str>,
+    ) -> Option<String> {
+        self.get(key)?.owners().find_map(|holder| {
+            let wait = format!("{waiter} waits for {key} held by {holder}");
+            if holder == goal {
+                return Some(wait);
+            }
+            if !seen.insert(holder) {
+                return None;
+            }
+            let entries = self.entries.iter();
+            let rest = entries
+                .filter(|(_, entry)| entry.is_awaited_by(holder))
+                .find_map(|(next, _)| self.waits_leading_to(goal, holder, next, seen))?;
+            Some(format!("{wait}, {rest}"))
+        })
+    }
+
+    /// Moves the end of a hold, which is how it is renewed and released. Returns whether it exists.
+    pub(super) fn end_at(&mut self, key: &str, owner: &str, token: u64, end: Instant) -> bool {
+        let entry = self.entries.get_mut(key).into_iter();
+        entry
+            .flat_map(|entry| &mut entry.holds)
+            .find(|hold| hold.token == token && hold.request.owner == owner)
+            .map(|hold| hold.end = Some(end))
+            .is_some()
+    }
+
+    /// Ends all holds of a key, and returns their tokens.
+    pub(super) fn revoke(&mut self, key: &str) -> Vec<u64> {
+        let entry = self.entries.get_mut(key).into_iter();
+        let holds = entry.flat_map(|entry| entry.holds.drain(..));
+        holds.map(|hold| hold.token).collect()
+    }
+}
