@@ -46,6 +46,9 @@ class Acquire(Request):
     def token(self):
         return self.field("token")
 
+    def tokens(self):
+        return self.field("tokens")
+
     def withdraw(self):
         self._driver.send("cancel", acquire=self.id)
 
@@ -90,6 +93,7 @@ class Driver:
 
     def __init__(self, target, log):
         self._client = target.client
+        self.traits = target.traits
         self.process = subprocess.Popen(
             ["bash", "-c", f"exec {target.version.driver}"],
             cwd=target.version.folder,
@@ -135,6 +139,9 @@ class Driver:
 
     def acquire(self, key, ttl=30_000, wait=None, keep=None, **options):
         return self.send("acquire", Acquire, key=key, ttl=ttl, wait=wait, keep=keep, **options)
+
+    def acquire_all(self, keys, ttl=30_000, wait=None, **options):
+        return self.send("acquire", Acquire, keys=keys, ttl=ttl, wait=wait, keep=None, **options)
 
     def try_acquire(self, key, wait=0, **options):
         return self.acquire(key, wait=wait, **options, **{"try": True})
