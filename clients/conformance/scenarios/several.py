@@ -121,8 +121,9 @@ def an_outage_half_way_leaves_no_key(trial):
     driver = trial.driver(link)
     occupy(server, "z")
     started = time.monotonic()
-    timed = driver.acquire_all([*"abcdef", "z"], ttl=FOR_EVER_MS, wait=8000)
+    # Python's threads can cancel only the first call, which runs on the main thread.
     cancelled = driver.acquire_all([*"ghijkl", "z"], ttl=FOR_EVER_MS)
+    timed = driver.acquire_all([*"abcdef", "z"], ttl=FOR_EVER_MS, wait=8000)
     wait_for_waiters(server, "z", 2)
     link.freeze()
     cancelled.withdraw()
