@@ -24,6 +24,8 @@
     clippy::indexing_slicing
 )]
 
+mod versions;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io::Write;

@@ -11,6 +11,8 @@ from ._api.threads import Lock, MultiLock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
 from ._info import Grant, LockInfo
 
+__version__ = "0.1.3"
+
 __all__ = [
     "AsyncLock",
     "AsyncMultiLock",

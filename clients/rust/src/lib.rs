@@ -32,6 +32,9 @@ pub use adapter::Source;
 pub use api::{Lock, LockGuard, Locks, MultiLock, MultiLockGuard};
 pub use protocol::{Error, HolderInfo, LockInfo};
 
+/// The release of redis-lock that this package belongs to.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 #[cfg(test)]
 #[path = "../tests/leases/mod.rs"]
 mod leases;
