@@ -169,7 +169,9 @@ class ConfigurationsTest {
     void theRegistryCanBeMockedAndCompiledAgainst(@TempDir Path folder) throws Exception {
         assertEquals(2, SpringLockRegistry.class.getGenericInterfaces().length);
         String block =
-                Files.readString(Path.of("README.md")).split("## Spring")[1].split("```(java)?")[1];
+                Files.readString(Path.of("SPRING.md"))
+                        .split("## Spring Integration")[1]
+                        .split("```(java)?")[1];
         Path source = folder.resolve("Example.java");
         Files.writeString(
                 source,
