@@ -111,7 +111,8 @@ def a_lost_key_restarts_the_wait_or_loses_all(trial):
     assert server.call("DBSIZE") == 0
 
 
-@scenario(reach=Reach.PACKAGES)
+# Python's variants include clients that may change keys, which keep only their own timeouts.
+@scenario(reach=Reach.PACKAGES, unless="variant")
 def an_outage_half_way_leaves_no_key(trial):
     server = trial.server()
     server.password = "secret"
