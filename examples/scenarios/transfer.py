@@ -10,6 +10,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from common import PATIENCE_S, WITH_LOCK, conclude, connect
+
 from redis_lock_client import MultiLock
 
 ACCOUNTS = ("alice", "bob", "carol")
