@@ -9,7 +9,6 @@
 //! match needs 73 equal bits for a request and 62 for a hold. Beyond the memory limit the oldest [`Segment`] is
 //! dropped early, and [`Replays::window_ms`] says so.
 
-mod filter;
 mod segment;
 
 use super::fence::Token;
@@ -124,14 +123,6 @@ impl Replays {
     ) -> Option<Did> {
         let salt = self.salt(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
-        // Counting has no branch to mispredict, so the processor reads all filters at once.
-        let candidates = self
-            .segments
-            .iter()
-            .filter(|segment| segment.may_have(request));
-        if candidates.count() == 0 {
-            return None;
-        }
         let entry = self
             .segments
             .iter()

@@ -2,7 +2,6 @@
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 
-use super::filter::Filter;
 use crate::time::SteadyMillis;
 use hashbrown::HashTable;
 
@@ -79,15 +78,13 @@ fn spread(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// The bytes for each slot: an entry in seven of eight, a position and a control byte in each index, and a byte
-/// of the filter.
-pub(super) const SLOT_BYTES: usize = size_of::<Entry>() * 7 / 8 + 2 * (size_of::<u32>() + 1) + 1;
+/// The bytes for each slot: an entry in seven of eight, and a position and a control byte in each index.
+pub(super) const SLOT_BYTES: usize = size_of::<Entry>() * 7 / 8 + 2 * (size_of::<u32>() + 1);
 
 /// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Segment {
     entries: Vec<Entry>,
-    filter: Filter,
     requests: Index,
     holds: Index,
     pub(super) bytes: usize,
@@ -101,7 +98,6 @@ impl Segment {
         let capacity = slots / 8 * 7;
         Self {
             entries: Vec::with_capacity(capacity),
-            filter: Filter::new(slots),
             requests: Index(HashTable::with_capacity(capacity)),
             holds: Index(HashTable::with_capacity(capacity)),
             bytes: slots * SLOT_BYTES,
@@ -118,16 +114,8 @@ impl Segment {
         self.entries.len() == self.entries.capacity()
     }
 
-    /// False only if the request has no entry here.
-    pub(super) fn may_have(&self, request: u64) -> bool {
-        self.filter.may_contain(request)
-    }
-
     /// The latest entry of a request.
     pub(super) fn by_request(&self, request: u64) -> Option<Entry> {
-        if !self.may_have(request) {
-            return None;
-        }
         let position = self
             .requests
             .find(&self.entries, request, |entry| entry.request)?;
@@ -156,7 +144,6 @@ impl Segment {
             && let Ok(position) = u32::try_from(self.entries.len())
         {
             self.entries.push(entry);
-            self.filter.insert(entry.request);
             self.requests
                 .point_to(&self.entries, position, |entry| entry.request);
             if matches!(entry.kind(), Kind::Granted | Kind::Released) {
