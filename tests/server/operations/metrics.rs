@@ -785,7 +785,8 @@ on_every_server! {
             lines.retain(|line| !is_deprecated(line.split(':').next().unwrap()));
             let expected: Vec<_> =
                 own.iter().map(|(field, value)| format!("lock_{field}:{value}")).collect();
-            let expected: BTreeSet<_> = expected.iter().map(String::as_str).collect();
+            let mut expected: BTreeSet<_> = expected.iter().map(String::as_str).collect();
+            expected.insert(concat!("lock_version:", env!("CARGO_PKG_VERSION")));
             assert_eq!(lines, expected, "{sections:?}");
         }
         for section in ["default", "all", "server"] {
