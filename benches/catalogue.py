@@ -7,16 +7,17 @@ from clients import conformance
 from clients import measure as clients
 from quorum import distant
 from quorum import measure as quorum
-from server import bus, count_instructions, failover, handover, joining, memory, stalls
+from server import bus, count_instructions, failover, free_lock, handover, joining, memory, stalls
 from testkit import MODULE
 
 # The parts of the pages return their figures. These take the first server and a language.
 BY_LANGUAGE: dict[str, Callable[[str, str], object]] = {
-    "contention": clients.contention,
     "free": clients.free,
+    "contention": clients.contention,
     "killed": clients.killed,
 }
 BY_SERVER: dict[str, Callable[[str], object]] = {
+    "cost": free_lock.measure,
     "bus": bus.measure,
     "memory": memory.measure,
     "handover": handover.by_queue_length,

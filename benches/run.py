@@ -30,6 +30,7 @@ def parse_options() -> argparse.Namespace:
     modes = parser.add_mutually_exclusive_group()
     for mode, text in {
         "--smoke": "run every benchmark for one tiny round; judge no speed and write no file",
+        "--build": "only build the client programs, for a later run with --no-build",
         "--update": "record instruction-counts or stalls in benches/baselines",
         "--render": "write the pages from the recorded results",
         "--check": "fail if a page differs from the recorded results",
@@ -54,7 +55,7 @@ def main() -> None:
         os.environ["REDIS_LOCK_NO_BUILD"] = "1"
     # The benchmarks choose their sizes when they are imported.
     from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE
-    from clients.languages import LANGUAGES
+    from clients.languages import LANGUAGES, build_side_by_side
     from report import pages, results
     from runner import Runner
 
@@ -68,6 +69,10 @@ def main() -> None:
     languages = options.language or list(LANGUAGES)
     if unknown := [name for name in languages if name not in LANGUAGES]:
         sys.exit(f"unknown language: {', '.join(unknown)} (known: {', '.join(LANGUAGES)})")
+    if options.build:
+        if failed := build_side_by_side(languages):
+            sys.exit(f"failed to build: {', '.join(failed)}")
+        return
     runner = Runner(chosen_servers(options), languages, options.update)
     if options.smoke:
         print("Smoke run: loads are far smaller than their labels say, and no figure counts.")

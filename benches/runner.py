@@ -10,7 +10,7 @@ from typing import Any
 
 from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE, servers_of
 from clients import timeline
-from clients.languages import OURS, build_side_by_side
+from clients.languages import BARE, OURS, build_side_by_side
 from report import figures, pages, results
 from scale import SMOKE
 
@@ -34,8 +34,8 @@ class Runner:
 
     def run(self, name: str) -> None:
         if name in BY_LANGUAGE:
-            # `contention` already runs every worker.
-            languages = self.languages[:1] if SMOKE and name != "contention" else self.languages
+            # The other parts already run all that the workers can do.
+            languages = self.languages[:1] if SMOKE and name == "killed" else self.languages
             build_side_by_side(languages)
             for language in languages:
                 measure = functools.partial(BY_LANGUAGE[name], self.servers[0], language)
@@ -84,5 +84,5 @@ class Runner:
             results.save(self.recorded)
             pages.write(self.recorded)
         # A rival's failure is a result. Its default timeouts can also expire on a loaded machine.
-        if ours := [name for name in failures(found) if name.startswith(OURS)]:
+        if ours := [name for name in failures(found) if name.startswith((OURS, BARE))]:
             raise RuntimeError(f"failed: {', '.join(ours)}")

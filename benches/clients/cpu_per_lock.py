@@ -53,6 +53,8 @@ def microseconds_each(workload: Workload, server: Server, driver: Any, count: in
 
 def main(flavour: str) -> None:
     targets = [t for t in all_targets() if t.version.name == NEWEST and "variant" not in t.traits]
+    # The scenarios run every driver, so a smoke run needs only one that has both workloads.
+    targets = sized(targets, [t for t in targets if t.matches("python:asyncio")])
     for version in dict.fromkeys(target.version for target in targets):
         version.run(version.build)
     print(f"{'µs of CPU time each':38}{FEW:8}{MANY:8}   ratio")

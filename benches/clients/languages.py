@@ -21,6 +21,10 @@ QUICK_JIT = "-XX:TieredStopAtLevel=1"
 
 # The name of our package in every language.
 OURS = "redis-lock"
+# The package over a quorum, with a `ttl` of 6 s.
+QUORUM = "quorum"
+# The package's two commands through the same Redis client, which no package can outrun.
+BARE = "bare-commands"
 
 
 def run(*command: object, **variables: str) -> None:
@@ -72,7 +76,6 @@ def built(build: Callable[[], None]) -> None:
 
 @dataclasses.dataclass(frozen=True)
 class Language:
-    rivals: list[str]
     build: Callable[[], None]
     command: list[object]
     # Prints the version of the runtime.
@@ -82,27 +85,20 @@ class Language:
     # Options of the runtime when many processes share the machine.
     crowded: tuple[str, ...] = ()
 
-    @property
-    def libraries(self) -> list[str]:
-        return [OURS, *self.rivals]
-
 
 LANGUAGES = {
     "Python": Language(
-        ["redis-py", "python-redis-lock"],
         build_python,
         [PYTHON, SOURCES / "python/locks.py"],
         ["python3", "--version"],
     ),
     "Node.js": Language(
-        ["redlock", "redis-semaphore"],
         build_node,
         ["node", HOME / "node/node.mjs"],
         ["node", "--version"],
         warm_up_s=2,
     ),
     "Java": Language(
-        ["Redisson", "Redisson fair", "Spring Integration"],
         build_java,
         # The JVM logs its warnings to the standard output, which carries the results.
         ["java", "-Xlog:disable", "-Dslf4j.internal.verbosity=ERROR", "-cp", CLASS_PATH, "Locks"],
@@ -111,17 +107,46 @@ LANGUAGES = {
         # The optimising compilers of ten JVMs would keep a small machine busy for minutes.
         crowded=(QUICK_JIT, "-XX:+UseSerialGC"),
     ),
-    "Go": Language(
-        ["redsync", "rueidislock"], build_go, [HOME / "go"], ["go", "version", str(HOME / "go")]
-    ),
-    "Rust": Language(
-        ["rslock"], build_rust, [RUST_PROGRAMS / "redis-lock-bench-rust"], ["rustc", "--version"]
-    ),
+    "Go": Language(build_go, [HOME / "go"], ["go", "version", str(HOME / "go")]),
+    "Rust": Language(build_rust, [RUST_PROGRAMS / "redis-lock-bench-rust"], ["rustc", "--version"]),
 }
 
 
-def build_side_by_side(languages: list[str]) -> None:
-    """A build that fails is repeated, and reported, by the benchmark that needs it."""
+@dataclasses.dataclass(frozen=True)
+class Setup:
+    """Our package on one Redis client, and the libraries that it is compared with."""
+
+    language: str
+    rivals: list[str]
+    # Follows OURS, QUORUM and BARE in the names that a worker knows.
+    suffix: str = ""
+
+
+JAVA_RIVALS = ["Redisson", "Redisson fair", "Spring Integration"]
+SETUPS = {
+    "Python": Setup("Python", ["redis-py", "python-redis-lock"]),
+    "Python asyncio": Setup("Python", ["redis-py (asyncio)"], " (asyncio)"),
+    "Node.js": Setup("Node.js", ["redlock", "redis-semaphore"]),
+    "Java Lettuce": Setup("Java", JAVA_RIVALS),
+    "Java Jedis": Setup("Java", JAVA_RIVALS, " (Jedis)"),
+    "Go": Setup("Go", ["redsync", "bsm/redislock", "rueidislock"]),
+    "Rust": Setup("Rust", ["rslock"]),
+}
+
+
+def on_each_client(name: str, language: str) -> list[str]:
+    """The names of OURS, QUORUM or BARE in a language."""
+    return [name + setup.suffix for setup in SETUPS.values() if setup.language == language]
+
+
+def libraries(language: str) -> list[str]:
+    """Our package on each client, and its rivals."""
+    rivals = (name for own in SETUPS.values() if own.language == language for name in own.rivals)
+    return [*on_each_client(OURS, language), *dict.fromkeys(rivals)]
+
+
+def build_side_by_side(languages: list[str]) -> list[str]:
+    """Returns the languages that failed. The benchmark that needs one repeats and reports that."""
     with ThreadPoolExecutor() as pool:
-        for name in languages:
-            pool.submit(built, LANGUAGES[name].build)
+        builds = {name: pool.submit(built, LANGUAGES[name].build) for name in languages}
+    return [name for name, build in builds.items() if build.exception()]

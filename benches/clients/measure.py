@@ -1,17 +1,19 @@
 """The workloads of the client packages and their rivals."""
 
 import contextlib
+import dataclasses
 import time
 from typing import Any
 
 from clients import stores
-from clients.languages import LANGUAGES, OURS
+from clients.languages import BARE, LANGUAGES, OURS, libraries, on_each_client
 from clients.race import CONNECT_S, KEYS, Entrant, Workload, race
 from clients.workers import Child, Order, Pool, after, delayed, now
 from scale import sized
 from testkit import Server, temporary, wait_until
 
-FREE = Workload(1, 1, delay_us=0, hold_us=0, rounds=5, seconds=0.2, lead_in_s=0.02)
+FREE = Workload(1, 1, 0, 0, rounds=5, seconds=0.025, slices=10, is_free=True, warm_up_share=0.5)
+FREE_MANY = dataclasses.replace(FREE, clients_each=64, seconds=0.1, slices=3)
 LOOPBACK = Workload(8, 1, delay_us=0, hold_us=0, rounds=3, seconds=1, lead_in_s=0.1)
 NETWORK = Workload(10, 10, delay_us=500, hold_us=1000, rounds=3, seconds=2, lead_in_s=0.3)
 DISTANT = Workload(8, 1, delay_us=10_000, hold_us=1000, rounds=3, seconds=1.2, lead_in_s=0.25)
@@ -30,7 +32,7 @@ class Stage(contextlib.ExitStack):
         return self.enter_context(temporary(Server, *settings, flavour=self.flavour, **options))
 
     def server_for(self, library: str) -> Server:
-        return self.server() if library in (OURS, "BLOCK") else self.server(modules=())
+        return self.server() if library.startswith((OURS, "BLOCK")) else self.server(modules=())
 
     def pool(self, language: str, size: int) -> Pool:
         """Call this after `server`, so that the workers stop before their servers do."""
@@ -38,19 +40,26 @@ class Stage(contextlib.ExitStack):
 
 
 def free(flavour: str, language: str) -> object:
-    """One client acquires and releases a lock that nobody else wants."""
+    """Each caller acquires and releases a lock that nobody else wants."""
     with Stage(flavour) as stage:
-        servers = {name: stage.server_for(name) for name in LANGUAGES[language].libraries}
+        # One server for all: where the kernel runs it matters more than which library calls it.
+        server = stage.server()
         pool = stage.pool(language, 1)
-        entrants = {name: Entrant(pool, name, [own.port], [own]) for name, own in servers.items()}
-        return {"free": race(FREE, entrants)}
+
+        def entrants(*names: str) -> dict[str, Entrant]:
+            return {name: Entrant(pool, name, [server.port], [server]) for name in names}
+
+        # Many callers come first, because they warm the process up sooner.
+        many = race(FREE_MANY, entrants(*libraries(language)))
+        one = race(FREE, entrants(*libraries(language), *on_each_client(BARE, language)))
+        return {"free": one, "free-64": many}
 
 
 def contention(flavour: str, language: str) -> object:
     """Clients contend for one lock. The workloads share processes, which are slow to warm up."""
-    libraries = LANGUAGES[language].libraries
+    names = libraries(language)
     with Stage(flavour) as stage:
-        servers = {name: stage.server_for(name) for name in [*libraries, "BLOCK"]}
+        servers = {name: stage.server_for(name) for name in [*names, "BLOCK"]}
         proxies = stage.enter_context(contextlib.ExitStack())
         pool, raw = (
             stage.pool(language, sized(NETWORK.processes, 1)),
@@ -62,21 +71,21 @@ def contention(flavour: str, language: str) -> object:
             return Entrant(raw if name == "BLOCK" else pool, name, [port], [servers[name]])
 
         return {
-            title: race(load, {name: entrant(name, load) for name in names})
-            for title, load, names in (
-                ("loopback", LOOPBACK, libraries),
-                ("network", NETWORK, libraries),
-                ("distant", DISTANT, [OURS, "BLOCK"]),
+            title: race(load, {name: entrant(name, load) for name in its_names})
+            for title, load, its_names in (
+                ("loopback", LOOPBACK, names),
+                ("network", NETWORK, names),
+                ("distant", DISTANT, [*on_each_client(OURS, language), "BLOCK"]),
             )
         }
 
 
-def idle_seconds(server: Server, victims: list[Child], survivor: Child) -> float:
+def idle_seconds(server: Server, library: str, victims: list[Child], survivor: Child) -> float:
     """The time from a release to the grant of a waiter, when all before it were just killed."""
     key, deadline = next(KEYS), after(2 * CONNECT_S)
 
     def enqueue(worker: Child, clients: int) -> None:
-        worker.send(Order(OURS, str(server.port), key, clients, 0, 0, deadline))
+        worker.send(Order(library, str(server.port), key, clients, 0, 0, deadline))
 
     def wait_for_queue(length: int) -> None:
         command = ("LOCK.QUEUE", key, "COUNT", length)
@@ -102,10 +111,17 @@ def idle_seconds(server: Server, victims: list[Child], survivor: Child) -> float
 
 
 def killed(flavour: str, language: str) -> object:
-    with Stage(flavour) as stage:
-        server = stage.server()
-        survivor, *victims = stage.pool(language, 1 + KILLED_PROCESSES * KILL_ROUNDS).workers
-        return [idle_seconds(server, victims[n::KILL_ROUNDS], survivor) for n in range(KILL_ROUNDS)]
+    def rounds(library: str) -> list[float]:
+        with Stage(flavour) as stage:
+            server = stage.server()
+            survivor, *victims = stage.pool(language, 1 + KILLED_PROCESSES * KILL_ROUNDS).workers
+            return [
+                idle_seconds(server, library, victims[number::KILL_ROUNDS], survivor)
+                for number in range(KILL_ROUNDS)
+            ]
+
+    names = on_each_client(OURS, language)
+    return {"killed": {name: {"idle_s": rounds(name)} for name in sized(names, names[:1])}}
 
 
 def beside_stores(flavour: str) -> object:

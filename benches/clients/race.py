@@ -1,4 +1,4 @@
-"""Runs a workload with several libraries, which take turns round by round."""
+"""Runs a workload with several libraries, which take turns round by round or slice by slice."""
 
 import contextlib
 import dataclasses
@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from clients.languages import OURS
-from clients.timeline import summarize
+from clients.timeline import free_rate, summarize
 from clients.workers import LibraryError, Order, Pool, ProcessError, after, now, seconds_until
 from scale import SMOKE, sized
 from server.usage import cpu_us
@@ -29,9 +29,19 @@ class Workload:
     delay_us: int
     hold_us: int
     rounds: int
+    # Of one slice.
     seconds: float
     # Not measured: the queue forms.
-    lead_in_s: float
+    lead_in_s: float = 0
+    # A round is the median of its slices. Short slices in turns meet the same noise.
+    slices: int = 1
+    # Whether each client has a key of its own.
+    is_free: bool = False
+    # The part of the language's warm-up that is needed. One process alone warms up sooner.
+    warm_up_share: float = 1
+
+    def keys(self) -> Iterator[str]:
+        return (f"{key}:#" if self.is_free else key for key in KEYS)
 
 
 @dataclasses.dataclass
@@ -48,7 +58,7 @@ class Entrant:
         ports, clients = ",".join(map(str, self.ports)), load.clients_each
         if SMOKE:
             # Rivals run alone, because some lose wake-ups and would wait until the deadline.
-            clients = min(clients, 2 if self.library == OURS else 1)
+            clients = min(clients, 2 if self.library.startswith(OURS) or load.is_free else 1)
         for worker in self.pool.workers[: load.processes]:
             worker.send(
                 Order(self.library, ports, next(keys), clients, load.hold_us, end, deadline)
@@ -67,9 +77,11 @@ class Entrant:
         connect = dataclasses.replace(load, processes=processes, clients_each=1, hold_us=0)
         self.finish(connect, self.start(connect, KEYS, now(), CONNECT_S))
         # Where clients will wait, the code that waits has to run too, and to subscribe.
-        busy = dataclasses.replace(connect, clients_each=min(processes, 3))
-        end = after(0 if self.library in self.pool.warm else self.pool.language.warm_up_s)
-        self.finish(busy, self.start(busy, KEYS, end, GRACE_S))
+        clients = load.clients_each if load.is_free else min(processes, 3)
+        busy = dataclasses.replace(connect, clients_each=clients)
+        seconds = self.pool.language.warm_up_s * load.warm_up_share
+        end = after(0 if self.library in self.pool.warm else seconds)
+        self.finish(busy, self.start(busy, load.keys(), end, GRACE_S))
         self.pool.warm.add(self.library)
 
     def round_trip_ms(self, end: int) -> float:
@@ -83,7 +95,19 @@ class Entrant:
                 time.sleep(seconds_until(end) / left)
         return statistics.median(samples) / 1000
 
-    def measure(self, load: Workload) -> dict[str, float]:
+    def measure_free(self, load: Workload) -> dict[str, float]:
+        cpu = cpu_us(*self.servers)
+        deadline = self.start(load, load.keys(), after(sized(load.seconds, 0)), GRACE_S)
+        times = [own for report in self.finish(load, deadline) for own in report["times"]]
+        cpu = cpu_us(*self.servers) - cpu
+        if any(not own or len(own) % 3 for own in times):
+            raise LibraryError("a request was never granted")
+        figures = {"rate": free_rate(times)}
+        if self.servers:
+            figures["cpu_us"] = cpu / sum(len(own) // 3 for own in times)
+        return figures
+
+    def measure_contended(self, load: Workload) -> dict[str, float]:
         launched, end = now(), after(sized(load.lead_in_s + load.seconds, 0))
         deadline = self.start(load, itertools.repeat(next(KEYS)), end, GRACE_S)
         time.sleep(sized(load.lead_in_s, 0))
@@ -129,16 +153,23 @@ def race(load: Workload, entrants: dict[str, Entrant]) -> dict[str, dict[str, An
                 entrants[name].pool.restart()
                 prepared.clear()
 
-    for number in range(sized(load.rounds, 1)):
-        # The order alternates, so that a drift of the machine favours nobody.
-        for name in running[:: -1 if number % 2 else 1]:
-            # All warm up first: loading one library can undo what was compiled for another.
-            while not SMOKE and (cold := [each for each in running if each not in prepared]):
-                with surviving(cold[0]):
-                    entrants[cold[0]].prepare(load)
-                    prepared.add(cold[0])
+    measure = Entrant.measure_free if load.is_free else Entrant.measure_contended
+    turns = itertools.count()
+    for _ in range(sized(load.rounds, 1)):
+        slices: dict[tuple[str, str], list[float]] = {}
+        for turn in itertools.islice(turns, sized(load.slices, 1)):
+            # The order alternates, so that a drift of the machine favours nobody.
+            for name in running[:: -1 if turn % 2 else 1]:
+                # All warm up first: loading one library can undo what was compiled for another.
+                while not SMOKE and (cold := [each for each in running if each not in prepared]):
+                    with surviving(cold[0]):
+                        entrants[cold[0]].prepare(load)
+                        prepared.add(cold[0])
+                if name in running:
+                    with surviving(name):
+                        for figure, value in measure(entrants[name], load).items():
+                            slices.setdefault((name, figure), []).append(value)
+        for (name, figure), values in slices.items():
             if name in running:
-                with surviving(name):
-                    for figure, value in entrants[name].measure(load).items():
-                        found[name].setdefault(figure, []).append(value)
+                found[name].setdefault(figure, []).append(statistics.median(values))
     return found

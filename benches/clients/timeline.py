@@ -12,6 +12,18 @@ class Hold(NamedTuple):
     client: int
 
 
+def free_rate(times: list[list[int]]) -> float:
+    """Locks a second from the first request to the last, when no client waits for another.
+
+    Each client's last lock is still under way at the end of that time, and does not count.
+
+    >>> free_rate([[0, 10, 10, 2000, 2010, 2010, 4000, 4010, 4010], [0, 10, 10, 3000, 3010, 3010]])
+    750.0
+    """
+    asked = [moment for own in times for moment in own[::3]]
+    return (len(asked) - len(times)) * 1e6 / max(1, max(asked) - min(asked))
+
+
 def summarize(times: list[list[int]], start: int, end: int, deadline: int) -> dict[str, float]:
     """The figures of the window from `start` to `end`. workers.py describes `times`.
 

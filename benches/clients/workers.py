@@ -4,9 +4,10 @@ A worker reads a line for each round, with tabs between the fields:
 
     LIBRARY PORTS KEY CLIENTS HOLD END DEADLINE
 
-Each of its clients acquires KEY, sleeps for HOLD and releases, at least once and until END. If a
-library gives up waiting, it is called again; any other error stops that client. When all clients
-have stopped, or at DEADLINE, the worker prints a line of JSON:
+Each of its clients acquires KEY, sleeps for HOLD and releases, at least once and until END. A `#`
+in KEY stands for the client's number, which gives each a key of its own. If a library gives up
+waiting, it is called again. Any other error stops that client, and so does the loss of a lock of
+ours. When all clients have stopped, or at DEADLINE, the worker prints a line of JSON:
 
     {"times": [[asked, granted, releasing, asked, ...], ...], "failures": 0}
 

@@ -1,24 +1,29 @@
 """The packages and the library redlock over three nodes that are 20 ms away each way."""
 
-import json
-import statistics
-import subprocess
+import dataclasses
+from typing import Any
 
-from clients import conformance
-from clients.languages import OURS
+from clients.languages import OURS, QUORUM, SETUPS
 from clients.measure import Stage
-from clients.race import Entrant, Workload, race
-from clients.workers import delayed
-from scale import SMOKE
-from testkit import MODULE, wait_until
+from clients.race import CONNECT_S, Entrant, Workload, race
+from clients.workers import delayed, now
+from quorum.measure import COORDINATOR
+from scale import SMOKE, sized
+from testkit import wait_until
 
-NODES = 3
-ONE_CALLER = Workload(1, 1, delay_us=20_000, hold_us=0, rounds=1, seconds=8, lead_in_s=0.2)
+NODES, DELAY_US = 3, 20_000
+# Round trips decide these rates, so one round is enough. Its first slice opens the connections.
+ONE = Workload(1, 1, DELAY_US, 0, rounds=1, seconds=0.5, slices=3, is_free=True, warm_up_share=0.25)
+MANY = dataclasses.replace(ONE, clients_each=64, seconds=1)
+# Three times the `ttl` that the workers ask for.
+HELD = dataclasses.replace(ONE, clients_each=1000, hold_us=sized(18_000_000, 0))
+# The packages hold their locks in so many groups, which saves time and leaves CPU time to spare.
+GROUPS = 3
 # What every package has to reach: 64 callers against one, and one caller against redlock.
 MANY_OVER_ONE, ONE_OVER_REDLOCK = 25, 0.95
 
 
-def missed(figures: dict[str, float], redlock: float) -> list[str]:
+def missed(figures: dict[str, Any], redlock: float) -> list[str]:
     """The targets that a package has missed."""
     reached = {
         "no lock lost": figures["lost"] == 0,
@@ -28,28 +33,56 @@ def missed(figures: dict[str, float], redlock: float) -> list[str]:
     return [target for target, is_reached in reached.items() if not is_reached]
 
 
+def lost_locks(entrants: dict[str, Entrant]) -> dict[str, int]:
+    """Each client acquires one lock and holds it. One that fails or never finishes counts."""
+    lost = {}
+    for group in range(GROUPS):
+        deadlines = {
+            name: entrants[name].start(HELD, HELD.keys(), now(), HELD.hold_us / 1e6 + CONNECT_S)
+            for name in list(entrants)[group::GROUPS]
+        }
+        for name, deadline in deadlines.items():
+            report = entrants[name].pool.workers[0].receive(deadline)
+            lost[name] = max(report["failures"], sum(len(own) < 3 for own in report["times"]))
+    return lost
+
+
+def rate(load: Workload, name: str, entrant: Entrant) -> float:
+    found = race(load, {name: entrant})[name]
+    if "failed" in found:
+        raise RuntimeError(f"{name} failed: {found['failed']}")
+    return float(found["rate"][0])
+
+
 def measure(flavour: str) -> object:
     with Stage(flavour) as stage:
         ports = []
         for _ in range(NODES):
             node = stage.server()
             node.call("LOCK.QUIET", "END")
-            ports.append(stage.enter_context(delayed(node.port, ONE_CALLER.delay_us)))
+            ports.append(stage.enter_context(delayed(node.port, DELAY_US)))
         settings: list[object] = ["--quorum.nodes", ",".join(f"127.0.0.1:{p}" for p in ports)]
         if SMOKE:
             # A loaded machine must not look like a failed node.
             settings += ["--quorum.node-timeout", 10_000]
-        module = MODULE.with_name(MODULE.name.replace("redis_lock", "redis_quorum"))
-        coordinator = stage.server(*settings, modules=[module])
+        coordinator = stage.server(*settings, modules=[COORDINATOR])
         wait_until(
             "all nodes vote",
             lambda: int(coordinator.info("quorum")["quorum_voting_nodes"]) == NODES,
         )
-        packages = json.loads(conformance.run("over_quorum", coordinator.port, subprocess.PIPE))
-        rival = Entrant(stage.pool("Node.js", 1), "redlock", ports)
-        redlock = statistics.median(race(ONE_CALLER, {"redlock": rival})["redlock"]["rate"])
-    for figures in packages.values():
-        if not SMOKE and (targets := missed(figures, redlock)):
-            figures["failed"] = ", ".join(targets)
-    named = {f"{OURS}, {name}": figures for name, figures in packages.items()}
-    return {"redlock": redlock, "packages": named}
+        ours = {
+            f"{OURS}, {title}": Entrant(
+                stage.pool(setup.language, 1), QUORUM + setup.suffix, [coordinator.port]
+            )
+            for title, setup in SETUPS.items()
+        }
+        entrants = {**ours, "redlock": Entrant(stage.pool("Node.js", 1), "redlock", ports)}
+        found: dict[str, dict[str, Any]] = {
+            name: {"many": rate(MANY, name, entrant), "one": rate(ONE, name, entrant)}
+            for name, entrant in entrants.items()
+        }
+        for name, lost in lost_locks(ours).items():
+            found[name]["lost"] = lost
+            if not SMOKE and (targets := missed(found[name], found["redlock"]["one"])):
+                found[name]["failed"] = ", ".join(targets)
+    return found

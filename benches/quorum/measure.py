@@ -1,25 +1,22 @@
 """A free lock over several servers. main.rs has the benchmarks that are written in Rust."""
 
-from clients.languages import OURS
-from clients.measure import FREE, Stage
+from clients.languages import OURS, QUORUM
+from clients.measure import FREE, FREE_MANY, Stage
 from clients.race import Entrant, race
 from scale import SMOKE
 from testkit import MODULE
 
 NODES = 5
-# The lease that benches/clients/node/node.mjs requests.
-LEASE_MS = 30_000
+COORDINATOR = MODULE.with_name(MODULE.name.replace("redis_lock", "redis_quorum"))
 
 
 def beside_redlock(flavour: str) -> object:
-    """The coordinator and the library redlock on the same nodes, both through ioredis."""
-    modules = [MODULE, MODULE.with_name(MODULE.name.replace("redis_lock", "redis_quorum"))]
+    """Our package for Node.js and the library redlock on the same nodes, both through ioredis."""
     with Stage(flavour) as stage:
-        nodes = [stage.server(modules=modules) for _ in range(NODES)]
+        nodes = [stage.server(modules=[MODULE, COORDINATOR]) for _ in range(NODES)]
         ports = [node.port for node in nodes]
-        addresses = ",".join(f"127.0.0.1:{port}" for port in ports)
         for node in nodes:
-            node.call("CONFIG", "SET", "lock.quorum-max-ttl", LEASE_MS, "quorum.nodes", addresses)
+            node.call("CONFIG", "SET", "quorum.nodes", ",".join(f"127.0.0.1:{p}" for p in ports))
             if SMOKE:
                 # A loaded machine must not look like a failed node.
                 node.call("CONFIG", "SET", "quorum.node-timeout", 10_000)
@@ -27,8 +24,11 @@ def beside_redlock(flavour: str) -> object:
             node.call("LOCK.QUIET", "END")
         pool = stage.pool("Node.js", 1)
         entrants = {
-            f"{OURS}, `LOCK.QACQUIRE`": Entrant(pool, "LOCK.QACQUIRE", ports[:1], nodes),
+            OURS: Entrant(pool, QUORUM, ports[:1], nodes),
             "redlock": Entrant(pool, "redlock", ports, nodes),
-            f"{OURS}, one server": Entrant(pool, OURS, ports[:1], nodes[:1]),
         }
-        return race(FREE, entrants)
+        return {
+            f"{name}, {callers}": figures
+            for callers, load in (("64 callers", FREE_MANY), ("one caller", FREE))
+            for name, figures in race(load, entrants).items()
+        }

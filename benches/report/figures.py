@@ -3,7 +3,7 @@
 import statistics
 from typing import Any, NamedTuple
 
-from clients.languages import LANGUAGES, OURS
+from clients.languages import BARE, LANGUAGES, OURS, SETUPS
 from report.results import Results
 
 # By library: each figure by round, or why it "failed".
@@ -28,10 +28,25 @@ class Figure(NamedTuple):
         return self.low <= other.high and other.low <= self.high
 
 
-def races(results: Results, workload: str) -> dict[str, Race]:
+def part_of(workload: str) -> str:
+    return {"free": "free", "free-64": "free", "killed": "killed"}.get(workload, "contention")
+
+
+def by_language(results: Results, workload: str) -> dict[str, Race]:
     """The results of a workload, for each language that has been measured."""
-    part = results.get("free" if workload == "free" else "contention", {})
-    return {name: part[name]["figures"][workload] for name in LANGUAGES if name in part}
+    part = results.get(part_of(workload), {})
+    return {name: part[name]["figures"].get(workload, {}) for name in LANGUAGES if name in part}
+
+
+def races(results: Results, workload: str) -> dict[str, Race]:
+    """The same for each setup, in which its package is OURS and its bare commands are BARE."""
+    measured, found = by_language(results, workload), {}
+    for title, setup in SETUPS.items():
+        names = {OURS + setup.suffix: OURS, BARE + setup.suffix: BARE, "BLOCK": "BLOCK"}
+        names |= {rival: rival for rival in setup.rivals}
+        race = measured.get(setup.language, {})
+        found[title] = {names[name]: own for name, own in race.items() if name in names}
+    return found
 
 
 def figure(race: Race, library: str, metric: str) -> Figure | None:
@@ -46,6 +61,17 @@ def ratio(one: Figure | None, other: Figure | None) -> float | None:
     return one.value / other.value if one and other and other.value else None
 
 
+def paired(race: Race, one: str, other: str, metric: str) -> Figure | None:
+    """The ratio of two libraries within each round, which cancels what slowed both.
+
+    >>> paired({"a": {"rate": [2, 30, 4]}, "b": {"rate": [1, 10, 4]}}, "a", "b", "rate")
+    Figure(value=2.0, low=1.0, high=3.0)
+    """
+    both = (race.get(name, {}).get(metric, ()) for name in (one, other))
+    ratios = [first / second for first, second in zip(*both, strict=False) if second]
+    return Figure(statistics.median(ratios), min(ratios), max(ratios)) if ratios else None
+
+
 def best_rival(race: Race, metric: str) -> str:
     """The rival with the highest rate or the lowest cost, or "" if none has the figure.
 
@@ -54,9 +80,8 @@ def best_rival(race: Race, metric: str) -> str:
     >>> [best_rival(race, metric) for metric in ("rate", "cpu_us", "p99_ms")]
     ['b', 'a', '']
     """
-    rivals = {
-        name: found for name in race if name != OURS and (found := figure(race, name, metric))
-    }
+    others = (name for name in race if name not in (OURS, BARE))
+    rivals = {name: found for name in others if (found := figure(race, name, metric))}
     return (max if metric == "rate" else min)(rivals, key=lambda name: rivals[name], default="")
 
 

@@ -6,7 +6,7 @@ from xml.sax.saxutils import escape
 from clients.languages import OURS
 from report.figures import TITLES, Figure, Race, digits, figure
 
-WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 880, 72, 196, 62
+WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 236, 62
 HEADER, ROW, GROUP_GAP = 62, 16, 8
 BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
 
@@ -43,12 +43,12 @@ def bars(title: str, races: dict[str, Race], metrics: list[str]) -> str:
         parts += [box(10, y, WIDTH - 20, 1, "#e3e7eb"), text(10, y + ROW, language, bold=True)]
         for library, own in race.items():
             y += ROW
-            parts.append(text(LIBRARY_X, y, library, library == OURS))
+            parts.append(text(LIBRARY_X, y, library, library.startswith(OURS)))
             if "failed" in own:
                 parts.append(text(PANELS_X, y, f"failed: {own['failed']}", colour=FAINT))
             for metric, x, scale in panels:
                 if found := figure(race, library, metric):
-                    parts += bar(x, y, found, scale, library == OURS)
+                    parts += bar(x, y, found, scale, library.startswith(OURS))
         y += GROUP_GAP
     head = (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" '

@@ -1,29 +1,27 @@
 """The generated passages of the pages. Every verdict in them follows from the results."""
 
-import json
-import operator
 import statistics
 from collections.abc import Iterable, Sequence
 
-from clients.languages import LANGUAGES, OURS
+from clients.languages import OURS, SETUPS
 from clients.race import GRACE_S
-from report.figures import TITLES, Race, best_rival, digits, figure, races, ratio
+from report.figures import TITLES, Race, best_rival, by_language, digits, figure, races
 from report.results import Results
-from server.count_instructions import COUNTS
 
 # The figures that are compared in each workload.
-COMPARED = {"network": list(TITLES), "loopback": list(TITLES), "free": ["rate", "cpu_us"]}
-BOUNDS = {
-    "at most": operator.le,
-    "at least": operator.ge,
-    "above": operator.gt,
-    "below": operator.lt,
+COMPARED = {
+    "free": ["rate", "cpu_us"],
+    "free-64": ["rate", "cpu_us"],
+    "network": list(TITLES),
+    "loopback": list(TITLES),
 }
 BUSY = "**Measured on a busy machine: do not rely on these times.**"
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(row)} |" for row in (header, *rows)]
+    if len(lines) == 1:
+        return "No run is recorded."
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
@@ -41,73 +39,20 @@ def loss(race: Race, metric: str) -> str:
 
 
 def losses(results: Results) -> str:
+    labels = {"free": "free, one caller", "free-64": "free, 64 callers"}
     rows = []
     for workload, metrics in COMPARED.items():
-        measured = races(results, workload)
         for metric in metrics:
-            cells = [loss(measured.get(language, {}), metric) for language in LANGUAGES]
+            cells = [loss(race, metric) for race in races(results, workload).values()]
             if any(cells):
-                rows.append([f"{workload}: {TITLES[metric].split(',')[0]}", *cells])
-    return table(["", *LANGUAGES], rows) if rows else "No rival had a better figure in this run."
-
-
-def judged(title: str, bound: str, limit: float, values: Iterable[float | None]) -> list[str]:
-    """A row whose values are marked where they miss the target."""
-    cells = [
-        digits(value)
-        if value is None or BOUNDS[bound](value, limit)
-        else f"**{digits(value)}, missed**"
-        for value in values
-    ]
-    return [title, f"{bound} {limit}", *cells]
-
-
-def targets(results: Results) -> str:
-    def over_fastest(race: Race, metric: str) -> float | None:
-        return ratio(figure(race, OURS, metric), figure(race, best_rival(race, "rate"), metric))
-
-    distant = [races(results, "distant").get(language, {}) for language in LANGUAGES]
-    network = [races(results, "network").get(language, {}) for language in LANGUAGES]
-    killed = results.get("killed", {})
-    trips = (ratio(figure(r, OURS, "hand_over_ms"), figure(r, OURS, "ping_ms")) for r in distant)
-    block = (ratio(figure(r, OURS, "rate"), figure(r, "BLOCK", "rate")) for r in distant)
-    rates = (over_fastest(race, "rate") for race in network)
-    waits = (over_fastest(race, "p99_ms") for race in network)
-    idle = (max(killed[name]["figures"]) if name in killed else None for name in LANGUAGES)
-    rows = [
-        judged("distant: round trips per hand-over", "at most", 1.15, trips),
-        judged("distant: acquisitions over raw `BLOCK`", "at least", 0.9, block),
-        judged("network: acquisitions over the fastest rival", "above", 1, rates),
-        judged("network: p99 wait over that rival", "below", 1, waits),
-        judged("seconds idle behind 50 killed waiters, worst round", "at most", 2, idle),
-    ]
-    return table(["", "target", *LANGUAGES], rows)
-
-
-def instructions() -> str:
-    baseline = json.loads(COUNTS.read_text())
-    counts = baseline["counts"]
-    rows = [
-        judged(title, "at most", limit, [counts[ours] / counts[other] if ours in counts else None])
-        for title, ours, other, limit in (
-            ("a hand-over, over `BLOCK`", "package_hand_over", "block_hand_over", 1.5),
-            ("a free lock, over `SET NX` and a Lua release", "package_pair", "lua_pair", 0.95),
-            (
-                "the same once the package has subscribed",
-                "package_pair_subscribed",
-                "lua_pair",
-                0.95,
-            ),
-        )
-    ]
-    return table(
-        ["server instructions for a package's commands", "target", baseline["server"]], rows
-    )
+                title = f"{labels.get(workload, workload)}: {TITLES[metric].split(',')[0]}"
+                rows.append([title, *cells])
+    return table(["", *SETUPS], rows) if rows else "No rival had a better figure in this run."
 
 
 def accuracy(results: Results) -> str:
     """How closely the run kept to the network workload."""
-    entrants = [own for race in races(results, "network").values() for own in race.values()]
+    entrants = [own for race in by_language(results, "network").values() for own in race.values()]
 
     def span(metric: str, factor: float = 1) -> str:
         medians = [statistics.median(own[metric]) * factor for own in entrants if metric in own]
@@ -121,7 +66,7 @@ def accuracy(results: Results) -> str:
     starving = [
         f"{library} ({language}, {workload})"
         for workload in COMPARED
-        for language, race in races(results, workload).items()
+        for language, race in by_language(results, workload).items()
         for library, own in race.items()
         if any(own.get("starved", ()))
     ]
@@ -138,28 +83,55 @@ def conditions(results: Results, parts: Iterable[str]) -> str:
 
     software = dict.fromkeys(name for entry in entries for name in entry["software"])
     lines = [
-        f"Measured on {listed('date')} at commit {listed('commit')}, on {listed('machine')},",
+        f"Measured on {listed('date')} on {listed('machine')},",
         f"with {', '.join([listed('server'), *software])}.",
     ]
     return "\n".join([*lines, BUSY] if any(entry["busy"] for entry in entries) else lines)
 
 
-def headline(results: Results, header: list[str]) -> str:
+def headline(results: Results, words: dict[str, str]) -> str:
     """Each package beside its fastest rival. The better figure of a pair is bold."""
 
-    def pair(race: Race, metric: str) -> str:
-        both = [figure(race, name, metric) for name in (OURS, best_rival(race, "rate"))]
-        best = (max if metric == "rate" else min)(filter(None, both), default=None)
-        return " / ".join(
-            f"**{digits(one)}**" if one and one is best else digits(one) for one in both
-        )
+    def pairs(race: Race, metrics: Iterable[str]) -> list[str]:
+        rival = best_rival(race, "rate")
+        cells = [rival.removesuffix(" (asyncio)") or "n/a"]
+        for metric in metrics:
+            both = [figure(race, name, metric) for name in (OURS, rival)]
+            best = (max if metric == "rate" else min)(filter(None, both), default=None)
+            marked = (f"**{digits(one)}**" if one and one is best else digits(one) for one in both)
+            cells.append(" / ".join(marked))
+        return cells
 
-    rows = [
-        [language, best_rival(race, "rate"), *(pair(race, metric) for metric in TITLES)]
-        for language, race in races(results, "network").items()
+    one, many, network = (races(results, name) for name in ("free", "free-64", "network"))
+    passages = [
+        words["free"],
+        table(
+            [words[name] for name in ("pair", "rival", "one", "rival", "many")],
+            ([name, *pairs(one[name], ["rate"]), *pairs(many[name], ["rate"])] for name in SETUPS),
+        ),
+        words["contended"],
+        table(
+            [words[name] for name in ("pair", "rival", *TITLES)],
+            ([name, *pairs(network[name], TITLES)] for name in SETUPS),
+        ),
     ]
-    was_busy = any(entry["busy"] for entry in results.get("contention", {}).values())
-    return table(header, rows) + (f"\n\n{BUSY}" if was_busy else "")
+    entries = (entry for part in ("free", "contention") for entry in results.get(part, {}).values())
+    return "\n\n".join([*passages, BUSY] if any(entry["busy"] for entry in entries) else passages)
+
+
+def cost(results: Results) -> str:
+    servers = {server: entry["figures"] for server, entry in results.get("cost", {}).items()}
+    columns = [
+        (f"{server}, {unit}", race, metric)
+        for metric, unit in (("cpu_us", "CPU time in µs"), ("instructions", "instructions"))
+        for server, race in servers.items()
+        if any(metric in own for own in race.values())
+    ]
+    ways = dict.fromkeys(way for race in servers.values() for way in race)
+    rows = [
+        [way, *(digits(figure(race, way, metric)) for _, race, metric in columns)] for way in ways
+    ]
+    return table(["acquire and release", *(title for title, _, _ in columns)], rows)
 
 
 def by_server(results: Results, part: str, title: str) -> str:
@@ -179,22 +151,24 @@ def by_library(results: Results, part: str, metrics: list[str]) -> str:
 
 
 def distant_quorum(results: Results) -> str:
-    entries = [entry["figures"] for entry in results.get("distant-quorum", {}).values()]
+    def over(rate: float, other: float) -> str:
+        return digits(rate / other if other else None)
+
     rows = [
         [
             name,
-            str(own["lost"]),
             digits(own["one"]),
-            f"{own['one'] / entry['redlock']:.2f}",
+            over(own["one"], entry["figures"]["redlock"]["one"]),
             digits(own["many"]),
-            digits(own["many"] / own["one"]),
+            over(own["many"], own["one"]),
+            str(own.get("lost", "")),
             own.get("failed", ""),
         ]
-        for entry in entries
-        for name, own in entry["packages"].items()
+        for entry in results.get("distant-quorum", {}).values()
+        for name, own in entry["figures"].items()
     ]
-    header = ["", "locks lost", "one caller", "over redlock", "64 callers", "over one", "missed"]
-    return table(header, rows) if rows else "No run is recorded."
+    header = ["", "one caller", "÷ redlock", "64 callers", "÷ one caller", "locks lost", "missed"]
+    return table(header, rows)
 
 
 def others(results: Results) -> str:

@@ -9,9 +9,13 @@ import (
 	"io"
 	"log"
 	"os"
+	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	bsm "github.com/bsm/redislock"
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
@@ -20,6 +24,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"redislock"
+)
+
+const (
+	// For the locks that have no default lease.
+	lease     = 30 * time.Second
+	quorumTTL = 6 * time.Second
 )
 
 var ctx = context.Background()
@@ -31,6 +41,40 @@ var libraries = map[string]func(address string) acquire{
 		locks := redislock.New(redis.NewClient(&redis.Options{Addr: address}))
 		return func(key string) (func() error, error) {
 			lock, err := locks.Acquire(ctx, key)
+			return func() error { return lock.Release(ctx) }, err
+		}
+	},
+	"quorum": func(address string) acquire {
+		locks := redislock.NewQuorum(&redis.Options{Addr: address})
+		return func(key string) (func() error, error) {
+			lock, err := locks.Acquire(ctx, key, redislock.TTL(quorumTTL))
+			return func() error { return lock.Release(ctx) }, err
+		}
+	},
+	"bare-commands": func(address string) acquire {
+		client := redis.NewClient(&redis.Options{Addr: address})
+		var ids atomic.Int64
+		return func(key string) (func() error, error) {
+			id := "1000000000000" + strconv.FormatInt(1e18+ids.Add(1), 10)
+			token, err := client.Do(ctx, "LOCK.ACQUIRE", key, id, lease.Milliseconds(), "REQID", id).Int64()
+			return func() error {
+				reply, err := client.Do(ctx, "LOCK.RELEASE", key, id, "TOKEN", token).Int64()
+				if err == nil && reply != 1 {
+					return errors.New("the lock was lost")
+				}
+				return err
+			}, err
+		}
+	},
+	"bsm/redislock": func(address string) acquire {
+		locks := bsm.New(redis.NewClient(&redis.Options{Addr: address}))
+		// It waits only if it is told how. This is the shorter interval of its examples.
+		options := &bsm.Options{RetryStrategy: bsm.LinearBackoff(100 * time.Millisecond)}
+		return func(key string) (func() error, error) {
+			lock, err := locks.Obtain(ctx, key, lease, options)
+			for errors.Is(err, bsm.ErrNotObtained) {
+				lock, err = locks.Obtain(ctx, key, lease, options)
+			}
 			return func() error { return lock.Release(ctx) }, err
 		}
 	},
@@ -71,15 +115,17 @@ type round struct {
 }
 
 func (r *round) note(client int) {
+	moment := now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.Times[client] = append(r.Times[client], now())
+	r.Times[client] = append(r.Times[client], moment)
 }
 
 func (r *round) contend(lock acquire, client int) error {
+	key := strings.ReplaceAll(r.key, "#", strconv.Itoa(client))
 	for {
 		r.note(client)
-		release, err := lock(r.key)
+		release, err := lock(key)
 		if err != nil {
 			return err
 		}

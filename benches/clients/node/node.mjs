@@ -4,18 +4,30 @@ import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
-import { acquire } from "redis-lock-client";
+import { acquire, Quorum } from "redis-lock-client";
 import { Mutex } from "redis-semaphore";
 import Redlock, { ExecutionError } from "redlock5";
 
 // For the locks that have no default lease.
 const LEASE_MS = 30_000;
+const QUORUM_TTL_MS = 6000;
+
+const ours = (client, options) => async (key) => {
+  const lock = await acquire(client, key, options);
+  return async () => assert(await lock.release(), "the lock was lost");
+};
 
 /** Each takes its connections, and returns a function that acquires a key and returns its release. */
 const libraries = {
-  "redis-lock": (redis) => async (key) => {
-    const lock = await acquire(redis, key);
-    return () => lock.release();
+  "redis-lock": ours,
+  quorum: (coordinator) => ours(new Quorum([coordinator]), { ttl: QUORUM_TTL_MS }),
+  "bare-commands"(redis) {
+    let ids = 0;
+    return async (key) => {
+      const id = String(ids++).padStart(32, "0");
+      const token = await redis.call("LOCK.ACQUIRE", key, id, LEASE_MS, "REQID", id);
+      return async () => assert((await redis.call("LOCK.RELEASE", key, id, "TOKEN", token)) === 1);
+    };
   },
   "redis-semaphore": (redis) => async (key) => {
     const mutex = new Mutex(redis, key);
@@ -36,11 +48,6 @@ const libraries = {
       }
     };
   },
-  "LOCK.QACQUIRE": (coordinator) => async (key) => {
-    const [token] = await coordinator.call("LOCK.QACQUIRE", key, "node", LEASE_MS);
-    assert(token > 0);
-    return async () => assert.equal(await coordinator.call("LOCK.QRELEASE", key, "node"), 1);
-  },
 };
 
 const now = () => Number(process.hrtime.bigint() / 1000n);
@@ -48,11 +55,12 @@ const now = () => Number(process.hrtime.bigint() / 1000n);
 async function runRound(lock, key, clients, hold, end, deadline) {
   const times = Array.from({ length: clients }, () => []);
   let failures = 0;
-  async function contend(own) {
+  async function contend(own, client) {
+    const ownKey = key.replace("#", client);
     try {
       do {
         own.push(now());
-        const release = await lock(key);
+        const release = await lock(ownKey);
         own.push(now());
         if (hold) await sleep(hold / 1000);
         own.push(now());

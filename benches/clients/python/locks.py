@@ -1,13 +1,16 @@
 """Runs rounds with the Python libraries. ../workers.py describes the input and the output."""
 
+import asyncio
 import base64
 import contextlib
 import functools
 import http.client
+import itertools
 import json
 import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from importlib import import_module
 from pathlib import Path
@@ -16,20 +19,56 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[3]
 sys.path += [str(ROOT / "clients/python"), str(ROOT / "tools")]
 
-# Makes the lock of a key. Libraries are imported on demand, so that a process starts quickly.
-Locks = Callable[[str], contextlib.AbstractContextManager[object]]
+# Makes the lock of a key, for `with` or `async with`. Libraries are imported on demand, so that a
+# process starts quickly.
+Locks = Callable[[str], Any]
+
+QUORUM_TTL_S = 6
+REQUEST_IDS = itertools.count()
 
 
-def connect(port: int) -> Any:
-    return import_module("redis").Redis("127.0.0.1", port)
+def connect(port: int, module: str = "redis") -> Any:
+    return import_module(module).Redis(host="127.0.0.1", port=port)
 
 
-def package(port: int) -> Locks:
-    return functools.partial(import_module("redis_lock_client").Lock, connect(port))
+def package(port: int, lock: str = "Lock", module: str = "redis") -> Locks:
+    lock_type = getattr(import_module("redis_lock_client"), lock)
+    return functools.partial(lock_type, connect(port, module))
 
 
-def redis_py(port: int) -> Locks:
-    locks: Locks = connect(port).lock
+def quorum(port: int, lock: str = "Lock", module: str = "redis") -> Locks:
+    ours = import_module("redis_lock_client")
+    coordinators = ours.Quorum([connect(port, module)])
+    return functools.partial(getattr(ours, lock), coordinators, ttl=QUORUM_TTL_S)
+
+
+class BareLock:
+    """The two commands of a package's free lock, and nothing else."""
+
+    def __init__(self, client: Any, key: str) -> None:
+        self.send = client.execute_command
+        self.key = key
+        self.id = f"{next(REQUEST_IDS):032x}"
+
+    def __enter__(self) -> None:
+        self.token = self.send("LOCK.ACQUIRE", self.key, self.id, 30_000, "REQID", self.id)
+
+    def __exit__(self, *_: object) -> None:
+        assert self.send("LOCK.RELEASE", self.key, self.id, "TOKEN", self.token) == 1
+
+    async def __aenter__(self) -> None:
+        self.token = await self.send("LOCK.ACQUIRE", self.key, self.id, 30_000, "REQID", self.id)
+
+    async def __aexit__(self, *_: object) -> None:
+        assert await self.send("LOCK.RELEASE", self.key, self.id, "TOKEN", self.token) == 1
+
+
+def bare(port: int, module: str = "redis") -> Locks:
+    return functools.partial(BareLock, connect(port, module))
+
+
+def redis_py(port: int, module: str = "redis") -> Locks:
+    locks: Locks = connect(port, module).lock
     return locks
 
 
@@ -95,9 +134,15 @@ def postgresql(port: int) -> Locks:
     return lock
 
 
-LIBRARIES = {
+LIBRARIES: dict[str, Callable[[int], Locks]] = {
     "redis-lock": package,
+    "quorum": quorum,
+    "bare-commands": bare,
     "redis-py": redis_py,
+    "redis-lock (asyncio)": lambda port: package(port, "AsyncLock", "redis.asyncio"),
+    "quorum (asyncio)": lambda port: quorum(port, "AsyncLock", "redis.asyncio"),
+    "bare-commands (asyncio)": lambda port: bare(port, "redis.asyncio"),
+    "redis-py (asyncio)": lambda port: redis_py(port, "redis.asyncio"),
     "python-redis-lock": python_redis_lock,
     "BLOCK": block,
     "etcd": etcd,
@@ -115,35 +160,80 @@ def now() -> int:
     return time.monotonic_ns() // 1000
 
 
-def run_round(locks: Locks, key: str, clients: int, hold: int, end: int, deadline: int) -> str:
-    times: list[list[int]] = [[] for _ in range(clients)]
-    failures: list[Exception] = []
+@functools.cache
+def event_loop() -> asyncio.AbstractEventLoop:
+    """It keeps running between rounds, as that of an application would."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop
 
-    def contend(own: list[int]) -> None:
+
+class Round:
+    def __init__(self, locks: Locks, key: str, clients: int, hold: int, end: int) -> None:
+        self.locks = locks
+        self.hold_s = hold / 1e6
+        self.end = end
+        self.clients: list[tuple[str, list[int]]] = [
+            (key.replace("#", str(client)), []) for client in range(clients)
+        ]
+        self.failures: list[Exception] = []
+
+    @contextlib.contextmanager
+    def noting_failure(self) -> Iterator[None]:
         try:
-            while not own or now() < end:
-                own.append(now())
-                with locks(key):
-                    own.append(now())
-                    if hold:
-                        time.sleep(hold / 1e6)
-                    own.append(now())
+            yield
         except Exception as error:
-            failures.append(error)
-            raise
+            if not self.failures:
+                traceback.print_exc()
+            self.failures.append(error)
 
-    threads = [threading.Thread(target=contend, args=(own,), daemon=True) for own in times]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join(max(0, deadline - now()) / 1e6)
-    return json.dumps({"times": times, "failures": len(failures)})
+    def run_threads(self, deadline: int) -> None:
+        started = threading.Event()
+
+        def contend(key: str, own: list[int]) -> None:
+            started.wait()
+            with self.noting_failure():
+                while not own or now() < self.end:
+                    own.append(now())
+                    with self.locks(key):
+                        own.append(now())
+                        if self.hold_s:
+                            time.sleep(self.hold_s)
+                        own.append(now())
+
+        threads = [threading.Thread(target=contend, args=own, daemon=True) for own in self.clients]
+        for thread in threads:
+            thread.start()
+        started.set()
+        for thread in threads:
+            thread.join(max(0, deadline - now()) / 1e6)
+
+    async def run_tasks(self, deadline: int) -> None:
+        async def contend(key: str, own: list[int]) -> None:
+            with self.noting_failure():
+                while not own or now() < self.end:
+                    own.append(now())
+                    async with self.locks(key):
+                        own.append(now())
+                        if self.hold_s:
+                            await asyncio.sleep(self.hold_s)
+                        own.append(now())
+
+        tasks = [asyncio.create_task(contend(*own)) for own in self.clients]
+        await asyncio.wait(tasks, timeout=max(0, deadline - now()) / 1e6)
 
 
 def main() -> None:
     for line in sys.stdin:
         name, port, key, *numbers = line.rstrip().split("\t")
-        print(run_round(open_library(name, int(port)), key, *map(int, numbers)), flush=True)
+        clients, hold, end, deadline = map(int, numbers)
+        work = Round(open_library(name, int(port)), key, clients, hold, end)
+        if name.endswith("(asyncio)"):
+            asyncio.run_coroutine_threadsafe(work.run_tasks(deadline), event_loop()).result()
+        else:
+            work.run_threads(deadline)
+        times = [own for _, own in work.clients]
+        print(json.dumps({"times": times, "failures": len(work.failures)}), flush=True)
 
 
 if __name__ == "__main__":

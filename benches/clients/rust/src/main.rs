@@ -2,25 +2,32 @@
 
 use std::collections::HashMap;
 use std::error::Error;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 use std::{io, thread};
 
-use redis::Client;
+use redis::aio::ConnectionManager;
+use redis::{Client, cmd};
 use redis_lock_client::{Lock, Locks};
 use rslock::LockManager;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-/// For rslock, which has no default lease.
-const LEASE: Duration = Duration::from_secs(30);
+/// For the locks that have no default lease.
+const LEASE_MS: u64 = 30_000;
+const QUORUM_TTL: Duration = Duration::from_secs(6);
+
+static REQUEST_IDS: AtomicU64 = AtomicU64::new(0);
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Clone)]
 enum Library {
     Package(Locks),
+    Quorum(Locks),
+    Bare(ConnectionManager),
     Rslock(LockManager),
 }
 
@@ -33,20 +40,45 @@ impl Library {
                 let connection = client.get_connection_manager().await?;
                 Ok(Self::Package(Locks::new(client, connection)))
             }
+            "quorum" => Ok(Self::Quorum(Locks::quorum([Client::open(url)?]))),
+            "bare-commands" => Ok(Self::Bare(
+                Client::open(url)?.get_connection_manager().await?,
+            )),
             "rslock" => Ok(Self::Rslock(LockManager::new(vec![url]))),
             _ => Err(format!("unknown library: {name}").into()),
         }
     }
 
-    async fn with_lock(&self, key: &str, work: impl Future<Output = Result>) -> Result {
+    async fn with_lock(&mut self, key: &str, work: impl Future<Output = Result>) -> Result {
         match self {
             Self::Package(locks) => {
                 let lock = Lock::new(key).acquire(locks).await?;
                 work.await?;
                 lock.release().await?;
             }
+            Self::Quorum(locks) => {
+                let lock = Lock::new(key).ttl(QUORUM_TTL).acquire(locks).await?;
+                work.await?;
+                lock.release().await?;
+            }
+            Self::Bare(connection) => {
+                let id = format!("{:032x}", REQUEST_IDS.fetch_add(1, Ordering::Relaxed));
+                let token: u64 = cmd("LOCK.ACQUIRE")
+                    .arg((key, &id, LEASE_MS, "REQID", &id))
+                    .query_async(connection)
+                    .await?;
+                work.await?;
+                let reply: i64 = cmd("LOCK.RELEASE")
+                    .arg((key, &id, "TOKEN", token))
+                    .query_async(connection)
+                    .await?;
+                if reply != 1 {
+                    return Err("the lock was lost".into());
+                }
+            }
             Self::Rslock(manager) => {
-                let lock = manager.acquire_no_guard(key, LEASE).await?;
+                let lease = Duration::from_millis(LEASE_MS);
+                let lock = manager.acquire_no_guard(key, lease).await?;
                 work.await?;
                 manager.unlock(&lock).await;
             }
@@ -64,18 +96,22 @@ struct Round {
 }
 
 impl Round {
-    async fn contend(self, times: Sender<u64>) -> Result {
+    async fn contend(mut self, client: usize, times: Sender<u64>) -> Result {
+        let key = self.key.replace('#', &client.to_string());
+        let hold = self.hold;
         loop {
             times.send(now())?;
             let work = async {
                 times.send(now())?;
-                // Tokio's timer would round a hold of 1 ms up to 2 ms.
-                if !self.hold.is_zero() {
-                    spawn_blocking(move || thread::sleep(self.hold)).await?;
+                if hold >= Duration::from_secs(1) {
+                    sleep(hold).await;
+                } else if !hold.is_zero() {
+                    // Tokio's timer would round a hold of 1 ms up to 2 ms.
+                    spawn_blocking(move || thread::sleep(hold)).await?;
                 }
                 Ok(times.send(now())?)
             };
-            self.library.with_lock(&self.key, work).await?;
+            self.library.with_lock(&key, work).await?;
             if now() >= self.end {
                 return Ok(());
             }
@@ -85,9 +121,9 @@ impl Round {
     async fn run(self, clients: usize, deadline: u64) -> Result {
         let mut tasks = JoinSet::new();
         let mut logs = Vec::new();
-        for _ in 0..clients {
+        for client in 0..clients {
             let (times, log) = mpsc::channel();
-            tasks.spawn(self.clone().contend(times));
+            tasks.spawn(self.clone().contend(client, times));
             logs.push(log);
         }
         let left = || Duration::from_micros(deadline.saturating_sub(now()));
