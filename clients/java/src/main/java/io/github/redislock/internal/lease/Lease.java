@@ -103,7 +103,7 @@ public final class Lease {
     /** Makes the lease end some nanoseconds from now, but not within the minimum hold. */
     public CompletableFuture<Void> extend(Extension extension, Caller caller) {
         extensions.incrementAndGet();
-        return retry(() -> sendExtension(extension, caller), 0)
+        return retry(() -> sendExtension(extension, caller, extension.followsMaxTtl()), 0)
                 .whenComplete(
                         (done, failure) -> {
                             extensions.decrementAndGet();
@@ -333,7 +333,8 @@ public final class Lease {
                                         : CompletableFuture.failedFuture(failure));
     }
 
-    private CompletableFuture<Void> sendExtension(Extension extension, Caller caller) {
+    private CompletableFuture<Void> sendExtension(
+            Extension extension, Caller caller, boolean mayAskForLess) {
         boolean follows = extension.followsMaxTtl();
         long shortest = Math.max(extension.shortest(), term.minimumHoldLeft());
         long ttl = Math.max(extension.length(), shortest);
@@ -343,10 +344,14 @@ public final class Lease {
                         caller,
                         (sent, validity) -> term.extended(sent, ttl, follows, validity))
                 .exceptionallyCompose(
-                        failure ->
-                                follows && lowerMaxTtl(failure, length, shortest)
-                                        ? sendExtension(extension, caller)
-                                        : CompletableFuture.failedFuture(failure));
+                        failure -> {
+                            if (!mayAskForLess || !lowerMaxTtl(failure, length, shortest)) {
+                                return CompletableFuture.failedFuture(failure);
+                            }
+                            // The rest of a minimum hold shrinks with each round trip, so it is
+                            // asked for only once.
+                            return sendExtension(extension, caller, term.maxTtl() > shortest);
+                        });
     }
 
     /** Returns whether the failure is worth another request for a shorter lease. */
