@@ -1,10 +1,12 @@
 package io.github.redislock;
 
+import java.io.File;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
@@ -26,6 +28,9 @@ class ServerProcess implements AutoCloseable {
 
     final int port;
 
+    /** A replica stores its primary's snapshot, even if it never saves. */
+    private final File folder = Files.createTempDirectory("redis-lock-").toFile();
+
     private final Process process;
 
     ServerProcess() throws Exception {
@@ -43,6 +48,8 @@ class ServerProcess implements AutoCloseable {
                         String.valueOf(port),
                         "--bind",
                         HOST,
+                        "--dir",
+                        folder.toString(),
                         "--save",
                         "",
                         "--loadmodule",
@@ -128,6 +135,11 @@ class ServerProcess implements AutoCloseable {
     @Override
     public void close() {
         process.destroy();
+        // Tests may close a server twice.
+        if (folder.exists()) {
+            List.of(folder.listFiles()).forEach(File::delete);
+            folder.delete();
+        }
     }
 
     private static Path setting(String name, Path otherwise) {
