@@ -5,6 +5,7 @@ import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Session;
@@ -29,12 +30,18 @@ public final class Acquirer {
         queues = session instanceof QuorumSession quorum ? new LocalQueues(quorum) : null;
     }
 
-    /** Starts an acquisition that waits for some nanoseconds. */
+    /** Starts an acquisition that waits for some nanoseconds. The current thread is to await it. */
     public Acquisition start(String name, String owner, Settings settings, long wait) {
+        return start(name, owner, settings, wait, session.newCaller());
+    }
+
+    /** With {@link Caller#NONE}, this never blocks. */
+    public Acquisition start(
+            String name, String owner, Settings settings, long wait, Caller caller) {
         Key key = session.encode(name);
         Acquisition acquisition =
                 session instanceof ServerSession server
-                        ? new ServerAcquisition(server, key, owner, settings, wait)
+                        ? new ServerAcquisition(server, key, owner, settings, wait, caller)
                         : new QuorumAcquisition(queues, key, owner, settings, wait);
         unsettled.add(acquisition);
         acquisition.settled.thenRun(() -> unsettled.remove(acquisition));

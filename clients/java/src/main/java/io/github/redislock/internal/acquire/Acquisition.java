@@ -57,12 +57,12 @@ public abstract class Acquisition {
     /** The release of a grant whose caller was interrupted. Only that caller uses this field. */
     private CompletableFuture<?> givenBack = CompletableFuture.completedFuture(null);
 
-    Acquisition(Session session, Key key, Settings settings, long wait) {
+    Acquisition(Session session, Key key, Settings settings, long wait, Caller caller) {
         this.session = session;
         scheduler = session.scheduler();
         this.key = key;
         this.settings = session.maxTtl.applyTo(settings);
-        caller = session.newCaller();
+        this.caller = caller;
         deadline = scheduler.now() + Math.max(0, Math.min(wait, Protocol.FOREVER));
     }
 

@@ -10,6 +10,7 @@ import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Retry;
 
@@ -44,7 +45,7 @@ final class QuorumAcquisition extends Acquisition {
     private final Deque<String> abandoned = new ArrayDeque<>();
 
     QuorumAcquisition(LocalQueues queues, Key key, String owner, Settings settings, long wait) {
-        super(queues.quorum, key, settings, wait);
+        super(queues.quorum, key, settings, wait, Caller.NONE);
         if (settings.limit() != 1 && settings.limit() != Integer.MAX_VALUE) {
             throw new UnsupportedOperationException(
                     "a quorum cannot keep a limit: two majorities could each see a free permit");

@@ -10,6 +10,7 @@ import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.Retry;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Subscriber;
@@ -45,8 +46,14 @@ final class ServerAcquisition extends Acquisition {
     private int retries;
     private volatile CompletableFuture<Void> notification = new CompletableFuture<>();
 
-    ServerAcquisition(ServerSession session, Key key, String owner, Settings settings, long wait) {
-        super(session, key, settings, wait);
+    ServerAcquisition(
+            ServerSession session,
+            Key key,
+            String owner,
+            Settings settings,
+            long wait,
+            Caller caller) {
+        super(session, key, settings, wait, caller);
         this.session = session;
         this.owner = owner;
 

@@ -5,6 +5,7 @@ import io.github.redislock.internal.protocol.Protocol;
 
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.Optional;
 
 /**
  * What the transport and the subscriber need of one Redis client. Methods do not block unless they
@@ -19,6 +20,19 @@ public interface Adapter {
          * Sends the requests, and completes each attempt now or later. An exception fails them all.
          */
         void send(List<Attempt> attempts);
+
+        /** Returns whether {@link #sendDirect} is likely to save the switch to another thread. */
+        default boolean isPrompt() {
+            return false;
+        }
+
+        /**
+         * Sends a brief request on a thread of the application's, and blocks for a moment at most.
+         * Unless that completes the attempt, this returns the rest of the work, which may block.
+         */
+        default Optional<Runnable> sendDirect(Attempt attempt) {
+            return Optional.of(() -> send(List.of(attempt)));
+        }
     }
 
     /**

@@ -71,6 +71,8 @@ public enum PrivateName {
     JEDIS_SLOTS("redis.clients.jedis.providers.ClusterConnectionProvider", Need.OPTIONAL, "cache"),
     JEDIS_PRIMARY_POOL(
             "redis.clients.jedis.providers.SentineledConnectionProvider", Need.OPTIONAL, "pool"),
+    /** Without this, every request is sent by a thread of the package. */
+    JEDIS_INPUT("redis.clients.jedis.Connection", Need.OPTIONAL, "inputStream"),
     /** This and the next three copy the connection of a client that has only one. */
     JEDIS_EXECUTOR("redis.clients.jedis.UnifiedJedis", Need.REQUIRED, "executor"),
     JEDIS_ONLY_CONNECTION(

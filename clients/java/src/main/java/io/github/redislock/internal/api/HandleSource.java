@@ -32,7 +32,8 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
     /** Converts the result itself, because a dependent future would not pass a cancellation on. */
     public <T> CompletableFuture<T> acquireAsync(long wait, Function<Optional<Lease>, T> convert) {
         acquirer.session.requireBuiltInConnector("asynchronous acquisition");
-        Acquisition acquisition = start(wait);
+        Acquisition acquisition =
+                acquirer.start(key, ThreadHolds.newOwner(ownerPrefix), settings, wait, Caller.NONE);
         CompletableFuture<T> future = new CompletableFuture<>();
         // The application's stages may block, so they must run neither on the timer nor on an event
         // loop.

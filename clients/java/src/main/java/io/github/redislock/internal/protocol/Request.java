@@ -20,6 +20,9 @@ public record Request(Priority priority, String command, Key key, List<Object> a
     private static final Set<String> STRUCTURED =
             Set.of("LOCK.GUARD", "LOCK.QACQUIRE", "LOCK.INFO");
 
+    /** In bytes or characters. Even as UTF-8 this fits into a socket's buffer. */
+    private static final int BRIEF = 2048;
+
     public enum Priority {
         RENEWAL,
         RELEASE,
@@ -89,6 +92,14 @@ public record Request(Priority priority, String command, Key key, List<Object> a
     /** Returns whether a Redis client may send the request again without the package knowing. */
     public boolean isRepeatable() {
         return !SENT_ONCE.contains(command);
+    }
+
+    /** Returns whether the request is repeatable, is written at once, and gets one line back. */
+    public boolean isBrief() {
+        return isRepeatable()
+                && !STRUCTURED.contains(command)
+                && arguments.get(0) instanceof String owner
+                && key.encoded().length + owner.length() <= BRIEF;
     }
 
     /** Throws if the reply is of no use to the sender. */

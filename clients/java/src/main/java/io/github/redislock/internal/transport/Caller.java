@@ -6,19 +6,36 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * The thread that waits in one call of lock or unlock. It sends that call's requests itself where
- * another thread might reach another key.
+ * another thread might reach another key, and its first one where that is faster.
  */
 public final class Caller {
     /** Leaves all requests to the package's threads. */
-    public static final Caller NONE = new Caller(false);
+    public static final Caller NONE = new Caller(null, false);
 
     private record Task(Runnable onCaller, Runnable otherwise) {}
 
     private final Queue<Task> tasks = new ArrayDeque<>();
     private volatile boolean isPresent;
 
-    Caller(boolean isPresent) {
+    /** Null once the call has made a request. Only the thread itself can find itself here. */
+    private Thread thread;
+
+    Caller(Thread thread, boolean isPresent) {
+        this.thread = thread;
         this.isPresent = isPresent;
+    }
+
+    /**
+     * Returns whether the current thread may wait a moment for a reply. It does so once in a call,
+     * so that such waits cannot add up, and the releases of several keys share a pipeline.
+     */
+    boolean takeDirectTurn() {
+        if (thread != Thread.currentThread()) {
+            return false;
+        }
+        thread = null;
+        // A pending interrupt would close a virtual thread's socket.
+        return !Thread.currentThread().isInterrupted();
     }
 
     /** Runs the first task on the caller's thread, or the second if the caller leaves before. */

@@ -56,13 +56,37 @@ final class Lane {
                 return;
             }
         }
+        startWorker(List.of(), this::sendAll);
+    }
+
+    /**
+     * Makes the current thread a sender, which must call {@link #sendDirect} next. Requests that
+     * come together go through the queue instead, and share pipelines.
+     */
+    synchronized boolean reserveIfQuiet(Attempt attempt) {
+        // The worker that has delivered the last reply may not have retired yet.
+        if (inFlight > 0 || canSend() || senders == maxSenders || !attempt.markSent()) {
+            return false;
+        }
+        senders++;
+        inFlight++;
+        lastSent = attempt.sentAt();
+        return true;
+    }
+
+    /** Blocks for a moment at most. After that a worker takes this sender's place. */
+    void sendDirect(Attempt attempt) {
+        attempt.outcome.whenComplete((reply, failure) -> makeRoom());
+        Optional<Runnable> rest = Optional.empty();
         try {
-            scheduler.execute(this::sendAll);
-        } catch (OutOfMemoryError noThread) {
-            synchronized (this) {
-                senders--;
-            }
-            drain().forEach(attempt -> attempt.fail(noThread));
+            rest = server.sendDirect(attempt);
+        } catch (Throwable failure) {
+            attempt.fail(failure);
+        }
+        if (rest.isPresent()) {
+            handOver(attempt, rest.get());
+        } else if (!retireIfIdle()) {
+            startWorker(List.of(), this::sendAll);
         }
     }
 
@@ -86,6 +110,33 @@ final class Lane {
 
     synchronized boolean isUnused() {
         return senders == 0 && inFlight == 0 && !canSend();
+    }
+
+    private void handOver(Attempt attempt, Runnable rest) {
+        attempt.failAfter(attempt.sentAt() + Protocol.ATTEMPT_TIMEOUT - scheduler.now());
+        startWorker(
+                List.of(attempt),
+                () -> {
+                    try {
+                        rest.run();
+                    } catch (Throwable failure) {
+                        attempt.fail(failure);
+                    }
+                    sendAll();
+                });
+    }
+
+    /** Passes the current thread's place as a sender on, with the attempts that it has begun. */
+    private void startWorker(List<Attempt> begun, Runnable work) {
+        try {
+            scheduler.execute(work);
+        } catch (OutOfMemoryError noThread) {
+            synchronized (this) {
+                senders--;
+            }
+            drain().forEach(attempt -> attempt.fail(noThread));
+            begun.forEach(attempt -> attempt.fail(noThread));
+        }
     }
 
     private void sendAll() {

@@ -11,7 +11,7 @@ import io.github.redislock.internal.runtime.Scheduler;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** What the locks of one server, cluster or quorum share. No method blocks. */
+/** What the locks of one server, cluster or quorum share. Only a {@link Caller} may block. */
 public abstract class Session {
     /** Waiters cannot reach the server. */
     public final Episode outage = new Episode();

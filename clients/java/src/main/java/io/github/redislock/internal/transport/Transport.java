@@ -16,11 +16,15 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
 
 /**
- * Sends requests through an adapter without blocking, follows the primary, and closes connections
- * that nobody needs.
+ * Sends requests through an adapter, follows the primary, and closes connections that nobody needs.
+ * It blocks no thread but a {@link Caller}, and that only for a moment.
  */
 public final class Transport {
-    private record Route(Adapter.Server server, boolean isForRenewals) {}
+    private record Route(Adapter.Server server, boolean isForRenewals) {
+        boolean allowsDirect(Request request) {
+            return !isForRenewals && server.isPrompt() && request.isBrief();
+        }
+    }
 
     public final Adapter adapter;
     public final Scheduler scheduler;
@@ -41,7 +45,7 @@ public final class Transport {
     }
 
     public Caller newCaller() {
-        return new Caller(adapter.needsCallersThread());
+        return new Caller(Thread.currentThread(), adapter.needsCallersThread());
     }
 
     /** Sends a request once. */
@@ -64,7 +68,7 @@ public final class Transport {
         if (adapter.isReconnecting()) {
             lookup.request();
         }
-        caller.submit(() -> sendHere(attempt), () -> enqueue(attempt));
+        caller.submit(() -> sendHere(attempt), () -> enqueue(attempt, caller));
         return attempt;
     }
 
@@ -112,20 +116,28 @@ public final class Transport {
         }
     }
 
-    private void enqueue(Attempt attempt) {
+    private void enqueue(Attempt attempt, Caller caller) {
         Optional<Route> route = route(attempt);
         if (route.isEmpty()) {
             return;
         }
+        boolean isDirect = caller.takeDirectTurn() && route.get().allowsDirect(attempt.request);
         Lane lane;
         synchronized (this) {
             lane =
                     lanes.computeIfAbsent(
                             route.get(),
                             added -> new Lane(added.server(), added.isForRenewals(), scheduler));
-            lane.add(attempt);
+            isDirect = isDirect && lane.reserveIfQuiet(attempt);
+            if (!isDirect) {
+                lane.add(attempt);
+            }
         }
-        lane.flush();
+        if (isDirect) {
+            lane.sendDirect(attempt);
+        } else {
+            lane.flush();
+        }
     }
 
     /** Fails the attempt if it has no route. */
@@ -185,7 +197,7 @@ public final class Transport {
                 .ifPresent(
                         current -> {
                             if (!current.equals(route)) {
-                                lane.drain().forEach(this::enqueue);
+                                lane.drain().forEach(attempt -> enqueue(attempt, Caller.NONE));
                             } else if (lane.isStill()) {
                                 lookup.request();
                             }

@@ -119,5 +119,17 @@ public abstract class JedisAdapter implements Adapter {
             Iterator<Object> replies = node.execute(pipeline, isRepeatable).iterator();
             attempts.forEach(attempt -> adapter.onReply(attempt, replies.next()));
         }
+
+        @Override
+        public boolean isPrompt() {
+            return node.isPrompt();
+        }
+
+        @Override
+        public Optional<Runnable> sendDirect(Attempt attempt) {
+            return node.executeDirect(
+                    adapter.commands.build(attempt.request),
+                    reply -> adapter.onReply(attempt, reply));
+        }
     }
 }

@@ -10,12 +10,14 @@ import redis.clients.jedis.exceptions.JedisConnectionException;
 import redis.clients.jedis.exceptions.JedisException;
 import redis.clients.jedis.util.Pool;
 
-import java.net.SocketTimeoutException;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * The package's own connections to one server. They come from the factory of the application's
@@ -25,13 +27,17 @@ final class JedisNode {
     private static final int TIMEOUT_MILLIS =
             (int) TimeUnit.NANOSECONDS.toMillis(Protocol.ATTEMPT_TIMEOUT);
 
+    /** Beyond this round trip, the switch to another thread and back costs too little to matter. */
+    private static final int PROMPT_MILLIS = 10;
+
     private final Pool<?> pool;
-    private final Deque<Connection> idle = new ArrayDeque<>();
+    private final Deque<JedisLink> idle = new ArrayDeque<>();
 
     /** Rises at each disconnect, so that connections in use at that time are not kept either. */
     private volatile int generation;
 
     private volatile boolean hasFailed;
+    private volatile boolean isPrompt;
 
     JedisNode(Pool<?> pool) {
         this.pool = pool;
@@ -46,6 +52,11 @@ final class JedisNode {
         return hasFailed;
     }
 
+    /** Returns whether the last reply came soon enough for {@link #executeDirect}. */
+    boolean isPrompt() {
+        return isPrompt;
+    }
+
     /** Sends a pipeline. An error reply is an exception in the list. */
     List<Object> execute(List<CommandArguments> commands, boolean isRepeatable) {
         return withConnection(
@@ -56,23 +67,49 @@ final class JedisNode {
                 });
     }
 
+    /**
+     * Sends a repeatable command over an idle connection, and waits for a prompt reply. Returns
+     * what is left to do for a thread that may block.
+     */
+    Optional<Runnable> executeDirect(CommandArguments command, Consumer<Object> onReply) {
+        Supplier<Object> anew = () -> execute(List.of(command), true).get(0);
+        JedisLink link = isRetired() ? null : takeIdle();
+        if (link == null) {
+            return later(anew, onReply);
+        }
+        Object reply;
+        try {
+            if (!link.sendAndAwaitReply(command, PROMPT_MILLIS)) {
+                isPrompt = false;
+                return later(() -> reuse(link, true, link::readReply, anew), onReply);
+            }
+            reply = use(link, PROMPT_MILLIS, link::readReply);
+        } catch (RuntimeException broken) {
+            // Also after half a reply, or an interrupt that has closed a virtual thread's socket.
+            close(link.connection);
+            return later(anew, onReply);
+        }
+        if (reply instanceof Throwable) {
+            // Following a redirect blocks.
+            return later(() -> reply, onReply);
+        }
+        onReply.accept(reply);
+        return Optional.empty();
+    }
+
     /** Runs a call, and a repeatable one again if an idle connection turns out to be broken. */
     <T> T withConnection(boolean isRepeatable, Function<Connection, T> call) {
         if (isRetired()) {
             throw new JedisConnectionException("the pool of the Jedis client is closed");
         }
-        Connection reused = takeIdle();
-        if (reused != null) {
-            try {
-                return use(reused, call);
-            } catch (JedisConnectionException failure) {
-                if (!isRepeatable || failure.getCause() instanceof SocketTimeoutException) {
-                    throw failure;
-                }
-                // The server has probably closed the connection while it was idle.
-            }
-        }
-        return use(open(), call);
+        JedisLink reused = takeIdle();
+        return reused == null
+                ? useNew(call)
+                : reuse(
+                        reused,
+                        isRepeatable,
+                        () -> call.apply(reused.connection),
+                        () -> useNew(call));
     }
 
     /** Blocks for as long as the subscription lasts. */
@@ -104,37 +141,66 @@ final class JedisNode {
     }
 
     void disconnect() {
-        List<Connection> unused;
+        List<JedisLink> unused;
         synchronized (this) {
             generation++;
             unused = List.copyOf(idle);
             idle.clear();
         }
-        unused.forEach(JedisNode::close);
+        unused.forEach(link -> close(link.connection));
     }
 
-    private <T> T use(Connection connection, Function<Connection, T> call) {
-        int startGeneration = generation;
+    private static Optional<Runnable> later(Supplier<Object> reply, Consumer<Object> onReply) {
+        return Optional.of(() -> onReply.accept(reply.get()));
+    }
+
+    private <T> T useNew(Function<Connection, T> call) {
+        JedisLink link = new JedisLink(open(), generation);
+        link.startClock();
+        return use(link, TIMEOUT_MILLIS, () -> call.apply(link.connection));
+    }
+
+    private <T> T reuse(JedisLink link, boolean isRepeatable, Supplier<T> call, Supplier<T> again) {
+        try {
+            return use(link, TIMEOUT_MILLIS, call);
+        } catch (JedisConnectionException failure) {
+            if (!isRepeatable || JedisLink.isTimeout(failure)) {
+                throw failure;
+            }
+            // The server has probably closed the connection while it was idle.
+            return again.get();
+        }
+    }
+
+    private <T> T use(JedisLink link, int timeoutMillis, Supplier<T> call) {
         boolean isSound = false;
         try {
-            connection.setSoTimeout(TIMEOUT_MILLIS);
-            T result = call.apply(connection);
-            isSound = !connection.isBroken();
+            link.connection.setSoTimeout(timeoutMillis);
+            T result = call.get();
+            isSound = !link.connection.isBroken();
             return result;
         } finally {
             hasFailed = !isSound;
-            if (!isSound || !keep(connection, startGeneration)) {
-                close(connection);
+            isPrompt =
+                    isSound
+                            && link.canAwaitReply()
+                            && link.elapsed() < TimeUnit.MILLISECONDS.toNanos(PROMPT_MILLIS);
+            if (!isSound || !keep(link)) {
+                close(link.connection);
             }
         }
     }
 
-    private synchronized Connection takeIdle() {
-        return idle.pollFirst();
+    private synchronized JedisLink takeIdle() {
+        JedisLink link = idle.pollFirst();
+        if (link != null) {
+            link.startClock();
+        }
+        return link;
     }
 
-    private synchronized boolean keep(Connection connection, int startGeneration) {
-        return generation == startGeneration && !isRetired() && idle.offerFirst(connection);
+    private synchronized boolean keep(JedisLink link) {
+        return generation == link.generation && !isRetired() && idle.offerFirst(link);
     }
 
     Connection open() {

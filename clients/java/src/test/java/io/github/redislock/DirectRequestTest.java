@@ -1,0 +1,185 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+import redis.clients.jedis.ConnectionFactory;
+import redis.clients.jedis.DefaultJedisClientConfig;
+import redis.clients.jedis.DefaultRedisCredentials;
+import redis.clients.jedis.UnifiedJedis;
+import redis.clients.jedis.providers.PooledConnectionProvider;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/** With Jedis a caller sends its own request, and a thread of the package takes over if need be. */
+@Timeout(120)
+class DirectRequestTest {
+    private static final String PAUSE = "CLIENT PAUSE 600000 WRITE";
+
+    private final ServerProcess server = new ServerProcess();
+    private final WatchedSockets sockets = new WatchedSockets(server.port);
+    private volatile String password = "first";
+    private RedisLocks locks;
+    private RedisLock lock;
+    private UnifiedJedis jedis;
+
+    DirectRequestTest() throws Exception {
+        server.call("ACL SETUSER app on >first ~* &* +@all");
+    }
+
+    @AfterEach
+    void close() {
+        Thread.interrupted();
+        locks.close();
+        jedis.close();
+        server.close();
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aSlowReplyCostsNeitherAConnectionNorASecondRequest(boolean hasTls, @TempDir Path folder)
+            throws Exception {
+        if (hasTls) {
+            sockets.useTls(server, folder);
+        }
+        connect();
+        sockets.beforeOthersRead = () -> server.call("CLIENT UNPAUSE");
+        assertEquals(new Cost(1, 0), lockDirectly(() -> server.call(PAUSE)));
+        lock.unlock();
+        assertEquals(1, sockets.callersWrites.get(), "a slow server gets the ordinary path");
+        assertWorks();
+    }
+
+    @Test
+    void afterHalfAReplyTheRequestIsRepeated() throws Exception {
+        connect();
+        assertEquals(new Cost(2, 1), lockDirectly(sockets::stallAfterTwoBytes));
+        lock.unlock();
+        assertWorks();
+    }
+
+    @Test
+    void anInterruptEndsTheCallWhileTheServerIsSilent() throws Exception {
+        connect();
+        Callable<?> silence =
+                () -> {
+                    server.call(PAUSE);
+                    return sockets.interruptTheNextRead();
+                };
+        lockDirectly(silence, this::lockUntilInterrupted);
+        server.call("CLIENT UNPAUSE");
+        assertWorks();
+    }
+
+    @Test
+    void anInterruptThatClosesTheSocketLeavesNoGrant() throws Exception {
+        sockets.closeOnInterrupt();
+        connect();
+        lockDirectly(sockets::interruptTheNextRead, this::lockUntilInterrupted);
+        assertWorks();
+    }
+
+    @Test
+    void aClosedConnectionIsReplacedWithTheNewPassword() throws Exception {
+        connect();
+        Callable<?> rotate =
+                () -> {
+                    password = "second";
+                    server.call("ACL SETUSER app resetpass >second");
+                    return server.call("CLIENT KILL USER app");
+                };
+        assertEquals(1, lockDirectly(rotate).connections);
+        lock.unlock();
+        assertWorks();
+    }
+
+    @Test
+    void callsThatMustNotWaitOrSendAreLeftToThePackage() throws Exception {
+        connect();
+        List<Callable<?>> calls =
+                List.of(
+                        () -> {
+                            CompletableFuture<LockHandle> other = locks.get("other").acquireAsync();
+                            return other.thenCompose(LockHandle::releaseAsync).get();
+                        },
+                        () -> locks.get("long".repeat(1000)).tryLock(),
+                        () -> {
+                            Thread.currentThread().interrupt();
+                            return locks.get("interrupted").tryLock() && Thread.interrupted();
+                        });
+        for (Callable<?> call : calls) {
+            lockDirectly(() -> null);
+            lock.unlock();
+            sockets.callersWrites.set(0);
+            call.call();
+            assertEquals(0, sockets.callersWrites.get());
+        }
+    }
+
+    private record Cost(int requests, int connections) {}
+
+    // Jedis 8 deprecates the constructor that it shares with Jedis 5.
+    @SuppressWarnings("deprecation")
+    private void connect() {
+        var config =
+                DefaultJedisClientConfig.builder()
+                        .credentialsProvider(() -> new DefaultRedisCredentials("app", password))
+                        .build();
+        var provider = new PooledConnectionProvider(new ConnectionFactory(sockets, config));
+        jedis = new UnifiedJedis(provider, 1, Duration.ofSeconds(1));
+        locks = new RedisLocks(new JedisConnector(jedis));
+        lock = locks.get("k");
+    }
+
+    private Cost lockDirectly(Callable<?> event) throws Exception {
+        return lockDirectly(event, () -> lock.tryLock(1, TimeUnit.MINUTES));
+    }
+
+    /** Repeats a call until this thread sends its request, just before which the event happens. */
+    private Cost lockDirectly(Callable<?> event, Callable<Boolean> call) throws Exception {
+        while (true) {
+            int requests = sockets.acquires.get();
+            int connections = sockets.opened.get();
+            sockets.callersWrites.set(0);
+            sockets.beforeCallersWrite = event;
+            assertTrue(call.call());
+            sockets.beforeCallersWrite = () -> null;
+            if (sockets.callersWrites.get() > 0) {
+                return new Cost(
+                        sockets.acquires.get() - requests, sockets.opened.get() - connections);
+            }
+            lock.unlock();
+        }
+    }
+
+    private boolean lockUntilInterrupted() {
+        try {
+            lock.lockInterruptibly();
+            assertEquals(0, sockets.callersWrites.get(), "the interrupt was lost");
+        } catch (InterruptedException expected) {
+            assertFalse(lock.isHeldByCurrentThread());
+        }
+        return true;
+    }
+
+    /** The key is free long before a lease would end, and no reply has gone astray. */
+    private void assertWorks() throws Exception {
+        assertTrue(lock.tryLock(15, TimeUnit.SECONDS));
+        assertTrue(server.call("LOCK.INFO k").contains(String.valueOf(lock.token())));
+        lock.unlock();
+        assertEquals(":0", server.call("EXISTS k"));
+    }
+}
