@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use redis::RedisResult;
-use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::time::{Instant, timeout};
+use tokio::runtime::{Handle, Id, RuntimeFlavor};
+use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::no_reply;
 
@@ -27,7 +27,7 @@ pub(crate) async fn timeout_while_running<T>(
     let (mut call, mut left) = (pin!(call), limit);
     while !left.is_zero() {
         let (slice, began) = (left.min(SLICE), Instant::now());
-        if let Ok(outcome) = timeout(slice, &mut call).await {
+        if let Ok(outcome) = timeout_at(began + slice, &mut call).await {
             return Some(outcome);
         }
         let elapsed = began.elapsed();
@@ -50,44 +50,46 @@ pub(crate) async fn within<T>(
     outcome.unwrap_or_else(|| Err(no_reply()))
 }
 
-/// Keeps the timers and sockets of a multi-threaded runtime going while one of its tasks computes.
+/// A use of the thread of [`keep_awake`].
+pub(crate) type Awake = Option<Arc<()>>;
+
+/// Keeps the timers and sockets of a multi-threaded runtime going while one of its tasks computes,
+/// for as long as one of the returned values lives.
 ///
 /// One worker of tokio 1.x polls them. When it goes on to run a task, the idle workers sleep until
 /// they get work (tokio-rs/tokio#4730). So a thread hands the runtime an empty task now and then.
-#[derive(Default)]
-pub(crate) struct Alarm(Mutex<Weak<()>>);
-
-impl Alarm {
+pub(crate) fn keep_awake(runtime: &Handle) -> Awake {
     const INTERVAL: Duration = Duration::from_millis(50);
+    static THREADS: Mutex<Vec<(Id, Weak<()>)>> = Mutex::new(Vec::new());
 
-    /// The thread runs while one of the returned values lives.
-    pub(crate) fn keep_awake(&self, runtime: &Handle) -> Option<Arc<()>> {
-        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
-            return None;
-        }
-        let mut current = locked(&self.0);
-        if let Some(users) = current.upgrade() {
-            return Some(users);
-        }
-        let users = Arc::new(());
-        *current = Arc::downgrade(&users);
-        let (mut own, runtime) = (users.clone(), runtime.clone());
-        let wake = move || {
-            loop {
-                thread::sleep(Self::INTERVAL);
-                runtime.spawn(async {});
-                // Succeeds only for the last user, and then no other can join.
-                match Arc::try_unwrap(own) {
-                    Ok(()) => return,
-                    Err(shared) => own = shared,
-                }
-            }
-        };
-        if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
-            log::warn!("cannot start a thread, so a busy task may delay renewals: {error}");
-        }
-        Some(users)
+    if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
+        return None;
     }
+    let mut threads = locked(&THREADS);
+    let mut of_runtime = threads.iter().filter(|(id, _)| *id == runtime.id());
+    if let Some(users) = of_runtime.find_map(|(_, users)| users.upgrade()) {
+        return Some(users);
+    }
+    let users = Arc::new(());
+    threads.retain(|(_, users)| users.strong_count() > 0);
+    threads.push((runtime.id(), Arc::downgrade(&users)));
+    drop(threads);
+    let (mut own, runtime) = (users.clone(), runtime.clone());
+    let wake = move || {
+        loop {
+            thread::sleep(INTERVAL);
+            runtime.spawn(async {});
+            // Succeeds only for the last user, and then no other can join.
+            match Arc::try_unwrap(own) {
+                Ok(()) => return,
+                Err(shared) => own = shared,
+            }
+        }
+    };
+    if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
+        log::warn!("cannot start a thread, so a busy task may delay renewals: {error}");
+    }
+    Some(users)
 }
 
 #[cfg(test)]

@@ -155,6 +155,23 @@ async fn a_key_that_is_lost_at_the_last_grant_is_acquired_again() -> Outcome {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outage_half_way_ends_with_the_failover_timeout() {
+    let (server, start) = (MemoryServer::new(), Instant::now());
+    let (locks, lock) = (server.locks(), MultiLock::new(["a", "b"]).wait(SECOND));
+    server.occupy("b");
+    let outage = async {
+        until_one_waits(&locks, "b").await;
+        server.set_reachable(false);
+    };
+    let (outcome, ()) = tokio::join!(lock.acquire_all(&locks), outage);
+    assert!(matches!(outcome, Err(Error::Redis(_))));
+    assert_eq!(start.elapsed(), SECOND * 2);
+    server.set_reachable(true);
+    sleep(SECOND * 2).await;
+    assert_eq!(server.held_keys(), ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_half_way_leaves_no_key() -> Outcome {
     let server = MemoryServer::new();
     let locks = server.locks();

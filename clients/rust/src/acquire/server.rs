@@ -1,11 +1,14 @@
 //! The state of one call of `acquire`, however many requests that takes.
 
+use std::mem;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redis::{RedisError, RedisResult};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lease::{Lease, Term};
@@ -58,6 +61,8 @@ pub(crate) struct Acquisition<'a> {
     late: Option<Grant>,
     /// The last real error since the server last said that the lock is taken.
     cause: Option<RedisError>,
+    /// Dropped when the server has nothing left of this call.
+    unfinished: Option<watch::Receiver<()>>,
 }
 
 impl<'a> Acquisition<'a> {
@@ -92,21 +97,31 @@ impl<'a> Acquisition<'a> {
             is_pending: false,
             late: None,
             cause: None,
+            unfinished: None,
         }
     }
 
     /// Returns within the wait and the grace.
-    pub(crate) async fn run(mut self, wait: Duration, grace: Duration) -> Result<Lease, Error> {
+    pub(crate) async fn run(
+        &mut self,
+        wait: Duration,
+        grace: Duration,
+        unfinished: Option<watch::Receiver<()>>,
+    ) -> Result<Lease, Error> {
+        self.unfinished = unfinished;
         self.is_try = wait.is_zero();
         self.is_job = grace > GRACE || !self.holder.settings.min_hold.is_zero();
+        if wait == Duration::MAX {
+            return self.repeat().await;
+        }
         if !self.is_try
-            && let Ok(outcome) = timeout(wait, self.repeat()).await
+            && let Ok(outcome) = timeout(wait, pin!(self.repeat())).await
         {
             return outcome;
         }
         self.phase = Phase::Leaving;
         self.backoff = Backoff::default();
-        if let Some(outcome) = timeout_while_running(grace, self.repeat()).await {
+        if let Some(outcome) = timeout_while_running(grace, pin!(self.repeat())).await {
             return outcome;
         }
         if let Some(grant) = self
@@ -127,7 +142,7 @@ impl<'a> Acquisition<'a> {
                 return Ok(lease);
             }
             let (sent, reply) = self.attempt().await;
-            let failed_before = std::mem::replace(&mut has_failed, reply.is_err());
+            let failed_before = mem::replace(&mut has_failed, reply.is_err());
             let route = &self.session.route;
             match reply {
                 Err(error) if route.ttl_limit().follow(&error, &mut self.holder.settings) => {
@@ -198,7 +213,7 @@ impl<'a> Acquisition<'a> {
         };
         let command = self.holder.acquire(&self.id, self.mode, queue);
         let permit = transport.admit(&self.holder.key, lane).await;
-        let was_pending = std::mem::replace(&mut self.is_pending, true);
+        let was_pending = mem::replace(&mut self.is_pending, true);
         let sent = Instant::now();
         self.first_sent.get_or_insert(sent);
         let reply = transport.send(permit, &command).await;
@@ -260,10 +275,8 @@ impl<'a> Acquisition<'a> {
                 return Err(slow_link());
             }
             let release = self.holder.release(grant.token);
-            self.session
-                .route
-                .give_up(&self.holder.key, &release)
-                .await?;
+            // Boxed, to keep the future of every other call small.
+            Box::pin(self.session.route.give_up(&self.holder.key, &release)).await?;
             self.start_over().await;
         }
         Ok(None)
@@ -290,7 +303,12 @@ impl<'a> Acquisition<'a> {
 
     fn lease_for(&mut self, token: u64, term: Term) -> Lease {
         self.is_pending = false;
-        Lease::new(self.session.route.clone(), self.holder.clone(), token, term)
+        let holder = Holder {
+            key: mem::take(&mut self.holder.key),
+            owner: mem::take(&mut self.holder.owner),
+            ..self.holder
+        };
+        Lease::new(self.session.route.clone(), holder, token, term)
     }
 }
 
@@ -303,11 +321,13 @@ impl Drop for Acquisition<'_> {
         let (route, holder) = (self.session.route.clone(), self.holder.clone());
         let withdrawal = holder.acquire(&self.id, self.mode, Queue::Leave);
         let limit = self.keep.saturating_add(holder.settings.ttl);
+        let unfinished = self.unfinished.take();
         self.session.clean_up(&self.runtime, limit, async move {
             let reply = route.give_up(&holder.key, &withdrawal).await;
             if let Ok(Reply::Granted(token)) = decode_acquire(reply) {
                 let _ = route.give_up(&holder.key, &holder.release(token)).await;
             }
+            drop(unfinished);
         });
     }
 }

@@ -1,14 +1,16 @@
 //! A lock that is held.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redis::{Cmd, FromRedisValue};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
+use tokio::time::{timeout, timeout_at};
 
 use super::locks::Locks;
-use crate::lease::{Lease, Renewal, schedule};
+use crate::lease::{Lease, Renewal, let_renewals_run, schedule, start_task};
 use crate::protocol::{Error, MAX_TIME, round_down};
 use crate::transport::Session;
 
@@ -36,24 +38,14 @@ impl LockGuard {
         let (session, lease) = (locks.session.clone(), Arc::new(lease));
         #[cfg(feature = "testing")]
         lease.watch_for_revocation();
-        schedule(lease.clone(), &session.alarm);
         let hold = Arc::new(Hold {
             session,
             lease: lease.clone(),
             runtime: Handle::current(),
             needs_release: true,
         });
-        let guard = Self { lease, hold };
-        guard.let_renewals_run().await;
-        guard
-    }
-
-    /// A task that was just spawned or woken stays with this worker, where no other can take it.
-    /// The caller may compute next, so the renewing task gets to set its timer first.
-    async fn let_renewals_run(&self) {
-        if self.hold.runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
-            tokio::task::yield_now().await;
-        }
+        schedule(&lease, &hold.runtime).await;
+        Self { lease, hold }
     }
 
     /// The owner, as the server shows it.
@@ -136,9 +128,10 @@ impl LockGuard {
         if ttl.is_zero() || ttl > MAX_TIME {
             return Err(Error::Invalid("ttl must be 1 to 2^53 - 1 milliseconds"));
         }
+        start_task(&self.lease, &self.hold.runtime);
         let extension = self.lease.renew(Renewal::Extension(ttl));
         self.lease.while_held(extension).await??;
-        self.let_renewals_run().await;
+        let_renewals_run(&self.hold.runtime).await;
         self.lease.check()
     }
 
@@ -185,7 +178,11 @@ impl LockGuard {
             return was_held;
         };
         self.lease.begin_release();
-        let outcome = self.lease.while_held(self.lease.release()).await?;
+        let end = self.lease.end().ok_or(Error::Lost)?;
+        let Ok(outcome) = timeout_at(end, pin!(self.lease.release())).await else {
+            // The check logs the loss.
+            return self.lease.check().and(Err(Error::Lost));
+        };
         hold.needs_release = false;
         outcome
     }
@@ -195,7 +192,7 @@ impl LockGuard {
     pub(super) async fn give_up(self) {
         if let Some(mut hold) = Arc::into_inner(self.hold) {
             self.lease.begin_release();
-            let _ = self.lease.release().await;
+            let _ = timeout(self.lease.ttl(), self.lease.release()).await;
             hold.needs_release = false;
         }
     }

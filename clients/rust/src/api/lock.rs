@@ -1,10 +1,14 @@
 //! The settings of a lock.
 
+use std::sync::LazyLock;
 use std::time::Duration;
+
+use tokio::sync::watch;
 
 use super::guard::LockGuard;
 use super::locks::Locks;
 use crate::acquire::{Acquisition, QuorumAcquisition};
+use crate::lease::Lease;
 use crate::protocol::{Error, GRACE, Holder, Mode, Settings, random_id, round_down};
 use crate::transport::Route;
 
@@ -21,7 +25,7 @@ pub struct Lock {
     owner: Option<String>,
     settings: Settings,
     pub(super) wait: Option<Duration>,
-    failover_timeout: Duration,
+    pub(super) failover_timeout: Duration,
     keep: Duration,
     mode: Mode,
 }
@@ -187,22 +191,26 @@ impl Lock {
     }
 
     async fn acquire_within(&self, locks: &Locks, wait: Duration) -> Result<LockGuard, Error> {
-        self.acquire_as(locks, &self.key, self.choose_owner(), wait)
-            .await
+        let lease = self
+            .lease_for(locks, &self.key, self.choose_owner(), wait, None)
+            .await?;
+        Ok(LockGuard::new(locks, lease).await)
     }
 
     pub(super) fn choose_owner(&self) -> String {
         self.owner.clone().unwrap_or_else(default_owner)
     }
 
-    /// Acquires any key with the settings of this lock.
-    pub(super) async fn acquire_as(
+    /// Acquires any key with the settings of this lock. On a server, `unfinished` is kept until
+    /// the place is given up, also if this future is dropped.
+    pub(super) async fn lease_for(
         &self,
         locks: &Locks,
         key: &str,
         owner: String,
         wait: Duration,
-    ) -> Result<LockGuard, Error> {
+        unfinished: Option<watch::Receiver<()>>,
+    ) -> Result<Lease, Error> {
         if self.settings.min_hold > self.settings.ttl {
             return Err(Error::Invalid("hold_at_least must not exceed ttl"));
         }
@@ -220,7 +228,7 @@ impl Lock {
             match &session.route {
                 Route::Server(transport, subscriber) => {
                     Acquisition::new(session, transport, subscriber, holder, self.mode, self.keep)
-                        .run(wait, self.failover_timeout)
+                        .run(wait, self.failover_timeout, unfinished)
                         .await
                 }
                 Route::Quorum(coordinators) => {
@@ -237,17 +245,19 @@ impl Lock {
                 }
             }
         };
-        let lease = tokio::select! {
+        tokio::select! {
             biased;
-            _ = is_closed.wait_for(|is_closed| *is_closed) => return Err(Error::Closed),
-            outcome = acquisition => outcome?,
-        };
-        Ok(LockGuard::new(locks, lease).await)
+            _ = is_closed.wait_for(|is_closed| *is_closed) => Err(Error::Closed),
+            outcome = acquisition => outcome,
+        }
     }
 }
 
 /// Tells operators which process holds a lock.
 fn default_owner() -> String {
-    let host = gethostname::gethostname();
-    format!("{}:{}:{}", host.display(), std::process::id(), random_id())
+    static PROCESS: LazyLock<String> = LazyLock::new(|| {
+        let host = gethostname::gethostname();
+        format!("{}:{}:", host.display(), std::process::id())
+    });
+    [PROCESS.as_str(), &random_id()].concat()
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::guard::LockGuard;
 use super::lock::Lock;
@@ -140,25 +141,33 @@ impl MultiLock {
         // While this exists, closing waits for the releases below.
         let mut is_closed = locks.session.is_closed.subscribe();
         loop {
-            let mut guards = BTreeMap::new();
-            let Err(error) = self.acquire_each(locks, deadline, &mut guards).await else {
+            let (mut guards, (place, unfinished)) = (BTreeMap::new(), watch::channel(()));
+            let round = self.acquire_each(locks, deadline, &mut guards, unfinished);
+            let Err(error) = round.await else {
                 return Ok(MultiLockGuard::new(guards));
             };
-            let starts_over = matches!(error, Error::Lost) && Instant::now() < deadline;
-            // A named owner that asked for a key before its release would wait for itself.
-            let patience = async {
-                if starts_over {
-                    let closed = is_closed.wait_for(|is_closed| *is_closed);
-                    let _ = timeout_at(deadline, closed).await;
+            let releases = join_all(guards.into_values().map(LockGuard::give_up));
+            if matches!(error, Error::Lost) && Instant::now() < deadline {
+                // A named owner that asked for a key before its release would wait for itself. The
+                // key that it was waiting for may have been granted too.
+                let patience = timeout_at(deadline, is_closed.wait_for(|is_closed| *is_closed));
+                tokio::select! {
+                    _ = join(releases, place.closed()) => {}
+                    _ = join(sleep(GRACE), async { drop(patience.await) }) => {}
                 }
-            };
-            tokio::select! {
-                _ = join_all(guards.into_values().map(LockGuard::give_up)) => {}
-                _ = join(sleep(GRACE), patience) => {}
-            }
-            if !starts_over {
+            } else {
+                let _ = timeout(self.time_to_release(&error, deadline), releases).await;
                 return Err(error);
             }
+        }
+    }
+
+    /// How long a call that fails waits for its releases. A silent server has had its time.
+    fn time_to_release(&self, error: &Error, deadline: Instant) -> Duration {
+        let overdue = Instant::now().saturating_duration_since(deadline);
+        match error {
+            Error::Busy => GRACE,
+            _ => GRACE.min(self.template.failover_timeout.saturating_sub(overdue)),
         }
     }
 
@@ -168,16 +177,22 @@ impl MultiLock {
         locks: &Locks,
         deadline: Instant,
         guards: &mut BTreeMap<String, LockGuard>,
+        unfinished: watch::Receiver<()>,
     ) -> Result<(), Error> {
         let owner = self.template.choose_owner();
         let mut losses = FuturesUnordered::new();
         for key in &self.keys {
             let wait = deadline.saturating_duration_since(Instant::now());
-            let guard = tokio::select! {
+            let unfinished = Some(unfinished.clone());
+            let acquisition = self
+                .template
+                .lease_for(locks, key, owner.clone(), wait, unfinished);
+            let lease = tokio::select! {
                 biased;
-                outcome = self.template.acquire_as(locks, key, owner.clone(), wait) => outcome?,
+                outcome = acquisition => outcome?,
                 Some(()) = losses.next() => return Err(Error::Lost),
             };
+            let guard = LockGuard::new(locks, lease).await;
             let lease = guard.lease.clone();
             losses.push(async move { lease.lost().await });
             guards.insert(key.clone(), guard);

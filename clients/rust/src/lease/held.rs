@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::future::poll_fn;
+use std::mem;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
@@ -17,7 +18,7 @@ use crate::protocol::{
     Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_transient, no_reply,
     round_up,
 };
-use crate::runtime::locked;
+use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Lane, Route};
 
 const NOT_HELD: &str = "the server no longer has it";
@@ -26,14 +27,14 @@ pub(crate) struct Lease {
     pub(crate) holder: Holder,
     pub(crate) token: u64,
     route: Route,
-    /// The end of the minimum hold.
-    hold_until: Instant,
+    /// The end of the minimum hold, if there is one.
+    hold_until: Option<Instant>,
     state: Mutex<State>,
     /// Held during each renewal: it replaces the lease, so two must not cross.
     turn: tokio::sync::Mutex<()>,
     /// Held during all attempts of an extension, which replace a renewal that is due.
     extending: tokio::sync::Mutex<()>,
-    /// Notified when the term changes or the release begins.
+    /// Notified when the term changes, at an export, and when the release begins.
     pub(crate) changed: Notify,
     loss: Notify,
 }
@@ -42,7 +43,8 @@ struct State {
     term: Term,
     is_over: bool,
     is_releasing: bool,
-    /// Why the last renewal failed.
+    has_task: bool,
+    /// Why the last renewal or release failed.
     cause: Option<RedisError>,
 }
 
@@ -56,8 +58,9 @@ pub(crate) enum Renewal {
 
 impl Lease {
     pub(crate) fn new(route: Route, holder: Holder, token: u64, term: Term) -> Self {
+        let min_hold = holder.settings.min_hold;
         Self {
-            hold_until: Instant::now() + holder.settings.min_hold,
+            hold_until: (!min_hold.is_zero()).then(|| Instant::now() + min_hold),
             holder,
             token,
             route,
@@ -65,6 +68,7 @@ impl Lease {
                 term,
                 is_over: false,
                 is_releasing: false,
+                has_task: false,
                 cause: None,
             }),
             turn: tokio::sync::Mutex::default(),
@@ -138,6 +142,12 @@ impl Lease {
         }
     }
 
+    /// Returns true once, to the task that is to renew this lease.
+    pub(crate) fn take_renewing(&self) -> bool {
+        self.kept()
+            .is_some_and(|mut state| !mem::replace(&mut state.has_task, true))
+    }
+
     /// Counts the lock as lost if nothing will renew or release it.
     pub(crate) fn abandon(&self) {
         let state = locked(&self.state);
@@ -146,6 +156,7 @@ impl Lease {
         }
     }
 
+    /// From now on the term does not change.
     pub(crate) fn begin_release(&self) {
         locked(&self.state).is_releasing = true;
         self.changed.notify_waiters();
@@ -250,6 +261,7 @@ impl Lease {
         let _turn = self.while_held(self.turn.lock()).await?;
         let term = self.term().ok_or(Error::Lost)?;
         self.finish();
+        self.changed.notify_waiters();
         let settings = Settings {
             ttl: term.ttl,
             min_hold: self.hold_left().min(term.ttl),
@@ -288,15 +300,16 @@ impl Lease {
         }
     }
 
-    /// Retries for a `ttl`. Also for a lost lock, which the server may still have.
+    /// Retries for as long as the caller waits. Also for a lost lock, which the server may still
+    /// have.
     pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
         let was_held = if self.hold_left().is_zero() {
             self.send_release().await
-        } else if self.route.is_quorum() {
+        } else if let Some(until) = self.hold_until.filter(|_| self.route.is_quorum()) {
             let lease = self.clone();
             tokio::spawn(async move {
-                sleep_until(lease.hold_until).await;
-                lease.send_release().await
+                sleep_until(until).await;
+                timeout_while_running(lease.ttl(), lease.send_release()).await
             });
             Ok(true)
         } else {
@@ -319,9 +332,10 @@ impl Lease {
             Duration::ZERO => self.route.release(key, owner.as_bytes(), Some(self.token)),
             rest => self.route.renew(key, owner, self.token, rest),
         };
+        let note = |error| locked(&self.state).cause = Some(error);
         let last = match self
             .route
-            .retry(key, Lane::Release, self.ttl(), command)
+            .repeat(key, Lane::Release, self.ttl(), command, note)
             .await
         {
             // The server's limit has fallen. The lease stays as it is, and covers the hold.
@@ -334,17 +348,18 @@ impl Lease {
     }
 
     fn hold_left(&self) -> Duration {
-        round_up(self.hold_until.saturating_duration_since(Instant::now()))
+        self.hold_until.map_or(Duration::ZERO, |until| {
+            round_up(until.saturating_duration_since(Instant::now()))
+        })
     }
 
     /// Ends the lease without a notice of loss.
     fn finish(&self) {
         locked(&self.state).is_over = true;
-        self.changed.notify_waiters();
     }
 
     fn lose(&self, mut state: MutexGuard<'_, State>, cause: impl Display) {
-        if !std::mem::replace(&mut state.is_over, true) {
+        if !mem::replace(&mut state.is_over, true) {
             drop(state);
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redis::{Arg, Cmd, ErrorKind, RedisError, RedisResult, ToRedisArgs, Value, cmd};
+use redis::{Arg, Cmd, ErrorKind, RedisError, RedisResult, ToRedisArgs, Value};
 use tokio::time::Instant;
 
 use super::constants::MAX_NUMBER;
@@ -73,8 +73,8 @@ impl Holder {
     }
 
     pub(crate) fn guard(&self, token: u64, guarded: &Cmd) -> Cmd {
-        let mut command = cmd("LOCK.GUARD");
-        command.arg(&self.key).arg(token);
+        let mut command = request("LOCK.GUARD", &self.key);
+        command.arg(token);
         for argument in guarded.args_iter() {
             match argument {
                 Arg::Simple(bytes) => command.arg(bytes),
@@ -90,10 +90,17 @@ impl Holder {
     }
 
     fn command(&self, name: &str, arguments: impl ToRedisArgs) -> Cmd {
-        let mut command = cmd(name);
-        command.arg(&self.key).arg(&self.owner).arg(arguments);
+        let mut command = request(name, &self.key);
+        command.arg(&self.owner).arg(arguments);
         command
     }
+}
+
+/// Begins a command, with room for the usual arguments.
+pub(crate) fn request(name: &str, key: &str) -> Cmd {
+    let mut command = Cmd::with_capacity(12, 256 + key.len());
+    command.arg(name).arg(key);
+    command
 }
 
 /// A reply to `LOCK.ACQUIRE`.
@@ -180,7 +187,12 @@ fn unexpected(reply: &Value) -> RedisError {
 }
 
 pub(crate) fn random_id() -> String {
-    format!("{:032x}", rand::random::<u128>())
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut id = String::with_capacity(32);
+    for byte in rand::random::<u128>().to_ne_bytes() {
+        id.extend([byte >> 4, byte & 15].map(|digit| char::from(DIGITS[usize::from(digit)])));
+    }
+    id
 }
 
 /// Rounds to what the server is told.

@@ -9,7 +9,7 @@ use crate::protocol::{QUORUM_CONNECTIONS, RESERVED_CONNECTIONS};
 use crate::runtime::locked;
 
 /// The kinds of request, the most urgent first.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     Renewal,
     Release,

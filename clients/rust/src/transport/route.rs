@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Cmd, RedisResult, Value, cmd};
+use redis::{Cmd, RedisError, RedisResult, Value};
 use tokio::time::{Instant, sleep};
 
 use super::backoff::Backoff;
@@ -14,7 +14,7 @@ use super::subscriber::Subscriber;
 use super::ttl_limit::TtlLimit;
 use crate::protocol::{
     ATTEMPT_TIMEOUT, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, decode_held, is_transient, milliseconds,
-    no_reply,
+    no_reply, request,
 };
 use crate::runtime::timeout_while_running;
 
@@ -27,7 +27,7 @@ pub(crate) enum Route {
     Quorum(Arc<Coordinators>),
 }
 
-/// Room for one attempt.
+/// Room for one attempt. A quorum's futures are boxed, to keep those for a server small.
 pub(crate) enum Slot<'a> {
     Server(&'a Arc<Transport>, Permit),
     Quorum(Reservation<'a>),
@@ -37,7 +37,7 @@ impl Slot<'_> {
     pub(crate) async fn send(self, command: &Cmd) -> RedisResult<Value> {
         match self {
             Self::Server(transport, permit) => transport.send(permit, command).await,
-            Self::Quorum(reservation) => reservation.send(command).await,
+            Self::Quorum(reservation) => Box::pin(reservation.send(command)).await,
         }
     }
 }
@@ -81,7 +81,7 @@ impl Route {
             Self::Server(transport, _) => Slot::Server(transport, transport.admit(key, lane).await),
             Self::Quorum(coordinators) => {
                 let limit = (available / 4).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT);
-                let reservation = coordinators.reserve(None, lane, limit).await?;
+                let reservation = Box::pin(coordinators.reserve(None, lane, limit)).await?;
                 if lane == Lane::Renewal {
                     coordinators.note_renewal(reservation.waited, available);
                 }
@@ -99,41 +99,50 @@ impl Route {
         command: impl Fn() -> Cmd,
     ) -> RedisResult<Retried> {
         let mut cause = None;
-        let attempts = async {
-            let (mut backoff, mut was_sent) = (self.backoff(), false);
-            loop {
-                let attempt = async {
-                    let slot = self.admit(key, lane, limit).await?;
-                    let is_repeat = std::mem::replace(&mut was_sent, true);
-                    let sent = Instant::now();
-                    let reply = slot.send(&command()).await?;
-                    Ok(Retried {
-                        reply,
-                        sent,
-                        is_repeat,
-                    })
-                };
-                match attempt.await {
-                    Err(error) if is_transient(&error) => {
-                        if !error.is_timeout() {
-                            cause = Some(error);
-                        }
-                        sleep(backoff.next()).await;
-                    }
-                    outcome => return outcome,
-                }
-            }
-        };
+        let attempts = self.repeat(key, lane, limit, command, |error| cause = Some(error));
         let outcome = timeout_while_running(limit, attempts).await;
         outcome.unwrap_or_else(|| Err(cause.unwrap_or_else(no_reply)))
     }
 
+    /// Repeats a request after transient errors, for as long as the caller waits. `note` gets
+    /// those that say more than a timeout.
+    pub(crate) async fn repeat(
+        &self,
+        key: &str,
+        lane: Lane,
+        available: Duration,
+        command: impl Fn() -> Cmd,
+        mut note: impl FnMut(RedisError),
+    ) -> RedisResult<Retried> {
+        let (mut backoff, mut was_sent) = (self.backoff(), false);
+        loop {
+            let attempt = async {
+                let slot = self.admit(key, lane, available).await?;
+                let is_repeat = std::mem::replace(&mut was_sent, true);
+                let sent = Instant::now();
+                let reply = slot.send(&command()).await?;
+                Ok(Retried {
+                    reply,
+                    sent,
+                    is_repeat,
+                })
+            };
+            match attempt.await {
+                Err(error) if is_transient(&error) => {
+                    if !error.is_timeout() {
+                        note(error);
+                    }
+                    sleep(backoff.next()).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// Repeats a release or a withdrawal for as long as the caller waits.
     pub(crate) async fn give_up(&self, key: &str, command: &Cmd) -> RedisResult<Value> {
-        Ok(self
-            .retry(key, Lane::Release, MAX_TIME, || command.clone())
-            .await?
-            .reply)
+        let attempts = self.repeat(key, Lane::Release, MAX_TIME, || command.clone(), drop);
+        Ok(attempts.await?.reply)
     }
 
     pub(crate) fn renew(&self, key: &str, owner: &str, token: u64, length: Duration) -> Cmd {
@@ -167,12 +176,11 @@ impl Route {
     }
 
     fn command(&self, on_server: &str, on_quorum: &str, key: &str) -> Cmd {
-        let mut command = cmd(if self.is_quorum() {
+        let name = if self.is_quorum() {
             on_quorum
         } else {
             on_server
-        });
-        command.arg(key);
-        command
+        };
+        request(name, key)
     }
 }

@@ -1,7 +1,7 @@
 //! Sends attempts: bounds, priority, the attempt timeout, and finding the primary. The multiplexed
 //! connection pipelines them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
@@ -53,9 +53,9 @@ pub(crate) struct Transport {
     /// Notified at the first reply over a new connection, which may lead to another server.
     pub(crate) moved: Notify,
     pub(super) ttl_limit: TtlLimit,
-    lanes: Mutex<HashMap<(usize, Lane), Arc<Semaphore>>>,
+    lanes: Mutex<BTreeMap<(usize, Lane), Arc<Semaphore>>>,
     lookups: Mutex<Lookups>,
-    outages: Mutex<HashMap<usize, Arc<Outage>>>,
+    outages: Mutex<BTreeMap<usize, Arc<Outage>>>,
 }
 
 impl Transport {
@@ -101,7 +101,7 @@ impl Transport {
             });
         }
         if !reply.as_ref().is_err_and(is_transient) {
-            self.outage(server).end();
+            locked(&self.outages).entry(server).or_default().end();
         }
         let mut lookups = locked(&self.lookups);
         match reply {
@@ -124,10 +124,7 @@ impl Transport {
     }
 
     pub(crate) fn outage_of(&self, key: &str) -> Arc<Outage> {
-        self.outage(self.adapter.server_of(key))
-    }
-
-    fn outage(&self, server: usize) -> Arc<Outage> {
+        let server = self.adapter.server_of(key);
         locked(&self.outages).entry(server).or_default().clone()
     }
 
