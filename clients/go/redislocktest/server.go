@@ -139,7 +139,8 @@ func (s *MemoryServer) process(_ context.Context, cmd redis.Cmder) error {
 
 // newClient returns a client whose last hook answers everything, so that it never opens a connection.
 func (s *MemoryServer) newClient() *redis.Client {
-	client := redis.NewClient(&redis.Options{Addr: "MemoryServer", Protocol: 2})
+	// go-redis would look up a host name, which takes time and is fatal in a second bubble of synctest.
+	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Protocol: 2})
 	for _, hook := range s.hooks {
 		client.AddHook(hook)
 	}

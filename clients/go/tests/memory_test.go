@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -160,4 +162,13 @@ func TestMemoryProtectsTransfersFromRaces(t *testing.T) {
 		t.Error(balances)
 	}
 	wantHeld(t, server)
+}
+
+// The first lookup of a host name ties Go's resolver to its bubble, unless another test has used it before.
+func TestMemoryServersWorkInTheFirstBubblesOfAProcess(t *testing.T) {
+	const name = "TestSeveralKeysShareOneWait"
+	output, err := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.count=2", "-test.run=^"+name+"$").CombinedOutput()
+	if err != nil || strings.Count(string(output), "--- PASS: "+name) != 2 {
+		t.Fatalf("%v\n%s", err, output)
+	}
 }
