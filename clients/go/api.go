@@ -66,7 +66,7 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	if err != nil {
 		return nil, err
 	}
-	t, err := l.acquire(ctx, settings)
+	t, _, err := l.acquire(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -75,15 +75,16 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	return lock, nil
 }
 
-func (l *Locks) acquire(ctx context.Context, settings settings) (*term, error) {
+// acquire goes on in the background after an error, until it closes withdrawn. That is nil if nothing was sent.
+func (l *Locks) acquire(ctx context.Context, settings settings) (_ *term, withdrawn <-chan struct{}, _ error) {
 	if ctx.Err() != nil {
-		return nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
 	wanted, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	c := &call{cancel, make(chan struct{})}
 	if !l.begin(c) {
-		return nil, ErrClosed
+		return nil, nil, ErrClosed
 	}
 
 	a := l.session.newAcquirer(settings)
@@ -91,11 +92,11 @@ func (l *Locks) acquire(ctx context.Context, settings settings) (*term, error) {
 	isCancelled := wanted.Err() != nil
 	if err == nil && !isCancelled {
 		l.end(c)
-		return t, nil
+		return t, nil, nil
 	}
 	a.withdraw(ctx, func() { l.end(c) })
 	if !isCancelled {
-		return nil, err
+		return nil, c.done, err
 	}
 
 	if !l.session.isQuorum() {
@@ -104,9 +105,9 @@ func (l *Locks) acquire(ctx context.Context, settings settings) (*term, error) {
 	// The program may end next, and the withdrawal with it.
 	sleep(context.Background(), l.session.cancellationGraceLeft(), c.done)
 	if context.Cause(wanted) == ErrClosed {
-		return nil, ErrClosed
+		return nil, c.done, ErrClosed
 	}
-	return nil, withCause(wanted.Err(), a.lastCause())
+	return nil, c.done, withCause(wanted.Err(), a.lastCause())
 }
 
 // TryAcquire is Acquire for callers to whom a busy lock is no error. It asks once, unless it is given [Wait].

@@ -14,7 +14,10 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	m.work, m.endWork = context.WithCancelCause(ctx)
 	wanted, cancel := context.WithCancelCause(m.work)
 	defer cancel(nil)
-	c := &call{cancel, make(chan struct{})}
+	// Unlike wanted, this outlasts a loss.
+	open, shut := context.WithCancel(ctx)
+	defer shut()
+	c := &call{func(cause error) { cancel(cause); shut() }, make(chan struct{})}
 	if !l.begin(c) {
 		m.endWork(ErrClosed)
 		return nil, ErrClosed
@@ -27,9 +30,9 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 		cancelledAt <- time.Now()
 		m.startRelease()
 	})
-	err := l.acquireEach(wanted, m, keys, s, deadline)
-	isHeld := m.Held()
+	withdrawn, err := l.acquireEach(wanted, m, keys, s, deadline)
 	isCancelled := !keep()
+	isHeld := m.Held() // Read last, so that it shows a loss that has cancelled the round.
 	if err == nil && isHeld && !isCancelled {
 		return m, nil
 	}
@@ -49,28 +52,37 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	case !isHeld:
 		// The next round would wait for these keys anyway, and with the same Owner that would be a deadlock.
 		err = errLostMeanwhile
-		m.awaitRelease(ctx, max(time.Until(deadline), patience))
+		end := time.Now().Add(max(time.Until(deadline), patience))
+		m.awaitRelease(open, time.Until(end))
+		if withdrawn != nil { // The key that it waited for may have been granted too.
+			sleep(open, time.Until(end), withdrawn)
+		}
 		patience = 0
+		if open.Err() != nil {
+			patience = cancellationGrace
+		}
 	}
 	m.endWork(errReleased)
 	m.awaitRelease(context.Background(), patience)
 	return nil, err
 }
 
-func (l *Locks) acquireEach(ctx context.Context, m *MultiLock, keys []string, s settings, deadline time.Time) error {
+func (l *Locks) acquireEach(
+	ctx context.Context, m *MultiLock, keys []string, s settings, deadline time.Time,
+) (withdrawn <-chan struct{}, _ error) {
 	for _, s.key = range keys {
 		if s.wait < forever {
 			s.wait = max(time.Until(deadline), 0)
 		}
-		t, err := l.acquire(ctx, s)
+		t, withdrawn, err := l.acquire(ctx, s)
 		if err != nil {
-			return err
+			return withdrawn, err
 		}
 		lock := newLock(context.WithoutCancel(ctx), l, *t)
 		lock.failoverTimeout = s.failoverTimeout
 		m.add(lock)
 	}
-	return nil
+	return nil, nil
 }
 
 func (m *MultiLock) startRelease() {

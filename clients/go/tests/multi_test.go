@@ -102,6 +102,38 @@ func TestSeveralKeysStartOverAfterALoss(t *testing.T) {
 	})
 }
 
+// The pauses between retries are random, and decide which request reaches the server first.
+func TestANamedOwnerStartsOverWithoutWaitingForItself(t *testing.T) {
+	for range 50 {
+		inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+			done := waitForC(t, t.Context(), server, locks, redislock.Owner("job"))
+			server.SetReachable(false)
+			check(t, server.Revoke("b"))
+			time.Sleep(5 * time.Second)
+			check(t, server.Revoke("c"))
+			server.SetReachable(true)
+			check(t, <-done)
+		})
+	}
+}
+
+func TestClosingEndsACallThatIsAboutToStartOver(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		done := waitForC(t, t.Context(), server, locks)
+		server.SetReachable(false)
+		check(t, server.Revoke("b"))
+		time.Sleep(time.Second)
+		began := time.Now()
+		if locks.Close() == nil {
+			t.Error("an unreachable server confirmed the withdrawal")
+		}
+		wantError(t, <-done, redislock.ErrClosed)
+		wantTime(t, began, 0, time.Second)
+		server.SetReachable(true)
+		time.Sleep(time.Second)
+	})
+}
+
 func TestTheLossOfOneKeyIsTheLossOfAll(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
 		lock, err := locks.AcquireAll(t.Context(), threeKeys)

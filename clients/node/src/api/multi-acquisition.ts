@@ -14,6 +14,9 @@ export class MultiAcquisition {
   #current: Acquisition<Session> | undefined;
   #cancellation: { readonly reason: unknown; readonly until: number } | undefined;
   #released: Promise<unknown> = Promise.resolve();
+  /** After a loss: resolves when the server has nothing of this pass, or the caller leaves. */
+  #mayStartOver: Promise<void> | undefined;
+  #stopWaiting: (() => void) | undefined;
 
   constructor(
     private readonly session: ServerSession | QuorumSession,
@@ -31,6 +34,8 @@ export class MultiAcquisition {
       for (const lease of this.#leases) lease.listeners?.clear();
       return this.#leases.splice(0);
     } catch (error) {
+      // A named owner that asked for a key before its release would wait for itself.
+      if (this.#mayStartOver) await this.session.clock.before(this.deadline, this.#mayStartOver);
       await this.session.clock.before(this.#cleanUpUntil(), this.#release());
       throw error;
     } finally {
@@ -39,7 +44,20 @@ export class MultiAcquisition {
   }
 
   /** Ends the wait. Resolves when the place is given up and the earlier keys are released. */
-  async cancel(reason: unknown): Promise<void> {
+  cancel(reason: unknown): Promise<void> {
+    this.#stopWaiting?.();
+    return this.#giveUp(reason);
+  }
+
+  #onLoss(loss: unknown): void {
+    if (this.#cancellation) return;
+    this.#mayStartOver = new Promise((resolve) => {
+      this.#stopWaiting = resolve;
+      this.#giveUp(loss).then(resolve, resolve);
+    });
+  }
+
+  async #giveUp(reason: unknown): Promise<void> {
     this.#cancellation ??= { reason, until: this.session.clock.now() + CANCELLATION_GRACE };
     await Promise.all([this.#current?.cancel(reason), this.#release()]);
   }
@@ -51,7 +69,7 @@ export class MultiAcquisition {
     this.#current = acquisitionOf(session, { ...settings, key, wait });
     try {
       const lease = await this.#current.run();
-      lease.listeners = new Set([() => void this.cancel(lease.loss)]);
+      lease.listeners = new Set([() => this.#onLoss(lease.loss)]);
       lease.schedule();
       this.#leases.push(lease);
     } catch (error) {
@@ -67,7 +85,7 @@ export class MultiAcquisition {
     const leases = this.#leases.splice(0);
     for (const lease of leases) lease.listeners?.clear();
     // The caller gets the error that ended the wait. A lease that cannot be released expires.
-    const releases = leases.map((lease) => lease.release());
+    const releases = leases.map((lease) => lease.giveUp());
     this.#released = Promise.allSettled([this.#released, ...releases]);
     return this.#released;
   }

@@ -109,6 +109,13 @@ export class Lease {
     return !loss;
   }
 
+  /** Releases a lease that no work has used. Also waits for the reply if it is lost. */
+  giveUp(): Promise<unknown> {
+    if (this.check()) return this.release();
+    const { session, holder, token, term } = this;
+    return release(session, holder, token, term, session.clock.now() + term.ttl);
+  }
+
   lose(reason = GONE, cause?: unknown): void {
     if (this.#state !== "held") return;
     this.#stop("lost");

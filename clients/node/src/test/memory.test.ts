@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import type { Redis } from "ioredis";
 import {
@@ -102,4 +103,36 @@ test("a signal that aborts with the loss of another lock does not start the wait
   server.revoke("outer");
   await failure;
   assert.deepEqual(server.heldKeys(), ["b"]);
+});
+
+test("a named owner starts over only when the server has nothing of its first pass", async () => {
+  // The pauses between retries are random, and decide which request reaches the server first.
+  const passes = Array.from({ length: 20 }, async () => {
+    const server = new MemoryServer();
+    server.occupy("c");
+    const pending = acquireAll(server, ["a", "b", "c"], { owner: "alice" });
+    await someoneWaits(server, "c");
+    server.setReachable(false);
+    server.revoke("b");
+    await sleep(400);
+    server.revoke("c");
+    server.setReachable(true);
+    return (await pending).release();
+  });
+  assert.ok((await Promise.all(passes)).every(Boolean));
+});
+
+test("a signal ends a call that waits to start over", async () => {
+  const server = new MemoryServer();
+  const controller = new AbortController();
+  server.occupy("c");
+  const pending = acquireAll(server, ["a", "b", "c"], { signal: controller.signal });
+  await someoneWaits(server, "c");
+  server.setReachable(false);
+  server.revoke("b");
+  controller.abort(new Error("no longer wanted"));
+  await assert.rejects(pending, /no longer wanted/);
+  assert.ok(server.heldKeys().includes("a"), "the call waited for the end of the lease");
+  server.setReachable(true);
+  await until("the release", async () => !server.heldKeys().includes("a"));
 });
