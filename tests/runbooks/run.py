@@ -41,6 +41,7 @@ def cases():
         (advice.differences, oldest),
         (advice.quorum, redis),
         (advice.one_server, flavours.oldest("valkey")),
+        (upgrade.stray_replica, redis),
         (refusals.repeated_lines, redis),
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),

@@ -60,6 +60,7 @@ impl Layout for Clustered {
                 self.shard.0.rotate_left(1);
                 self.promote("CLUSTER FAILOVER", stage);
                 stage.end_change();
+                self.gather(&self.shard.0[1]);
             }
             Change::Crash => self.crash(false, stage, random),
             Change::CrashAndRestart => self.crash(true, stage, random),
@@ -213,6 +214,15 @@ impl Clustered {
             is_primary(successor)
         });
         stage.send_all_to(self.port());
+    }
+
+    /// Does as the runbook says for a replica that has stayed with the old primary.
+    fn gather(&self, replica: &Server) {
+        let primary = self.shard.primary();
+        if replica.info_number("replication", "master_port") != u64::from(primary.port()) {
+            let command = format!("CLUSTER REPLICATE {}", id(primary));
+            eventually(&command, || replica.call(&command) == "OK");
+        }
     }
 
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) {
