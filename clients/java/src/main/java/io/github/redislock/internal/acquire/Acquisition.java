@@ -74,11 +74,12 @@ public abstract class Acquisition {
 
     public void start() {
         session.keepConnectedUntil(settled);
+        // The timer is set while the request is on its way, or not at all after a direct reply.
+        begin();
         scheduler.timeOut(
                 result,
                 timeLeft() + settings.grace(),
                 () -> fail(new TimeoutException("the wait is over")));
-        begin();
     }
 
     /** Fails the caller at once, unless it has its result, and cleans up in the background. */

@@ -28,6 +28,9 @@ public interface Scheduler extends Executor {
      * Runs a task, which must not block, after some nanoseconds, unless the future is done by then.
      */
     default void unlessDone(CompletableFuture<?> future, long delay, Runnable task) {
+        if (future.isDone()) {
+            return;
+        }
         Future<?> timer = after(delay, task);
         future.whenComplete((value, failure) -> timer.cancel(false));
     }
