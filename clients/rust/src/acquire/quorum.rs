@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const SUSPICIOUS_PROBES: usize = 3;
 const REMEMBERED_ATTEMPTS: usize = 8;
 
 enum Outcome {
-    Granted(Box<Lease>),
+    Granted(Arc<Lease>),
     Taken,
     /// The lock was taken, but perhaps by an earlier attempt of this call.
     Unclear,
@@ -66,7 +67,7 @@ impl<'a> QuorumAcquisition<'a> {
     }
 
     /// Returns within the wait and the grace.
-    pub(crate) async fn run(mut self) -> Result<Lease, Error> {
+    pub(crate) async fn run(mut self) -> Result<Arc<Lease>, Error> {
         if matches!(self.mode, Mode::Limit(_)) {
             return Err(Error::Unsupported(
                 "a quorum cannot keep a limit: two majorities can each see room",
@@ -91,7 +92,7 @@ impl<'a> QuorumAcquisition<'a> {
         round_up(self.deadline.saturating_duration_since(Instant::now()))
     }
 
-    async fn repeat(&mut self, queue: &LocalQueue, idle: &mut Idle) -> Result<Lease, Error> {
+    async fn repeat(&mut self, queue: &LocalQueue, idle: &mut Idle) -> Result<Arc<Lease>, Error> {
         let (route, deadline, grace) = (&self.session.route, self.deadline, self.grace);
         let mut cause = None;
         let outcome = {
@@ -106,7 +107,7 @@ impl<'a> QuorumAcquisition<'a> {
                         .attempt(blocks.then_some(idle), backoff.untried())
                         .await
                     {
-                        Ok(Outcome::Granted(lease)) => return Ok(*lease),
+                        Ok(Outcome::Granted(lease)) => return Ok(lease),
                         Ok(Outcome::Unclear) => {}
                         Ok(Outcome::Taken) if self.rest().is_zero() => return Err(Error::Busy),
                         Ok(Outcome::Taken) => {
@@ -163,7 +164,7 @@ impl<'a> QuorumAcquisition<'a> {
         match decode_quorum_grant(&reply?)? {
             Some((token, validity)) => {
                 let lease = attempt.accept(token, validity, blocks).await?;
-                Ok(Outcome::Granted(Box::new(lease)))
+                Ok(Outcome::Granted(lease))
             }
             None if self.abandoned.is_empty() => Ok(Outcome::Taken),
             None => {
@@ -290,7 +291,7 @@ impl<'a> Attempt<'a> {
         token: u64,
         validity: Duration,
         has_waited: bool,
-    ) -> RedisResult<Lease> {
+    ) -> RedisResult<Arc<Lease>> {
         let route = self.session.route.clone();
         let Holder {
             key,

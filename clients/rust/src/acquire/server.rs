@@ -107,7 +107,7 @@ impl<'a> Acquisition<'a> {
         wait: Duration,
         grace: Duration,
         unfinished: Option<watch::Receiver<()>>,
-    ) -> Result<Lease, Error> {
+    ) -> Result<Arc<Lease>, Error> {
         self.unfinished = unfinished;
         self.is_try = wait.is_zero();
         self.is_job = grace > GRACE || !self.holder.settings.min_hold.is_zero();
@@ -135,7 +135,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Sends requests until there is an outcome.
-    async fn repeat(&mut self) -> Result<Lease, Error> {
+    async fn repeat(&mut self) -> Result<Arc<Lease>, Error> {
         let mut has_failed = false;
         loop {
             if let Some(lease) = self.take_notice() {
@@ -187,7 +187,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Takes the grant in a message, if that makes another request needless.
-    fn take_notice(&mut self) -> Option<Lease> {
+    fn take_notice(&mut self) -> Option<Arc<Lease>> {
         let notice = locked(&self.listener.notice).take()?;
         let settings = self.holder.settings;
         // An unclaimed grant may end before the minimum hold.
@@ -264,7 +264,7 @@ impl<'a> Acquisition<'a> {
 
     /// Takes a grant if enough of its lease is left. The same request starts a lease anew, but on
     /// a slow link every reply is late, so that is tried once.
-    async fn accept(&mut self, grant: Grant) -> RedisResult<Option<Lease>> {
+    async fn accept(&mut self, grant: Grant) -> RedisResult<Option<Arc<Lease>>> {
         let (age, ttl) = (grant.sent.elapsed(), self.holder.settings.ttl);
         if age < ttl / 3 || self.late.is_some() && age < ttl {
             return Ok(Some(self.lease(grant)));
@@ -293,7 +293,7 @@ impl<'a> Acquisition<'a> {
         sleep(self.backoff.next()).await;
     }
 
-    fn lease(&mut self, grant: Grant) -> Lease {
+    fn lease(&mut self, grant: Grant) -> Arc<Lease> {
         let settings = self.holder.settings;
         self.lease_for(
             grant.token,
@@ -301,7 +301,7 @@ impl<'a> Acquisition<'a> {
         )
     }
 
-    fn lease_for(&mut self, token: u64, term: Term) -> Lease {
+    fn lease_for(&mut self, token: u64, term: Term) -> Arc<Lease> {
         self.is_pending = false;
         let holder = Holder {
             key: mem::take(&mut self.holder.key),

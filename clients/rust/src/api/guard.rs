@@ -34,12 +34,11 @@ struct Hold {
 }
 
 impl LockGuard {
-    pub(super) async fn new(locks: &Locks, lease: Lease) -> Self {
-        let (session, lease) = (locks.session.clone(), Arc::new(lease));
+    pub(super) async fn new(locks: &Locks, lease: Arc<Lease>) -> Self {
         #[cfg(feature = "testing")]
         lease.watch_for_revocation();
         let hold = Arc::new(Hold {
-            session,
+            session: locks.session.clone(),
             lease: lease.clone(),
             runtime: Handle::current(),
             needs_release: true,

@@ -1,6 +1,6 @@
 //! The settings of a lock.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -210,7 +210,7 @@ impl Lock {
         owner: String,
         wait: Duration,
         unfinished: Option<watch::Receiver<()>>,
-    ) -> Result<Lease, Error> {
+    ) -> Result<Arc<Lease>, Error> {
         if self.settings.min_hold > self.settings.ttl {
             return Err(Error::Invalid("hold_at_least must not exceed ttl"));
         }

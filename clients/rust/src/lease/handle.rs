@@ -1,6 +1,7 @@
 //! A held lock as a string, in the format that all packages share.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::held::Lease;
@@ -52,7 +53,7 @@ impl Handle {
     }
 
     /// Starts the lease anew, so that the clocks of two processes need not be compared.
-    pub(crate) async fn resume(self, route: Route) -> Result<Lease, Error> {
+    pub(crate) async fn resume(self, route: Route) -> Result<Arc<Lease>, Error> {
         match (self.is_quorum, route.is_quorum()) {
             (true, false) => return Err(Error::Invalid("the handle is for a quorum")),
             (false, true) => return Err(Error::Invalid("the handle is not for a quorum")),

@@ -57,9 +57,9 @@ pub(crate) enum Renewal {
 }
 
 impl Lease {
-    pub(crate) fn new(route: Route, holder: Holder, token: u64, term: Term) -> Self {
+    pub(crate) fn new(route: Route, holder: Holder, token: u64, term: Term) -> Arc<Self> {
         let min_hold = holder.settings.min_hold;
-        Self {
+        Arc::new(Self {
             hold_until: (!min_hold.is_zero()).then(|| Instant::now() + min_hold),
             holder,
             token,
@@ -75,7 +75,7 @@ impl Lease {
             extending: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             loss: Notify::new(),
-        }
+        })
     }
 
     /// Reads the clock, and returns the state of a lease that is still running.

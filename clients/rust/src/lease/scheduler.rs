@@ -39,6 +39,13 @@ impl Batch {
         (batch.runtime.id() == runtime).then_some(batch)
     }
 
+    fn add(&self, lease: &Arc<Lease>) {
+        let mut leases = locked(&self.leases);
+        // Frees the memory of the last lease for the next, while it is still in the cache.
+        leases.pop_if(|last| last.strong_count() == 0);
+        leases.push(Arc::downgrade(lease));
+    }
+
     fn open(runtime: &Handle, end: Instant, lease: &Arc<Lease>) {
         let batch = Arc::new(Self {
             runtime: runtime.clone(),
@@ -76,7 +83,7 @@ pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle) {
     let Some(term) = lease.term() else { return };
     let due = term.due.unwrap_or(term.end);
     if let Some(batch) = Batch::current(runtime.id()).filter(|batch| batch.end < due) {
-        locked(&batch.leases).push(Arc::downgrade(lease));
+        batch.add(lease);
         // If it has ended meanwhile, its tasks start here.
         if Arc::into_inner(batch).is_none() {
             return;
