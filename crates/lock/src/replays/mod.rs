@@ -9,6 +9,7 @@
 //! match needs 73 equal bits for a request and 62 for a hold. Beyond the memory limit the oldest [`Segment`] is
 //! dropped early, and [`Replays::window_ms`] says so.
 
+mod filter;
 mod segment;
 
 use super::fence::Token;
@@ -33,6 +34,7 @@ const MIN_SEGMENTS: usize = 8;
 /// The slots of the smallest segment, and of the largest, whose allocation takes about a millisecond.
 const MIN_SLOTS: usize = 1 << 8;
 const MAX_SLOTS: usize = 1 << 19;
+const _: () = assert!(MAX_SLOTS <= segment::POSITIONS);
 
 /// The lowest memory limit, in bytes.
 const MIN_BYTES: usize = 64 << 10;
@@ -123,6 +125,14 @@ impl Replays {
     ) -> Option<Did> {
         let salt = self.salt(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
+        // Counting has no branch to mispredict, so the processor reads all filters at once.
+        let candidates = self
+            .segments
+            .iter()
+            .filter(|segment| segment.may_have(request));
+        if candidates.count() == 0 {
+            return None;
+        }
         let entry = self
             .segments
             .iter()

@@ -2,6 +2,7 @@
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 
+use super::filter::Filter;
 use crate::time::SteadyMillis;
 use hashbrown::HashTable;
 
@@ -49,23 +50,44 @@ impl Entry {
     }
 }
 
+/// How many entries a [`Position`] tells apart.
+pub(super) const POSITIONS: usize = 1 << (8 * size_of::<Position>());
+
+/// Where an entry is in its segment, in three bytes.
+#[derive(Clone, Copy, Debug)]
+struct Position([u8; 3]);
+
+impl Position {
+    fn new(position: usize) -> Option<Self> {
+        match u32::try_from(position).ok()?.to_le_bytes() {
+            [low, middle, high, 0] => Some(Self([low, middle, high])),
+            _ => None,
+        }
+    }
+
+    fn get(self) -> usize {
+        let [low, middle, high] = self.0;
+        u32::from_le_bytes([low, middle, high, 0]) as usize
+    }
+}
+
 /// The positions of entries by one of their fingerprints.
 #[derive(Debug)]
-struct Index(HashTable<u32>);
+struct Index(HashTable<Position>);
 
 impl Index {
     fn find(&self, entries: &[Entry], key: u64, key_of: impl Fn(Entry) -> u64) -> Option<usize> {
-        let is_match = |at: &u32| {
+        let is_match = |at: &Position| {
             entries
-                .get(*at as usize)
+                .get(at.get())
                 .is_some_and(|entry| key_of(*entry) == key)
         };
-        self.0.find(spread(key), is_match).map(|at| *at as usize)
+        self.0.find(spread(key), is_match).map(|at| at.get())
     }
 
     /// Makes the entry at this position the one that its key finds.
-    fn point_to(&mut self, entries: &[Entry], position: u32, key_of: impl Fn(Entry) -> u64) {
-        let key_at = |at: &u32| entries.get(*at as usize).map_or(0, |entry| key_of(*entry));
+    fn point_to(&mut self, entries: &[Entry], position: Position, key_of: impl Fn(Entry) -> u64) {
+        let key_at = |at: &Position| entries.get(at.get()).map_or(0, |entry| key_of(*entry));
         let key = key_at(&position);
         self.0
             .entry(spread(key), |at| key_at(at) == key, |at| spread(key_at(at)))
@@ -78,13 +100,16 @@ fn spread(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// The bytes for each slot: an entry in seven of eight, and a position and a control byte in each index.
-pub(super) const SLOT_BYTES: usize = size_of::<Entry>() * 7 / 8 + 2 * (size_of::<u32>() + 1);
+/// The bytes for each slot: an entry in seven of eight, a position and a control byte in each index, and a byte
+/// of the filter.
+pub(super) const SLOT_BYTES: usize =
+    size_of::<Entry>() * 7 / 8 + 2 * (size_of::<Position>() + 1) + 1;
 
 /// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Segment {
     entries: Vec<Entry>,
+    filter: Filter,
     requests: Index,
     holds: Index,
     pub(super) bytes: usize,
@@ -93,11 +118,12 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// `slots` is a power of two.
+    /// `slots` is a power of two, and at most [`POSITIONS`].
     pub(super) fn new(slots: usize, now: SteadyMillis) -> Self {
         let capacity = slots / 8 * 7;
         Self {
             entries: Vec::with_capacity(capacity),
+            filter: Filter::new(slots),
             requests: Index(HashTable::with_capacity(capacity)),
             holds: Index(HashTable::with_capacity(capacity)),
             bytes: slots * SLOT_BYTES,
@@ -114,8 +140,16 @@ impl Segment {
         self.entries.len() == self.entries.capacity()
     }
 
+    /// False only if the request has no entry here.
+    pub(super) fn may_have(&self, request: u64) -> bool {
+        self.filter.may_contain(request)
+    }
+
     /// The latest entry of a request.
     pub(super) fn by_request(&self, request: u64) -> Option<Entry> {
+        if !self.may_have(request) {
+            return None;
+        }
         let position = self
             .requests
             .find(&self.entries, request, |entry| entry.request)?;
@@ -141,14 +175,32 @@ impl Segment {
     /// Adds an entry to a segment that is not full, unless it is there already.
     pub(super) fn push(&mut self, entry: Entry) {
         if self.by_request(entry.request) != Some(entry)
-            && let Ok(position) = u32::try_from(self.entries.len())
+            && let Some(position) = Position::new(self.entries.len())
         {
             self.entries.push(entry);
+            self.filter.insert(entry.request);
             self.requests
                 .point_to(&self.entries, position, |entry| entry.request);
             if matches!(entry.kind(), Kind::Granted | Kind::Released) {
                 self.holds.point_to(&self.entries, position, Entry::value);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_entry_is_found_where_positions_need_three_bytes() {
+        let mut segment = Segment::new(1 << 17, SteadyMillis(0));
+        let entry = |number: u64| Entry::new(spread(number), Kind::Granted, number);
+        let count = 1 << 16 | 1 << 8;
+        (0..count).for_each(|number| segment.push(entry(number)));
+        for number in 0..count {
+            assert_eq!(segment.by_request(spread(number)), Some(entry(number)));
+            assert_eq!(segment.by_hold(number), Some(entry(number)));
         }
     }
 }

@@ -1,0 +1,60 @@
+//! Tells with one read of memory that a segment lacks a request.
+//!
+//! Nearly every request is new, and has to be missed in every segment. An index that is seven eighths full
+//! takes one in four of them for a possible match, and then follows two pointers into memory that is in no cache.
+
+/// A Bloom filter that keeps the four bits of a fingerprint in one word.
+#[derive(Debug)]
+pub(super) struct Filter(Box<[u64]>);
+
+impl Filter {
+    /// `bytes` is a power of two, and at least 8.
+    pub(super) fn new(bytes: usize) -> Self {
+        Self(vec![0; bytes / size_of::<u64>()].into())
+    }
+
+    pub(super) fn insert(&mut self, fingerprint: u64) {
+        let (word, bits) = self.locate(fingerprint);
+        if let Some(word) = self.0.get_mut(word) {
+            *word |= bits;
+        }
+    }
+
+    /// False only if the fingerprint was never inserted.
+    pub(super) fn may_contain(&self, fingerprint: u64) -> bool {
+        let (word, bits) = self.locate(fingerprint);
+        self.0.get(word).is_some_and(|word| word & bits == bits)
+    }
+
+    fn locate(&self, fingerprint: u64) -> (usize, u64) {
+        let bit = |number: u32| 1 << (fingerprint >> (6 * number) & 63);
+        let word = (fingerprint >> 32) as usize & (self.0.len() - 1);
+        (word, bit(0) | bit(1) | bit(2) | bit(3))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use foldhash::quality::FixedState;
+    use std::hash::BuildHasher;
+
+    #[test]
+    fn it_has_all_that_was_inserted_and_little_else() {
+        const SLOTS: usize = 1 << 14;
+        let fingerprints = || (0_u64..).map(|number| FixedState::with_seed(1).hash_one(number));
+        let full = SLOTS / 8 * 7;
+        let mut filter = Filter::new(SLOTS);
+        fingerprints()
+            .take(full)
+            .for_each(|each| filter.insert(each));
+        assert!(
+            fingerprints()
+                .take(full)
+                .all(|each| filter.may_contain(each))
+        );
+        let others = fingerprints().skip(full).take(10_000);
+        let false_matches = others.filter(|each| filter.may_contain(*each)).count();
+        assert!(false_matches < 350, "{false_matches}");
+    }
+}
