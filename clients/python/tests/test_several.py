@@ -3,12 +3,16 @@
 import asyncio
 import itertools
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis.asyncio
 
 from redis_lock_client import AsyncMultiLock, Deadlock, Lock, LockError, LockLost, MultiLock
+from redis_lock_client._lease import release
+from redis_lock_client._protocol.request import Request
+from redis_lock_client._transport.transport import Transport
 from redis_lock_client.testing import MemoryServer
 from testkit import wait_until
 
@@ -22,7 +26,7 @@ from testkit import wait_until
         (["a", None], {}, TypeError, "each key"),
         (["a"], {"ttl": 0}, ValueError, "ttl"),
         *[
-            (["a"], {name: 1}, TypeError, name)
+            (["a"], {name: 1}, TypeError, f"^MultiLock has no setting {name}: ")
             for name in ("shared", "limit", "renew", "hold_at_least", "reentrant")
         ],
     ],
@@ -67,6 +71,30 @@ def test_threads_that_share_a_decorated_function_take_turns(client):
         list(pool.map(count, range(40)))
     assert client.get("n") == b"40"
     assert client.keys() == [b"n"]
+
+
+def test_a_reply_just_as_the_release_begins_to_wait_is_not_missed(monkeypatch):
+    class Racing(Request):
+        """Gets its reply right after the caller has seen that it has none."""
+
+        def __getattribute__(self, name):
+            value = super().__getattribute__(name)
+            if name == "has_reply" and not value:
+                self.finish(1)
+            return value
+
+    lock = MultiLock(MemoryServer(), ["a"], ttl=20)
+    lock.acquire()
+    monkeypatch.setattr(release, "Request", Racing)
+    monkeypatch.setattr(Transport, "send", lambda *_: None)
+    started = time.monotonic()
+    assert lock.release()
+    assert time.monotonic() - started < 10
+
+
+def test_a_number_is_the_same_key_as_for_a_single_lock(client):
+    with MultiLock(client, [17]) as lock:
+        assert lock.tokens == {17: Lock(client, 17).inspect().grants[0].token}
 
 
 def test_the_error_of_the_work_goes_before_the_loss(client):

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NoReturn
 
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
@@ -33,7 +33,13 @@ class BaseMultiLock:
         keep: float | timedelta = DEFAULT_KEEP,
         owner: str | bytes | None = None,
         failover_timeout: float | timedelta | None = None,
+        **refused: NoReturn,
     ) -> None:
+        if refused:
+            raise TypeError(
+                f"{type(self).__name__} has no setting {', '.join(refused)}: it is exclusive and"
+                " renewed, and takes only ttl, wait, keep, owner and failover_timeout"
+            )
         if isinstance(keys, Name) or not isinstance(keys, Iterable):
             raise TypeError(f"keys must be a list of keys, not {keys!r}")
         names: dict[Any, bytes] = {}
