@@ -90,7 +90,7 @@ def test_the_optional_names_exist_in_the_newest_versions():
         return [gathering, asyncio.current_task()]
 
     owners = [redis.Redis(), redis.Connection(), threading, threading.Thread, *asyncio.run(main())]
-    owners.append(wrapt.FunctionWrapper(print, print))
+    owners += [wrapt.FunctionWrapper(print, print), redis.asyncio.Connection()]
     missing = {name for name in OPTIONAL if not any(hasattr(each, name) for each in owners)}
     # redis-py has replaced these by driver_info.
     assert missing <= {"lib_name", "lib_version"}

@@ -73,6 +73,8 @@ class BorrowedClient:
 class BorrowedConnection:
     """Stands for whichever connection the client of a request chooses."""
 
+    direct = None
+
     async def send(self, batch: Sequence[Request]) -> list[Any]:
         return [await request.holder.borrowed.execute(request) for request in batch]
 
@@ -86,6 +88,8 @@ class SpareConnection:
     Only the application's connection knows its database, and asking would add a command to each
     lock. But a request with an owner and a token can do no harm elsewhere, so it tries them all.
     """
+
+    direct = None
 
     def __init__(self, library: Library, connection: Connection) -> None:
         self._library = library
@@ -120,12 +124,12 @@ class SpareConnection:
 def must_borrow(library: Library, client: Any) -> bool:
     """Whether a client has one connection, which may have selected another database."""
     pool: Any = getattr(client, "connection_pool", None)
-    is_pool_of_one = isinstance(pool, library.blocking_pool) and pool.max_connections == 1
-    return is_pool_of_one or _is_single(library, client)
+    has_one = getattr(pool, "max_connections", 0) == 1
+    return (has_one and isinstance(pool, library.blocking_pool)) or _is_single(library, client)
 
 
 def _is_single(library: Library, client: Any) -> bool:
-    if isinstance(client, library.cluster):
+    if library.is_cluster(client):
         return False
     # An asyncio client takes its connection at the first command.
     has_one = require(client, "connection") is not None

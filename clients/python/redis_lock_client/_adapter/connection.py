@@ -11,10 +11,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
-from .._protocol.commands import Command
+from .._protocol.commands import Command, is_simple, pack
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._protocol.request import Request
 from .._runtime.base import CONNECT_STEPS, EXCHANGE_STEPS, Runtime
+from .direct import Direct, DirectSocket, DirectStream
 from .library import Library
 
 # For all the round trips of TCP, TLS and the login, where the socket has no timeout for each.
@@ -29,6 +30,9 @@ OVERRIDES = {
     # In RESP2, all versions of the libraries read a message like any other reply.
     "protocol": 2,
 }
+
+# What CLIENT SETINFO would send.
+LIBRARY_INFO = ("lib_name", "lib_version", "driver_info")
 
 # The prefixes of options that retry, need RESP3, or tie a connection to the application's pool.
 DROPPED = (
@@ -54,17 +58,28 @@ def own_options(runtime: Runtime, options: Mapping[str, Any]) -> dict[str, Any]:
 
 def fingerprint(options: Mapping[str, Any]) -> Hashable:
     """Equal for options that lead to the same database as the same user."""
-    names = _kept_names(tuple(options))
-    values = map(options.__getitem__, names)
-    return names, *[value if value.__hash__ else repr(value) for value in values]
+    names = _telling_names(tuple(options))
+    values = tuple(map(options.__getitem__, names))
+    try:
+        hash(values)
+    except TypeError:
+        return names, *[value if value.__hash__ else repr(value) for value in values]
+    return names, values
 
 
 @functools.lru_cache
+def _telling_names(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(name for name in _kept_names(names) if name not in LIBRARY_INFO)
+
+
 def _kept_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(name for name in names - OVERRIDES.keys() if not name.startswith(DROPPED)))
 
 
 class Connection(ABC):
+    # For callers that send without a worker.
+    direct: Direct | None = None
+
     def __init__(self, runtime: Runtime, library: Library, raw: Any) -> None:
         self._runtime = runtime
         self._library = library
@@ -77,7 +92,7 @@ class Connection(ABC):
 
     async def open(self) -> None:
         # Skips CLIENT SETINFO: a renewal may be waiting, and each round trip shortens its lease.
-        for name in ("lib_name", "lib_version", "driver_info"):
+        for name in LIBRARY_INFO:
             if hasattr(self.raw, name):
                 setattr(self.raw, name, None)
         try:
@@ -117,7 +132,11 @@ class Connection(ABC):
             raise self._library.timeout("timeout waiting for a reply") from None
 
     async def write(self, commands: Sequence[Command]) -> None:
-        await self._runtime.result(self.raw.send_packed_command(self.raw.pack_commands(commands)))
+        if self.direct and all(map(is_simple, commands)) and self.direct.is_usable():
+            packed = [b"".join(map(pack, commands))]
+        else:
+            packed = self.raw.pack_commands(commands)
+        await self._runtime.result(self.raw.send_packed_command(packed))
 
     async def poll(self, seconds: float) -> Any:
         """The next message or reply, or None if none arrives in time."""
@@ -164,8 +183,17 @@ class Connection(ABC):
 
 
 class BlockingConnection(Connection):
+    direct: DirectSocket | None = None
+
+    async def write(self, commands: Sequence[Command]) -> None:
+        if self.direct:
+            self.direct.give_back()
+        await super().write(commands)
+
     async def _connect(self) -> None:
         self.raw.connect()
+        if DirectSocket.suits(self.raw):
+            self.direct = DirectSocket(self._library, self.raw)
 
     async def _disconnect(self) -> None:
         self.raw.disconnect()
@@ -192,6 +220,8 @@ class AsyncConnection(Connection):
             if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
                 error.args = (f"{error} {cause.strerror}",)
             raise
+        if DirectStream.suits(self.raw):
+            self.direct = DirectStream(self._runtime, self._library, self.raw)
 
     async def _disconnect(self) -> None:
         await self.raw.disconnect(nowait=True)

@@ -28,6 +28,10 @@ OPTIONAL = {
     "lib_name": "a new connection may send CLIENT SETINFO",
     "lib_version": "a new connection may send CLIENT SETINFO",
     "driver_info": "a new connection may send CLIENT SETINFO",
+    "_sock": "each request goes through a worker",
+    "_parser": "each request goes through a worker",
+    "_reader": "each request goes through a worker",
+    "_writer": "each request goes through a worker",
     # wrapt, with which most tracers wrap a method.
     "_self_wrapper": "the wrapper counts as one that may change keys",
     # Python. Cancellation also reads `gc.get_referents` of suspended coroutines.

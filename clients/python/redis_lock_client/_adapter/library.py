@@ -40,6 +40,10 @@ class Library:
 
         self.timeout: type[Exception] = ReplyTimeout
 
+    def is_cluster(self, client: object) -> bool:
+        # isinstance() is slow for a class that has a protocol among its bases.
+        return self.cluster in client.__class__.__mro__
+
     def unreachable(self, text: str) -> Exception:
         return cast(Exception, self.errors.ConnectionError(text))
 

@@ -37,16 +37,16 @@ class Topology:
         self._runtime = runtime
         self._connection_class = pool.connection_class
         self._options = own_options(runtime, options_of(pool))
+        self._encoding: str = self._options.get("encoding", "utf-8")
+        self._encoding_errors: str = self._options.get("encoding_errors", "strict")
         self._is_demoted = False
 
     def encode(self, name: Name) -> bytes:
-        if isinstance(name, (bytes, bytearray, memoryview)):
-            return bytes(name)
-        text = name if isinstance(name, str) else repr(name)
-        options = self._options
-        return text.encode(
-            options.get("encoding", "utf-8"), options.get("encoding_errors", "strict")
-        )
+        if not isinstance(name, str):
+            if isinstance(name, (bytes, bytearray, memoryview)):
+                return bytes(name)
+            name = repr(name)
+        return name.encode(self._encoding, self._encoding_errors)
 
     async def sender(self, address: Address, borrowed: BorrowedClient | None) -> Sender:
         """The result serves all requests of the same kind, not only those of this client."""
@@ -217,11 +217,11 @@ class ClusterTopology(Topology):
 
 
 def _has_sentinels(library: Library, pool: object) -> bool:
-    return isinstance(pool, library.sentinel_pool) or hasattr(pool, "sentinel_manager")
+    return library.sentinel_pool in pool.__class__.__mro__ or hasattr(pool, "sentinel_manager")
 
 
 def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
-    if isinstance(client, library.cluster):
+    if library.is_cluster(client):
         return ClusterTopology(runtime, library, client)
     if _has_sentinels(library, client.connection_pool):
         return SentinelTopology(runtime, library, client.connection_pool)
@@ -230,7 +230,7 @@ def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
 
 def destination_of(library: Library, client: Any) -> Hashable:
     """Equal for clients that can share connections."""
-    if isinstance(client, library.cluster):
+    if library.is_cluster(client):
         return id(require(client, "nodes_manager"))
     pool = client.connection_pool
     service: Hashable = None

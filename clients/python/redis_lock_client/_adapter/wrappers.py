@@ -12,6 +12,8 @@ TRACERS = frozenset({"sentry_sdk", "opentelemetry", "ddtrace", "newrelic", "elas
 
 def may_change_keys(library: Library, client: Any) -> bool:
     """Whether commands pass through code that the package's own connections would skip."""
+    if _is_untouched(library, client):
+        return False
     methods = [
         client.__dict__.get("execute_command"),
         _method_of(client.__class__, "execute_command"),
@@ -22,6 +24,36 @@ def may_change_keys(library: Library, client: Any) -> bool:
         if isinstance(pool.connection_class, type):
             methods.append(_method_of(pool.connection_class, "send_command"))
     return not all(method is None or _keeps_keys(library, client, method) for method in methods)
+
+
+def sends_unseen(library: Library, raw: Any) -> bool:
+    """Whether nothing but the library's own code sees what a connection writes and reads."""
+    methods = raw.pack_commands, raw.send_packed_command, raw.read_response
+    return _are_own(library, raw, methods)
+
+
+def _is_untouched(library: Library, client: Any) -> bool:
+    """A quick answer for most clients, since each acquisition asks."""
+    if (pool := getattr(client, "connection_pool", None)) is None:
+        return False
+    execute = client.execute_command
+    send = getattr(pool.connection_class, "send_command", None)
+    return (
+        _are_own(library, client, (execute, getattr(client, "_execute_command", execute)))
+        and _are_own(library, pool, (getattr(pool, "get_connection", None),))
+        and type(send) is FunctionType
+        and _package_of_function(send) == library.name
+    )
+
+
+def _are_own(library: Library, owner: object, methods: tuple[Any, ...]) -> bool:
+    for method in methods:
+        if type(method) is not MethodType or method.__self__ is not owner:
+            return False
+        function = method.__func__
+        if type(function) is not FunctionType or _package_of_function(function) != library.name:
+            return False
+    return True
 
 
 def _method_of(kind: type, name: str) -> object:
@@ -54,5 +86,10 @@ def _package_of(function: Any) -> str:
         function = function.func
     if type(function) is MethodType:
         function = function.__func__
-    name: str = function.__globals__.get("__name__", "") if type(function) is FunctionType else ""
+    return _package_of_function(function) if type(function) is FunctionType else ""
+
+
+@functools.lru_cache
+def _package_of_function(function: FunctionType) -> str:
+    name: str = function.__globals__.get("__name__", "")
     return name.partition(".")[0]

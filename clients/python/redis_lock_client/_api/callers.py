@@ -22,7 +22,7 @@ class Caller:
     runner: object
     origin: Origin = field(default_factory=Origin)
     # Weak, since a lock may be dropped without a release.
-    holds: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet)
+    holds: set[weakref.ref[Any]] = field(default_factory=set)
 
 
 # For threads and for tasks: a task can use a blocking lock, too.

@@ -2,7 +2,7 @@
 
 import itertools
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from .._errors import LockError
@@ -43,7 +43,7 @@ class Holds:
         self._slots: dict[Caller | None, Hold] = {}
         self._blocks: dict[Hold, None] = {}
         self._acquiring: set[Caller] = set()
-        self._rivals: weakref.WeakSet[Origin] = weakref.WeakSet()
+        self._rivals: set[weakref.ref[Origin]] = set()
         self._is_contended = False
 
     def __bool__(self) -> bool:
@@ -63,7 +63,7 @@ class Holds:
         if hold := self.own():
             return [hold]
         caller = current_caller(self._runtime)
-        is_rival = self._is_contended and caller and caller.origin in self._rivals
+        is_rival = self._is_contended and caller and weakref.ref(caller.origin) in self._rivals
         return [] if is_rival else list(self._slots.copy().values())
 
     def releasable(self) -> list[Hold]:
@@ -76,7 +76,7 @@ class Holds:
         return holds[0]
 
     def begin_asking(self, caller: Caller) -> None:
-        self._rivals.add(caller.origin)
+        self._add_rival(caller)
         self._acquiring.add(caller)
         if len(self._acquiring) > 1 or self._slots:
             self._is_contended = True
@@ -86,7 +86,7 @@ class Holds:
 
     def shut_out(self, caller: Caller) -> None:
         """Hides the holds of others from a caller that may still call `release`."""
-        self._rivals.add(caller.origin)
+        self._add_rival(caller)
         self._is_contended = True
 
     def add(self, hold: Hold) -> bool:
@@ -104,8 +104,8 @@ class Holds:
     def assign(self, hold: Hold, caller: Caller | None, is_block: bool) -> None:
         hold.caller, hold.is_block = caller, is_block
         if caller:
-            caller.holds.add(hold)
-            self._rivals.add(caller.origin)
+            caller.holds.add(weakref.ref(hold, caller.holds.discard))
+            self._add_rival(caller)
         if is_block:
             self._blocks[hold] = None
 
@@ -125,7 +125,7 @@ class Holds:
             else:
                 del self._slots[slot]
         if hold.caller:
-            hold.caller.holds.discard(hold)
+            hold.caller.holds.discard(weakref.ref(hold))
         if hold.leave_scope:
             hold.leave_scope()
         if hold.disarm:
@@ -135,11 +135,8 @@ class Holds:
     def last_block(self) -> Hold:
         """The block that the caller is leaving. It is the same one until `end_block`."""
         # A framework may end a block on another thread or task than it began on.
-        caller, runner = current_caller(self._runtime), self._runtime.runner()
-        blocks = list(self._blocks)
-        own = (block for block in reversed(blocks) if block.caller is caller)
-        near = (block for block in reversed(blocks) if self._runs_here(block))
-        for block in itertools.chain(own, near, blocks):
+        runner, blocks = self._runtime.runner(), list(self._blocks)
+        for block in self._nearest_first(blocks) if len(blocks) > 1 else blocks:
             block.enders.append(runner)
             if block.enders[0] is runner:
                 return block
@@ -157,8 +154,19 @@ class Holds:
     def drop_block(self, block: Hold) -> None:
         self._blocks.pop(block, None)
 
+    def _add_rival(self, caller: Caller) -> None:
+        # The first one stays. Most locks have no other, and a callback would make a cycle.
+        rivals = self._rivals
+        rivals.add(weakref.ref(caller.origin, rivals.discard if rivals else None))
+
     def _slot(self, caller: Caller | None) -> Caller | None:
         return caller if self._is_shared else None
+
+    def _nearest_first(self, blocks: list[Hold]) -> Iterator[Hold]:
+        caller = current_caller(self._runtime)
+        own = (block for block in reversed(blocks) if block.caller is caller)
+        near = (block for block in reversed(blocks) if self._runs_here(block))
+        return itertools.chain(own, near, blocks)
 
     def _runs_here(self, hold: Hold) -> bool:
         return hold.caller is not None and hold.caller.runner is self._runtime.runner()

@@ -8,7 +8,7 @@ from .._errors import Deadlock, LockError, QueueFull
 from .constants import MAX_NUMBER
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Granted:
     token: int
 

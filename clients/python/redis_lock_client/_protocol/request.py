@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from .commands import Command, Holder
 
 
-class Priority(enum.Enum):
+class Priority(enum.IntEnum):
     """In the order in which requests get a connection."""
 
     RENEWAL = enum.auto()

@@ -17,7 +17,7 @@ DEFAULT_TTL: float = _Unset(30.0)
 DEFAULT_KEEP = 10.0
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Settings:
     key: Name
     ttl_ms: int
@@ -113,8 +113,10 @@ def check_limit(value: object) -> int | None:
 
 
 def _seconds(setting: str, value: object) -> float:
+    if isinstance(value, (int, float)):
+        return float(value)
     if isinstance(value, timedelta):
         return value.total_seconds()
-    if isinstance(value, (int, float, SupportsFloat)):
+    if isinstance(value, SupportsFloat):
         return float(value)
     raise TypeError(f"{setting} must be a number of seconds or a timedelta, not {value!r}")

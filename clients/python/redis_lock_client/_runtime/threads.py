@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine, Hashable
 from contextvars import Context
-from typing import Any, cast
+from typing import Any
 
 from .._errors import logger
 from .base import Job, Runtime, T
@@ -32,7 +32,8 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     try:
         work.send(None)
     except StopIteration as end:
-        return cast(T, end.value)
+        result: T = end.value
+        return result
     except BaseException:
         ThreadRuntime.recover()
         raise
@@ -47,8 +48,10 @@ class ThreadEvent:
         self._lock.acquire()
 
     def set(self) -> None:
-        with contextlib.suppress(RuntimeError):
+        try:
             self._lock.release()
+        except RuntimeError:
+            return
 
     def block(self, seconds: float) -> bool:
         return self._lock.acquire(timeout=min(max(seconds, 0), threading.TIMEOUT_MAX))

@@ -25,7 +25,7 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
         if request.has_reply:
             return
         on_reply, request.on_reply = request.on_reply, wake
-    async with _Lingering(request, replied):
+    try:
         if is_sent:
             await session.transport.drain_if_starved()
         else:
@@ -33,22 +33,16 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
         # A reply that came while `wake` was put in place may have missed it.
         if not request.has_reply and (left := until - session.runtime.now()) > 0:
             await replied.wait(left)
+    except BaseException as error:
+        await _linger(request, replied, error)
+        raise
 
 
-class _Lingering:
+async def _linger(request: Request, replied: Event, error: BaseException) -> None:
     """A cancelled release waits briefly: the program may end at once, and the background too."""
-
-    def __init__(self, request: Request, replied: Event) -> None:
-        self._request = request
-        self._replied = replied
-
-    async def __aenter__(self) -> None:
-        pass
-
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        is_cancelled = error is not None and not isinstance(error, GeneratorExit)
-        if is_cancelled and self._request.priority is Priority.RELEASE:
-            await self._replied.wait(CANCELLATION_GRACE)
+    is_pending = request.priority is Priority.RELEASE and not request.has_reply
+    if is_pending and not isinstance(error, GeneratorExit):
+        await replied.wait(CANCELLATION_GRACE)
 
 
 async def call(
@@ -61,10 +55,12 @@ async def call(
         holder, command, Priority.RELEASE, math.inf, lambda _: replied.set(), is_single=is_single
     )
     try:
-        async with _Lingering(request, replied):
-            await session.transport.send_as_caller(request, allowance.end, replied.wait)
-            while not request.has_reply and (left := allowance.end - runtime.now()) > 0:
-                await allowance.wait(replied, left)
+        await session.transport.send_as_caller(request, allowance.end, replied.wait)
+        while not request.has_reply and (left := allowance.end - runtime.now()) > 0:
+            await allowance.wait(replied, left)
+    except BaseException as error:
+        await _linger(request, replied, error)
+        raise
     finally:
         request.cancel()
     if not request.has_reply:

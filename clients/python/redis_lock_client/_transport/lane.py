@@ -5,7 +5,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from .._adapter.borrowed import BorrowedClient
+from .._adapter.direct import UNREAD, Direct
 from .._adapter.topology import Address, Sender, Topology
+from .._protocol.commands import pack
 from .._protocol.constants import IN_FLIGHT
 from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
@@ -26,6 +28,18 @@ class Bounds:
     pipelines: bool = False
     # So many of the connections are never taken by acquisitions.
     reserve: int = 0
+
+
+@dataclass(slots=True)
+class Loan:
+    """A connection on which a caller has sent its request."""
+
+    request: Request
+    sender: Sender
+    direct: Direct
+    epoch: int
+    # Whether a worker is to read the reply.
+    is_left: bool = False
 
 
 class Lane:
@@ -49,12 +63,14 @@ class Lane:
         self._queues: dict[Priority, deque[Request]] = {each: deque() for each in Priority}
         self._idle = idle
         self._busy = 0
+        # Not counted in `_busy`: a signal may interrupt a caller between any two assignments.
+        self._loan: Loan | None = None
         self._connect_after = 0.0
         self._epoch = topology.epoch
 
     @property
     def has_connections(self) -> bool:
-        return bool(self._busy or self._idle)
+        return bool(self._busy or self._idle or self._loan)
 
     def add(self, request: Request) -> None:
         with self._runtime.mutex:
@@ -62,12 +78,40 @@ class Lane:
             self._queues[request.priority].append(request)
         self._start_if_needed()
 
+    def send_directly(self, request: Request, until: float) -> bool:
+        """Sends without a worker, unless others use the lane. Returns whether it has.
+
+        A worker takes over if the reply is slow or an error, or a signal interrupts the caller.
+        """
+        loan = None
+        try:
+            with self._runtime.mutex:
+                if self._busy or self._loan or not self._idle or any(self._queues.values()):
+                    return False
+                now, connection = self._runtime.now(), self._idle[-1][0]
+                if self._epoch != self._topology.epoch or not request.is_wanted(now):
+                    return False
+                if now >= until or not (direct := connection.direct) or not direct.is_usable():
+                    return False
+                # A signal before the next line costs the connection, which closes when dropped.
+                self._idle.pop()
+                loan = self._loan = Loan(request, connection, direct, self._epoch)
+                request.sent = now
+            direct.ask(pack(request.command), until - now, self._end_loan)
+        except BaseException:
+            self._leave(loan)
+            raise
+        return True
+
     async def drain(self) -> None:
         """Sends pipelines for as long as there are requests and a free connection."""
-        while first := self._reserve():
+        while work := self._take_loan() or self._reserve():
             outcomes: Outcomes = []
             try:
-                await self._send_pipeline(first.holder.borrowed, outcomes)
+                if isinstance(work, Loan):
+                    await self._finish_loan(work, outcomes)
+                else:
+                    await self._send_pipeline(work.holder.borrowed, outcomes)
             finally:
                 # First, so that a caller's next request finds this connection free.
                 with self._runtime.mutex:
@@ -83,9 +127,50 @@ class Lane:
         for connection in unused:
             await connection.close()
 
+    def _end_loan(self, reply: object) -> None:
+        if not (loan := self._loan) or reply is UNREAD:
+            self._leave(loan)
+            return
+        loan.request.finish(reply)
+        with self._runtime.mutex:
+            self._loan = None
+            if loan.epoch == self._topology.epoch:
+                self._idle.append((loan.sender, self._runtime.now()))
+            else:
+                self._runtime.start(loan.sender.close)
+        if self._busy:
+            self._start_if_needed()
+
+    def _leave(self, loan: Loan | None) -> None:
+        """Leaves the reply to a worker. Can be repeated."""
+        if loan and loan is self._loan:
+            loan.is_left = True
+            self._runtime.start(self.drain)
+
+    def _take_loan(self) -> Loan | None:
+        with self._runtime.mutex:
+            if not (loan := self._loan) or not loan.is_left:
+                return None
+            self._busy += 1
+            self._loan = None
+            return loan
+
+    async def _finish_loan(self, loan: Loan, outcomes: Outcomes) -> None:
+        batch = [] if loan.request.has_reply else [loan.request]
+        try:
+            self._start_if_needed()
+            reply = await loan.direct.finish()
+        except BaseException as error:
+            await self._fail(loan.sender, batch, error, outcomes)
+        else:
+            outcomes += [(request, reply) for request in batch]
+            await self._put_back(loan.sender, loan.epoch)
+
     def _next_queue(self, busy: int) -> deque[Request] | None:
-        """The most urgent requests that may be sent with so many connections in use."""
+        """The most urgent requests that may be sent with so many connections in use by workers."""
         bounds = self._bounds
+        if self._loan:
+            busy += 1
         for priority, queue in self._queues.items():
             if queue:
                 reserve = bounds.reserve if priority is Priority.ACQUIRE else 0
@@ -114,19 +199,31 @@ class Lane:
             self._start_if_needed()
             outcomes += zip(batch, await connection.send(batch), strict=True)
         except BaseException as error:
-            cause = error if isinstance(error, Exception) else InterruptedError("cancelled")
-            # The queued requests fail too: they need the cause, and maybe another server.
-            outcomes += [(request, cause) for request in batch + self._take_all()]
-            if connection:
-                await connection.close()
-            await self.close_idle()
-            if cause is not error:
-                raise
+            await self._fail(connection, batch, error, outcomes)
         else:
-            if epoch == self._topology.epoch:
-                self._idle.append((connection, self._runtime.now()))
-            else:
-                await connection.close()
+            await self._put_back(connection, epoch)
+
+    async def _fail(
+        self,
+        connection: Sender | None,
+        batch: list[Request],
+        error: BaseException,
+        outcomes: Outcomes,
+    ) -> None:
+        cause = error if isinstance(error, Exception) else InterruptedError("cancelled")
+        # The queued requests fail too: they need the cause, and maybe another server.
+        outcomes += [(request, cause) for request in batch + self._take_all()]
+        if connection:
+            await connection.close()
+        await self.close_idle()
+        if cause is not error:
+            raise error
+
+    async def _put_back(self, connection: Sender, epoch: int) -> None:
+        if epoch == self._topology.epoch:
+            self._idle.append((connection, self._runtime.now()))
+        else:
+            await connection.close()
 
     async def _connection(self, borrowed: BorrowedClient | None) -> Sender:
         if self._epoch != self._topology.epoch:

@@ -57,6 +57,8 @@ class Subscriber:
             self._runtime.start(self._run)
 
     def remove(self, request_id: str) -> None:
+        if not self._listeners:
+            return
         with self._runtime.mutex:
             if request_id.encode() in self._listeners:
                 self._linger_until = self._runtime.now() + SUBSCRIBER_IDLE

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping
 
 from .._adapter.borrowed import BorrowedClient
 from .._adapter.topology import Address, Topology
+from .._protocol.commands import is_simple
 from .._protocol.constants import (
     CONNECTIONS,
     LOOKUP_INTERVAL,
@@ -61,6 +62,8 @@ class Transport:
         # while they have work, since there may be a pool for each call.
         self._lanes: weakref.WeakValueDictionary[Hashable, Lane] = weakref.WeakValueDictionary()
         self._own_lanes: list[Lane] = []
+        # Those for clients that are not borrowed.
+        self._usual_lanes: dict[tuple[Address | None, Priority], Lane] = {}
         # A renewal takes any idle connection: in a busy event loop a new one takes many turns.
         self._idle: dict[Hashable, Idle] = {}
         self._unrouted: list[Request] = []
@@ -92,8 +95,12 @@ class Transport:
         """
         borrowed: BorrowedClient | None = request.holder.borrowed
         if not borrowed or not borrowed.needs_callers_thread:
-            self.send(request)
-            await self.drain_if_starved()
+            address = None if borrowed else self._topology.address_of(request.holder.key)
+            lane = self._usual_lanes.get((address, request.priority))
+            if not lane or not is_simple(request.command) or not lane.send_directly(request, until):
+                self.send(request)
+            if not request.has_reply:
+                await self.drain_if_starved()
             return
         self._on_use()
         while not request.sent or self._runtime.now() < until:
@@ -163,6 +170,14 @@ class Transport:
                 self._topology.suspect(lane.address, None)
 
     def _lane(self, address: Address, request: Request) -> Lane:
+        if request.holder.borrowed:
+            return self._find_lane(address, request)
+        key = address, request.priority
+        return self._usual_lanes.get(key) or self._usual_lanes.setdefault(
+            key, self._find_lane(address, request)
+        )
+
+    def _find_lane(self, address: Address, request: Request) -> Lane:
         borrowed: BorrowedClient | None = request.holder.borrowed
         source: Hashable = None
         plan, is_own = self._plan, not borrowed or not borrowed.is_thread_safe

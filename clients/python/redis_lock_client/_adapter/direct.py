@@ -1,0 +1,221 @@
+"""Lets a caller send a request over an idle connection, and get a number or nil without a worker.
+
+The way to a worker and back takes longer than a nearby server does. The library is bypassed, since
+it would take a signal handler's `TimeoutError` for its own, disconnect when the caller's task is
+cancelled, and wait for the rest of a reply for longer than the caller may.
+"""
+
+import asyncio
+import select
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any
+
+from .._protocol.constants import ATTEMPT_TIMEOUT
+from .._runtime.base import EXCHANGE_STEPS, Runtime
+from .library import Library
+from .wrappers import sends_unseen
+
+# After so many seconds a worker takes over. Until then, closing cannot wake a blocked caller.
+DIRECT_WAIT = 0.05
+READ_SIZE = 256
+NIL = b"$-1\r\n"
+# Stands for a reply that `Direct.finish` has to read.
+UNREAD = object()
+
+
+class Direct(ABC):
+    @abstractmethod
+    def is_usable(self) -> bool:
+        """False if the library has reconnected, or somebody has a hook in the connection."""
+
+    @abstractmethod
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
+        """Blocks for `seconds` at most. After `UNREAD` or an exception, `finish` has to follow."""
+
+    @abstractmethod
+    async def finish(self) -> object:
+        """Waits for the rest of the reply. Returns an error reply, and raises all other errors."""
+
+
+class DirectSocket(Direct):
+    """For threads. The socket does not block from `ask` until `give_back`."""
+
+    def __init__(self, library: Library, raw: Any) -> None:
+        self._library = library
+        self._raw = raw
+        self._socket = raw._sock
+        self._poller = select.poll()
+        self._poller.register(self._socket, select.POLLIN)
+        self._blocks = True
+        self._not_yet: tuple[type[OSError], ...] = (BlockingIOError,)
+        # Python can be built without it.
+        if ssl := sys.modules.get("ssl"):
+            self._not_yet += (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+        # The reply so far, or the error in its place. None if a signal may have cut a step short.
+        self._received: bytes | OSError | None = None
+
+    @staticmethod
+    def suits(raw: Any) -> bool:
+        # A socket of gevent or eventlet has to yield while it waits.
+        is_plain = type(getattr(raw, "_sock", None)).__module__ in ("socket", "ssl")
+        has_parser = hasattr(getattr(raw, "_parser", None), "parse_error")
+        return is_plain and has_parser and hasattr(select, "poll")
+
+    def is_usable(self) -> bool:
+        return self._raw._sock is self._socket and sends_unseen(self._library, self._raw)
+
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
+        if self._blocks:
+            self._blocks = False
+            self._socket.settimeout(0)
+        try:
+            self._socket.sendall(packed)
+            self._received = b""
+            self._poller.poll(min(seconds, DIRECT_WAIT) * 1000)
+            # Reads after a timeout, too: the reply may have come while this thread could not run.
+            self._received = None
+            try:
+                line = self._socket.recv(READ_SIZE)
+            except self._not_yet:
+                line = b""
+        except OSError as error:
+            # One from a signal handler, and not from the system.
+            if error.errno is None or self._received is not None:
+                raise
+            self._received, reply = error, UNREAD
+        else:
+            if (reply := _number_or_nil(line)) is UNREAD:
+                self._received = line
+        on_reply(reply)
+
+    async def finish(self) -> object:
+        line, self._received = self._received, None
+        if line is None:
+            raise InterruptedError("interrupted")
+        try:
+            if isinstance(line, OSError):
+                raise line
+            self._socket.settimeout(ATTEMPT_TIMEOUT - DIRECT_WAIT)
+            while not line.endswith(b"\r\n"):
+                if not (rest := self._socket.recv(READ_SIZE)):
+                    raise self._library.unreachable("Connection closed by server.")
+                line += rest
+            self._socket.settimeout(0)
+        except TimeoutError:
+            raise self._library.timeout("timeout waiting for a reply") from None
+        except OSError as error:
+            raise self._library.unreachable(f"Error while talking to the server: {error}") from None
+        return self._decode(line)
+
+    def give_back(self) -> None:
+        """Prepares the socket for the library."""
+        if not self._blocks and self._raw._sock is self._socket:
+            self._socket.settimeout(ATTEMPT_TIMEOUT)
+            self._blocks = True
+
+    def _decode(self, line: bytes) -> object:
+        if (reply := _number_or_nil(line)) is not UNREAD:
+            return reply
+        if line[:1] != b"-":
+            raise self._library.errors.InvalidResponse(f"unexpected reply: {line!r}")
+        error = self._raw._parser.parse_error(line[1:-2].decode(errors="replace"))
+        # As the library does, at LOADING and NOAUTH for example.
+        if not isinstance(error, self._library.errors.ResponseError):
+            raise error
+        return error
+
+
+class DirectStream(Direct):
+    """For asyncio. The reply arrives in a callback, so no cancellation can cut an exchange."""
+
+    def __init__(self, runtime: Runtime, library: Library, raw: Any) -> None:
+        self._runtime = runtime
+        self._library = library
+        self._raw = raw
+        self._writer = raw._writer
+        self._transport = raw._writer.transport
+        self._tap = _Tap(self._transport.get_protocol())
+        self._transport.set_protocol(self._tap)
+        self._has_timer = False
+
+    @staticmethod
+    def suits(raw: Any) -> bool:
+        writer, reader = getattr(raw, "_writer", None), getattr(raw, "_reader", None)
+        return (
+            type(writer) is asyncio.StreamWriter
+            and type(reader) is asyncio.StreamReader
+            and type(writer.transport.get_protocol()) is asyncio.StreamReaderProtocol
+        )
+
+    def is_usable(self) -> bool:
+        return (
+            self._raw._writer is self._writer
+            and not self._transport.is_closing()
+            and not self._raw._reader.at_eof()
+            and sends_unseen(self._library, self._raw)
+        )
+
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
+        self._tap.on_reply = on_reply
+        self._transport.write(packed)
+        # One timer serves all requests until it fires, and a worker takes over the last of them.
+        if not self._has_timer:
+            self._runtime.call_later(DIRECT_WAIT, self._on_timer)
+            self._has_timer = True
+
+    async def finish(self) -> object:
+        self._tap.on_reply = None
+        try:
+            return await self._runtime.attempt(
+                self._raw.read_response(), ATTEMPT_TIMEOUT - DIRECT_WAIT, EXCHANGE_STEPS
+            )
+        except self._library.errors.ResponseError as error:
+            return error.with_traceback(None)
+        except TimeoutError:
+            raise self._library.timeout("timeout waiting for a reply") from None
+
+    def _on_timer(self) -> None:
+        self._has_timer = False
+        self._tap.tell(UNREAD)
+
+
+class _Tap(asyncio.Protocol):
+    """Takes an awaited number or nil out of a stream, and leaves all else to the library."""
+
+    def __init__(self, stream: asyncio.Protocol) -> None:
+        self.on_reply: Callable[[object], None] | None = None
+        self._stream = stream
+
+    def tell(self, reply: object) -> None:
+        on_reply, self.on_reply = self.on_reply, None
+        if on_reply:
+            on_reply(reply)
+
+    def data_received(self, data: bytes) -> None:
+        reply = _number_or_nil(data) if self.on_reply else UNREAD
+        if reply is UNREAD:
+            self._stream.data_received(data)
+        self.tell(reply)
+
+    def eof_received(self) -> bool | None:
+        self.tell(UNREAD)
+        return self._stream.eof_received()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.tell(UNREAD)
+        self._stream.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        self._stream.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._stream.resume_writing()
+
+
+def _number_or_nil(line: bytes) -> object:
+    """`UNREAD` for anything else, and for a part of a reply."""
+    if line[:1] == b":" and line[-2:] == b"\r\n" and line[1:-2].removeprefix(b"-").isdigit():
+        return int(line[1:])
+    return None if line == NIL else UNREAD

@@ -1,0 +1,261 @@
+"""A caller that sends without a worker, and each way in which a worker takes over."""
+
+import asyncio
+import contextlib
+import os
+import select
+import signal
+import socket
+import threading
+import time
+
+import pytest
+import redis
+import redis.asyncio
+
+from redis_lock_client import AsyncLock, Lock, LockBusy
+from redis_lock_client._adapter import direct
+from redis_lock_client._transport.lane import Lane
+from testkit import wait_until
+from testkit.proxy import Proxy
+from testkit.server import temporary
+from testkit.tls import TlsServer
+
+
+class Caller:
+    """Acquires and releases a lock with threads, or on an event loop that keeps running."""
+
+    def __init__(self, loop):
+        self.loop = loop
+        self.module = redis.asyncio if loop else redis
+
+    def connect(self, port, **settings):
+        self.client = self.module.Redis(host="127.0.0.1", port=port, **settings)
+        # A worker opens the connection.
+        self.lock()
+
+    def lock(self, key="k", wait=20):
+        async def main():
+            async with AsyncLock(self.client, key, wait=wait) as lock:
+                return lock.token
+
+        if self.loop:
+            return asyncio.run_coroutine_threadsafe(main(), self.loop).result(30)
+        with Lock(self.client, key, wait=wait) as lock:
+            return lock.token
+
+
+@pytest.fixture(params=["threads", "asyncio"])
+def caller(request):
+    if request.param == "threads":
+        yield Caller(None)
+        return
+    loop, stop = asyncio.new_event_loop(), asyncio.Event()
+
+    def run():
+        loop.run_until_complete(stop.wait())
+        loop.run_until_complete(loop.shutdown_asyncgens())
+        loop.close()
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    yield Caller(loop)
+    loop.call_soon_threadsafe(stop.set)
+    thread.join()
+
+
+@pytest.fixture
+def proxy(server):
+    proxy = Proxy(server)
+    yield proxy
+    proxy.stop()
+
+
+@pytest.fixture
+def workers(monkeypatch):
+    """What workers have done."""
+    done = []
+
+    def record(name):
+        method = getattr(Lane, name)
+        monkeypatch.setattr(Lane, name, lambda *all: done.append(name) or method(*all))
+
+    record("_send_pipeline")
+    record("_finish_loan")
+    return done
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    """No reply counts as slow, however busy the machine is."""
+    monkeypatch.setattr(direct, "DIRECT_WAIT", 1.0)
+
+
+def connections(server):
+    return int(server.info("stats")["total_connections_received"])
+
+
+def test_a_free_lock_needs_no_worker(server, caller, workers, patient):
+    caller.connect(server.port)
+    workers.clear()
+    tokens = [caller.lock(f"é{number}") for number in range(20)]
+    assert tokens == sorted(set(tokens))
+    # With asyncio, the timer may hand over a request.
+    assert "_send_pipeline" not in workers
+    assert len(workers) <= 1
+    assert server.call("KEYS", "*") == []
+
+
+def test_slow_replies_cost_no_connection(server, proxy, caller, workers):
+    caller.connect(proxy.port)
+    before, proxy.delay = connections(server), 0.06
+    workers.clear()
+    assert caller.lock() < caller.lock()
+    assert set(workers) == {"_finish_loan"}
+    assert connections(server) == before
+
+
+def test_a_silent_connection_is_left(server, proxy, caller):
+    caller.connect(proxy.port)
+    before = connections(server)
+    proxy.stall(b"LOCK.ACQUIRE")
+    assert caller.lock()
+    assert server.call("KEYS", "*") == []
+    assert connections(server) == before + 1
+
+
+def test_an_error_reply_costs_no_connection(server, caller, workers):
+    caller.connect(server.port)
+    server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
+    server.call("ACL", "SETUSER", "default", "resetkeys", "~taken")
+    before = connections(server)
+    with pytest.raises(redis.ResponseError, match="(?i)permission"):
+        caller.lock("forbidden")
+    with pytest.raises(LockBusy):
+        caller.lock("taken", wait=0)
+    assert "_finish_loan" in workers
+    assert connections(server) == before
+
+
+@pytest.mark.parametrize("cut", [1, 3, -1])
+def test_half_a_reply_is_completed(server, proxy, caller, monkeypatch, cut):
+    caller.connect(proxy.port)
+    before, send = connections(server), socket.socket.sendall
+
+    def send_in_halves(self, data):
+        if data.startswith(b":") and self.getsockname()[1] == proxy.port:
+            send(self, data[:cut])
+            time.sleep(0.02)
+            data = data[cut:]
+        send(self, data)
+
+    monkeypatch.setattr(socket.socket, "sendall", send_in_halves)
+    first = caller.lock()
+    assert first < caller.lock() < server.call("LOCK.ACQUIRE", "k", "other", 100)
+    assert connections(server) == before
+
+
+def test_tls_and_a_password_that_rotates(caller, workers):
+    class Passwords(redis.CredentialProvider):
+        current = TlsServer.password
+
+        def get_credentials(self):
+            return (self.current,)
+
+    with temporary(TlsServer) as server:
+        passwords = Passwords()
+        tls = {"ssl": True, "ssl_ca_certs": server.tls_ca}
+        caller.connect(server.tls_port, credential_provider=passwords, **tls)
+        passwords.current = "another"
+        server.call("CONFIG", "SET", "requirepass", passwords.current)
+        assert server.call("CLIENT", "KILL", "TYPE", "normal") == 1
+        assert caller.lock()
+        workers.clear()
+        assert caller.lock()
+        server.call("CLIENT", "PAUSE", 500)
+        assert caller.lock()
+        assert set(workers) == {"_finish_loan"}
+
+
+def test_a_hook_in_the_connection_sees_each_request(server, caller, monkeypatch):
+    caller.connect(server.port)
+    kind, seen = caller.module.Connection, []
+    send = kind.send_packed_command
+
+    def hook(self, command):
+        seen.append(b"".join(command).split()[2])
+        return send(self, command)
+
+    monkeypatch.setattr(kind, "send_packed_command", hook)
+    caller.lock()
+    assert seen == [b"LOCK.ACQUIRE", b"LOCK.RELEASE"]
+
+
+def test_workers_send_where_a_name_is_missing(server, client, workers, monkeypatch):
+    monkeypatch.delattr(select, "poll")
+    with Lock(client, "k"):
+        pass
+    assert workers == ["_send_pipeline"] * 2
+
+
+def test_a_long_key(server, caller):
+    caller.connect(server.port)
+    assert caller.lock("k" * 5_000_000)
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError, BlockingIOError])
+def test_a_signal_during_the_wait_reaches_the_caller(server, proxy, patient, error):
+    def interrupt(*_):
+        stall.end()
+        raise error
+
+    def send():
+        stall.wait()
+        # The caller gives up the interpreter between sending and waiting.
+        time.sleep(0.05)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    caller = Caller(None)
+    caller.connect(proxy.port)
+    stall = proxy.stall(b"^:")
+    before = signal.signal(signal.SIGUSR1, interrupt)
+    threading.Thread(target=send).start()
+    try:
+        with pytest.raises(error):
+            caller.lock()
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    wait_until("the grant is released", lambda: not server.call("EXISTS", "k"))
+    assert caller.lock(wait=0)
+
+
+def test_a_cancelled_caller_leaves_its_reply_to_no_other(server, proxy):
+    async def main():
+        client = redis.asyncio.Redis(host="127.0.0.1", port=proxy.port)
+        async with AsyncLock(client, "k"):
+            proxy.delay = 0.01
+        cancelled = asyncio.create_task(AsyncLock(client, "free").acquire())
+        await asyncio.sleep(0)
+        cancelled.cancel()
+        assert not await AsyncLock(client, "taken").try_acquire()
+        with contextlib.suppress(asyncio.CancelledError):
+            await cancelled
+        await asyncio.to_thread(wait_until, "it is free", lambda: not server.call("EXISTS", "free"))
+
+    server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
+    asyncio.run(main())
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded")
+def test_a_forked_child_has_a_connection_of_its_own(server):
+    caller = Caller(None)
+    caller.connect(server.port)
+    before = connections(server)
+    if (child := os.fork()) == 0:
+        try:
+            os._exit(not caller.lock())
+        finally:
+            os._exit(1)
+    assert os.waitpid(child, 0)[1] == 0
+    assert caller.lock(wait=0)
+    assert connections(server) == before + 1
