@@ -114,7 +114,7 @@ class Acquisition(ABC):
     def _follow_limit(self, reply: object) -> bool:
         """Returns whether the reply refuses the ttl, and the next request has a shorter one."""
         settings, holder = self._settings, self._holder
-        if not settings.follows_limit:
+        if not isinstance(reply, Exception) or not settings.follows_limit:
             return False
         if ttl_ms := self.session.ttl_limit.learn(reply, holder.ttl_ms, settings.hold_ms):
             self._holder = dataclasses.replace(holder, ttl_ms=ttl_ms)

@@ -60,15 +60,15 @@ class ServerAcquisition(Acquisition):
                 break
             if self._follow_limit(request.reply):
                 continue
-            match decode_acquire(request.reply):
-                case Granted(token):
-                    return await self._accept(token, request.sent)
-                case NotGranted.ENDED:
-                    return None
-                case _ if joins_queue:
-                    await self._wait_for_notification(request.sent + self._poll_interval())
-                    if lease := self._announced_lease(first_sent):
-                        return lease
+            reply = decode_acquire(request.reply)
+            if isinstance(reply, Granted):
+                return await self._accept(reply.token, request.sent)
+            if reply is NotGranted.ENDED:
+                return None
+            if joins_queue:
+                await self._wait_for_notification(request.sent + self._poll_interval())
+                if lease := self._announced_lease(first_sent):
+                    return lease
             joins_queue = True
         return await self._last_request()
 

@@ -13,7 +13,9 @@ from .._lease.lease import Lease
 from .._protocol.replies import describe
 from .._protocol.settings import (
     DEFAULT_KEEP,
+    DEFAULT_KEEP_MS,
     DEFAULT_TTL,
+    DEFAULT_TTL_MS,
     Settings,
     check_failover_timeout,
     check_flag,
@@ -59,20 +61,21 @@ class BaseLock:
                 raise ValueError("a quorum cannot keep a limit: two majorities can each see room")
         elif not isinstance(client, SessionSource):
             library_of(client, self._runtime.is_async)
-        ttl_ms = check_milliseconds("ttl", ttl)
+        # Programs make a lock object for each use, so defaults skip their checks.
+        ttl_ms = DEFAULT_TTL_MS if ttl is DEFAULT_TTL else check_milliseconds("ttl", ttl)
         self._client = client
         self._waiters = waiters_of(client)
         self._settings = Settings(
             key=check_name("key", key),
             owner=check_name("owner", owner) if owner else None,
             ttl_ms=ttl_ms,
-            keep_ms=check_milliseconds("keep", keep),
+            keep_ms=DEFAULT_KEEP_MS if keep is DEFAULT_KEEP else check_milliseconds("keep", keep),
             wait=check_wait(wait),
-            shared=check_flag("shared", shared),
+            shared=shared is not False and check_flag("shared", shared),
             limit=check_limit(limit),
-            renew=check_flag("renew", renew),
-            hold_ms=check_hold(hold_at_least, ttl_ms),
-            reentrant=check_flag("reentrant", reentrant),
+            renew=renew is True or check_flag("renew", renew),
+            hold_ms=0 if hold_at_least == 0 else check_hold(hold_at_least, ttl_ms),
+            reentrant=reentrant is not False and check_flag("reentrant", reentrant),
             is_default_ttl=ttl is DEFAULT_TTL,
             failover_timeout=check_failover_timeout(failover_timeout),
         )

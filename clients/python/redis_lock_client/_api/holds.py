@@ -51,9 +51,11 @@ class Holds:
 
     def occupant(self, caller: Caller | None) -> Hold | None:
         """The hold in a caller's slot. An exclusive lock has one slot for all callers."""
-        return self._slots.get(self._slot(caller))
+        return self._slots.get(self._slot(caller)) if self._slots else None
 
     def own(self) -> Hold | None:
+        if not self._slots:
+            return None
         caller = current_caller(self._runtime)
         hold = self.occupant(caller)
         return hold if hold and caller and hold.caller is caller else None

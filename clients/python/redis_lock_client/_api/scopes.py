@@ -43,11 +43,7 @@ class Scope:
     blocks: dict[bytes, list[Block]] = field(default_factory=dict)
 
     def owner_for(self, key: bytes, settings: Settings) -> Owner:
-        # A signal can keep a block from being removed.
-        blocks = [
-            each for each in self.blocks.get(key, []) if (lease := each.lease()) and lease.holds
-        ]
-        if same_lock := [(block.owner, block.may_be_share) for block in blocks if block.owner]:
+        if key in self.blocks and (same_lock := self._owners_of(key)):
             owner, is_share = same_lock[0]
             has_room = settings.limit is None or len(same_lock) < settings.limit
             # One more share is no deadlock, but an owner can have only one.
@@ -56,9 +52,16 @@ class Scope:
             self.owner = Owner()
         return self.owner
 
+    def _owners_of(self, key: bytes) -> list[tuple[Owner, bool]]:
+        # A signal can keep a block from being removed.
+        blocks = [
+            each for each in self.blocks.get(key, []) if (lease := each.lease()) and lease.holds
+        ]
+        return [(block.owner, block.may_be_share) for block in blocks if block.owner]
+
     def has_hidden_deadlock(self, session: Session, owner: Owner, settings: Settings) -> bool:
         """Whether a new block would wait for an open one, without the server finding out."""
-        if session.may_change_keys:
+        if not self.blocks or session.may_change_keys:
             return False
         for block in self.blocks.get(session.encode(settings.key), []):
             lease = block.lease()

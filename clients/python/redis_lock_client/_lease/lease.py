@@ -183,7 +183,8 @@ class Lease:
             self._wake_at(self.term.end if is_renewing else min(self.term.renew_at, self.term.end))
 
     def _wake_at(self, due: float) -> None:
-        self.session.scheduler.remove(self, self._due)
+        if self._due:
+            self.session.scheduler.remove(self, self._due)
         self._due = due
         self.session.scheduler.add(self, due, None if self.term.is_fixed else self.holder.key)
 

@@ -75,7 +75,7 @@ class Term:
         )
 
     def _capped(self, ms: int) -> int:
-        return min(ms, self.cap_ms or ms)
+        return min(ms, self.cap_ms) if self.cap_ms else ms
 
 
 def _round_down(instant: float, step: float) -> float:

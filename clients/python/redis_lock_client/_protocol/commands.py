@@ -40,11 +40,14 @@ def is_simple(command: Command) -> bool:
 
 def pack(command: Command) -> bytes:
     """For simple commands. Several times as fast as the libraries' encoders."""
-    packed = b"*%d\r\n" % len(command)
-    for word in command:
-        data = word if type(word) is bytes else str(word).encode()
-        packed += b"$%d\r\n%b\r\n" % (len(data), data)
-    return packed
+    return b"*%d\r\n%b" % (len(command), b"".join(map(_pack_word, command)))
+
+
+# A release repeats nearly all words of its acquisition.
+@functools.lru_cache(512, typed=True)
+def _pack_word(word: bytes | str | int) -> bytes:
+    data = word if isinstance(word, bytes) else str(word).encode()
+    return b"$%d\r\n%b\r\n" % (len(data), data)
 
 
 def quote(key: bytes) -> str:

@@ -14,7 +14,9 @@ class _Unset(float):
 
 
 DEFAULT_TTL: float = _Unset(30.0)
+DEFAULT_TTL_MS = round(DEFAULT_TTL * 1000)
 DEFAULT_KEEP = 10.0
+DEFAULT_KEEP_MS = round(DEFAULT_KEEP * 1000)
 
 
 @dataclass(slots=True)

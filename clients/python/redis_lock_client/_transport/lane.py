@@ -173,7 +173,7 @@ class Lane:
             busy += 1
         for priority, queue in self._queues.items():
             if queue:
-                reserve = bounds.reserve if priority is Priority.ACQUIRE else 0
+                reserve = bounds.reserve if bounds.reserve and priority is Priority.ACQUIRE else 0
                 return queue if busy <= bounds.connections - reserve else None
         return None
 

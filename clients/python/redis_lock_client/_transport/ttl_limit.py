@@ -17,7 +17,7 @@ class TtlLimit:
 
     def apply(self, ttl_ms: int, shortest_ms: int) -> int:
         limit_ms, until = self._known
-        is_usable = self._runtime.now() < until and limit_ms >= shortest_ms
+        is_usable = limit_ms and limit_ms >= shortest_ms and self._runtime.now() < until
         return min(ttl_ms, limit_ms) if is_usable else ttl_ms
 
     def learn(self, reply: object, asked_ms: int, shortest_ms: int) -> int | None:
