@@ -9,6 +9,7 @@ import socket
 import threading
 import time
 
+import gevent.socket
 import pytest
 import redis
 import redis.asyncio
@@ -196,6 +197,14 @@ def test_workers_send_where_a_name_is_missing(server, client, workers, monkeypat
     with Lock(client, "k"):
         pass
     assert workers == ["_send_pipeline"] * 2
+
+
+def test_no_caller_blocks_on_a_socket_of_gevent(server, monkeypatch):
+    monkeypatch.setattr(socket, "socket", gevent.socket.socket)
+    connection = redis.Connection(port=server.port)
+    connection.connect()
+    assert not direct.DirectSocket.suits(connection)
+    connection.disconnect()
 
 
 def test_a_long_key(server, caller):
