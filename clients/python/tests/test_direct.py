@@ -1,6 +1,7 @@
 """A caller that sends without a worker, and each way in which a worker takes over."""
 
 import asyncio
+import collections
 import contextlib
 import os
 import select
@@ -74,12 +75,17 @@ def proxy(server):
 
 @pytest.fixture
 def workers(monkeypatch):
-    """What workers have done."""
-    done = []
+    """What workers have done, by port: those of earlier tests may still be retrying."""
+    done = collections.defaultdict(list)
 
     def record(name):
         method = getattr(Lane, name)
-        monkeypatch.setattr(Lane, name, lambda *all: done.append(name) or method(*all))
+
+        def recording(lane, *arguments):
+            done[lane._topology._options.get("port")].append(name)
+            return method(lane, *arguments)
+
+        monkeypatch.setattr(Lane, name, recording)
 
     record("_send_pipeline")
     record("_finish_loan")
@@ -102,8 +108,8 @@ def test_a_free_lock_needs_no_worker(server, caller, workers, patient):
     tokens = [caller.lock(f"é{number}") for number in range(20)]
     assert tokens == sorted(set(tokens))
     # With asyncio, the timer may hand over a request.
-    assert "_send_pipeline" not in workers
-    assert len(workers) <= 1
+    assert "_send_pipeline" not in workers[server.port]
+    assert len(workers[server.port]) <= 1
     assert server.call("KEYS", "*") == []
 
 
@@ -112,7 +118,7 @@ def test_slow_replies_cost_no_connection(server, proxy, caller, workers):
     before, proxy.delay = connections(server), 0.06
     workers.clear()
     assert caller.lock() < caller.lock()
-    assert set(workers) == {"_finish_loan"}
+    assert set(workers[proxy.port]) == {"_finish_loan"}
     assert connections(server) == before
 
 
@@ -134,7 +140,7 @@ def test_an_error_reply_costs_no_connection(server, caller, workers):
         caller.lock("forbidden")
     with pytest.raises(LockBusy):
         caller.lock("taken", wait=0)
-    assert "_finish_loan" in workers
+    assert "_finish_loan" in workers[server.port]
     assert connections(server) == before
 
 
@@ -175,7 +181,7 @@ def test_tls_and_a_password_that_rotates(caller, workers):
         assert caller.lock()
         server.call("CLIENT", "PAUSE", 500)
         assert caller.lock()
-        assert set(workers) == {"_finish_loan"}
+        assert set(workers[server.tls_port]) == {"_finish_loan"}
 
 
 def test_a_hook_in_the_connection_sees_each_request(server, caller, monkeypatch):
@@ -196,7 +202,7 @@ def test_workers_send_where_a_name_is_missing(server, client, workers, monkeypat
     monkeypatch.delattr(select, "poll")
     with Lock(client, "k"):
         pass
-    assert workers == ["_send_pipeline"] * 2
+    assert workers[server.port] == ["_send_pipeline"] * 2
 
 
 def test_no_caller_blocks_on_a_socket_of_gevent(server, monkeypatch):
