@@ -55,6 +55,27 @@ def test_a_key_of_an_outer_block_is_a_deadlock_that_leaves_only_that_key(client)
         assert client.keys() == [b"b"]
 
 
+def test_a_named_owner_that_starts_over_does_not_deadlock_with_its_first_round():
+    def run(_):
+        server = MemoryServer()
+        server.occupy("c")
+        lock = MultiLock(server, ["a", "b", "c"], owner="alice", wait=60)
+        with ThreadPoolExecutor(1) as pool:
+            outcome = pool.submit(lambda: lock.acquire() and lock.release())
+            wait_until("it waits", lambda: Lock(server, "c").inspect().waiters)
+            server.set_reachable(False)
+            server.revoke("b")
+            # Longer than the call waits for its releases.
+            time.sleep(1.5)
+            server.revoke("c")
+            server.set_reachable(True)
+            return outcome.result()
+
+    # The pauses between retries are random, and decide which request reaches the server first.
+    with ThreadPoolExecutor(20) as pool:
+        assert all(pool.map(run, range(20)))
+
+
 def test_acquiring_twice_keeps_the_first_hold(client):
     with MultiLock(client, ["a", "b"]) as lock:
         with pytest.raises(Deadlock):

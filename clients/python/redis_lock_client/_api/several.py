@@ -1,6 +1,7 @@
 """What `MultiLock` and `AsyncMultiLock` have in common: single locks, taken in one order."""
 
 import dataclasses
+import math
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from typing import Any, ClassVar, NoReturn
@@ -89,14 +90,26 @@ class BaseMultiLock:
         return True
 
     async def _acquire(self, wait: float, is_block: bool = False) -> Held:
-        runtime = self._locks[0]._session().runtime
+        session, settings = self._locks[0]._session(), self._settings
+        runtime = session.runtime
         deadline = runtime.now() + wait
+        lost, settled_at, refusals = "", -math.inf, 0
         while True:
             try:
                 return await _Round(self._locks, wait, deadline, is_block).run()
             except _EarlierKeyLost as loss:
-                if runtime.now() >= deadline:
-                    raise LockBusy(f"{loss} was lost before all keys were granted") from None
+                lost = str(loss)
+                if settings.owner:
+                    settled_at = runtime.now() + (settings.keep_ms + settings.ttl_ms) / 1000
+            except Deadlock:
+                # The server may still have a key or a place of the last round, under the same name.
+                if runtime.now() >= settled_at:
+                    raise
+                refusals += 1
+                pause = session.transport.retry_pause(refusals)
+                await runtime.sleep(max(min(pause, deadline - runtime.now()), 0))
+            if runtime.now() >= deadline:
+                raise LockBusy(f"{lost} was lost before all keys were granted")
 
     def _releasable(self) -> Held:
         return [(lock, lock._holds.first(lock._holds.releasable())) for lock in self._locks]
