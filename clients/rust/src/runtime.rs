@@ -6,7 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use redis::RedisResult;
-use tokio::runtime::{Handle, Id, RuntimeFlavor};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::no_reply;
@@ -50,46 +51,91 @@ pub(crate) async fn within<T>(
     outcome.unwrap_or_else(|| Err(no_reply()))
 }
 
-/// A use of the thread of [`keep_awake`].
-pub(crate) type Awake = Option<Arc<()>>;
+/// Work whose task is started later, if the work still exists by then.
+pub(crate) trait Deferred: Send + Sync {
+    fn start(self: Arc<Self>, runtime: &Handle);
+}
 
-/// Keeps the timers and sockets of a multi-threaded runtime going while one of its tasks computes,
-/// for as long as one of the returned values lives.
+/// Keeps the timers and sockets of a multi-threaded runtime going while one of its tasks computes.
 ///
 /// One worker of tokio 1.x polls them. When it goes on to run a task, the idle workers sleep until
 /// they get work (tokio-rs/tokio#4730). So a thread hands the runtime an empty task now and then.
-pub(crate) fn keep_awake(runtime: &Handle) -> Awake {
-    const INTERVAL: Duration = Duration::from_millis(50);
-    static THREADS: Mutex<Vec<(Id, Weak<()>)>> = Mutex::new(Vec::new());
+#[derive(Default)]
+pub(crate) struct Alarm(Mutex<Weak<Awake>>);
 
-    if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
-        return None;
+/// The alarm's thread runs while others share this value.
+#[derive(Default)]
+pub(crate) struct Awake(Mutex<Vec<(Weak<dyn Deferred>, Handle)>>);
+
+impl Alarm {
+    pub(crate) const INTERVAL: Duration = Duration::from_millis(50);
+
+    /// `None` if no thread runs.
+    pub(crate) fn keep_awake(&self, runtime: &Handle) -> Option<Arc<Awake>> {
+        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
+            return None;
+        }
+        let mut current = locked(&self.0);
+        if let Some(awake) = current.upgrade() {
+            return Some(awake);
+        }
+        let awake = Arc::new(Awake::default());
+        let (mut own, runtime) = (awake.clone(), runtime.clone());
+        let last_ring = LastRing(Arc::downgrade(&awake));
+        let (alive, has_ended) = oneshot::channel::<()>();
+        runtime.spawn(async move {
+            let _ = has_ended.await;
+            drop(last_ring);
+        });
+        let wake = move || {
+            let _alive = alive;
+            loop {
+                thread::sleep(Self::INTERVAL);
+                runtime.spawn(async {});
+                own.start_deferred();
+                // Succeeds only for the last user, and then no other can join.
+                match Arc::try_unwrap(own) {
+                    Ok(_) => return,
+                    Err(shared) => own = shared,
+                }
+            }
+        };
+        if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
+            log::warn!("cannot start a thread, so a busy task may delay renewals: {error}");
+            return None;
+        }
+        *current = Arc::downgrade(&awake);
+        Some(awake)
     }
-    let mut threads = locked(&THREADS);
-    let mut of_runtime = threads.iter().filter(|(id, _)| *id == runtime.id());
-    if let Some(users) = of_runtime.find_map(|(_, users)| users.upgrade()) {
-        return Some(users);
+}
+
+/// Starts the deferred work if the runtime ends first, so that the work learns of that at once.
+struct LastRing(Weak<Awake>);
+
+impl Drop for LastRing {
+    fn drop(&mut self) {
+        if let Some(awake) = self.0.upgrade() {
+            awake.start_deferred();
+        }
     }
-    let users = Arc::new(());
-    threads.retain(|(_, users)| users.strong_count() > 0);
-    threads.push((runtime.id(), Arc::downgrade(&users)));
-    drop(threads);
-    let (mut own, runtime) = (users.clone(), runtime.clone());
-    let wake = move || {
-        loop {
-            thread::sleep(INTERVAL);
-            runtime.spawn(async {});
-            // Succeeds only for the last user, and then no other can join.
-            match Arc::try_unwrap(own) {
-                Ok(()) => return,
-                Err(shared) => own = shared,
+}
+
+impl Awake {
+    /// Starts the work when the alarm next rings, provided that the caller still shares this value.
+    pub(crate) fn defer(&self, work: Weak<dyn Deferred>, runtime: &Handle) {
+        let mut deferred = locked(&self.0);
+        // Frees the memory of the last work for the next, while it is still in the cache.
+        deferred.pop_if(|(last, _)| last.strong_count() == 0);
+        deferred.push((work, runtime.clone()));
+    }
+
+    fn start_deferred(&self) {
+        for (work, runtime) in locked(&self.0).drain(..) {
+            if let Some(work) = work.upgrade() {
+                work.start(&runtime);
             }
         }
-    };
-    if let Err(error) = thread::Builder::new().name("redis-lock".into()).spawn(wake) {
-        log::warn!("cannot start a thread, so a busy task may delay renewals: {error}");
     }
-    Some(users)
 }
 
 #[cfg(test)]

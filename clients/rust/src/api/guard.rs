@@ -12,6 +12,7 @@ use tokio::time::{timeout, timeout_at};
 use super::locks::Locks;
 use crate::lease::{Lease, Renewal, let_renewals_run, schedule, start_task};
 use crate::protocol::{Error, MAX_TIME, round_down};
+use crate::runtime::Awake;
 use crate::transport::Session;
 
 /// A lock that is held. It is renewed until it is released, unless its lease is fixed, and dropping
@@ -30,6 +31,7 @@ struct Hold {
     session: Arc<Session>,
     lease: Arc<Lease>,
     runtime: Handle,
+    awake: Option<Arc<Awake>>,
     needs_release: bool,
 }
 
@@ -37,13 +39,15 @@ impl LockGuard {
     pub(super) async fn new(locks: &Locks, lease: Arc<Lease>) -> Self {
         #[cfg(feature = "testing")]
         lease.watch_for_revocation();
+        let runtime = Handle::current();
         let hold = Arc::new(Hold {
             session: locks.session.clone(),
             lease: lease.clone(),
-            runtime: Handle::current(),
+            awake: locks.session.alarm.keep_awake(&runtime),
+            runtime,
             needs_release: true,
         });
-        schedule(&lease, &hold.runtime).await;
+        schedule(&lease, &hold.runtime, hold.awake.as_deref()).await;
         Self { lease, hold }
     }
 

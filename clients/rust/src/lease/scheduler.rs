@@ -4,70 +4,21 @@
 //! does not depend on whichever runtime used the `Locks` first.
 //!
 //! Starting and ending a task wakes other workers, which costs more than all else that the package
-//! does for a free lock. So new leases wait in a batch, and only those that outlive it get a task.
+//! does for a free lock. So on a multi-threaded runtime, a new lease gets its task only when the
+//! [`Alarm`] next rings.
 
-use std::cell::RefCell;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::runtime::{Handle, Id, RuntimeFlavor};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::held::{Lease, Renewal};
-use crate::runtime::{Awake, keep_awake, locked};
+use crate::runtime::{Alarm, Awake, Deferred};
 
-const BATCH_TIME: Duration = Duration::from_millis(20);
-
-thread_local! {
-    /// One for each thread, since a new task may be stuck with the worker that spawned it.
-    static BATCH: RefCell<Weak<Batch>> = const { RefCell::new(Weak::new()) };
-}
-
-/// Leases without a task. They get theirs when the batch is dropped: at its end, or with its
-/// runtime, which drops those tasks in turn.
-struct Batch {
-    runtime: Handle,
-    end: Instant,
-    leases: Mutex<Vec<Weak<Lease>>>,
-    _awake: Awake,
-}
-
-impl Batch {
-    fn current(runtime: Id) -> Option<Arc<Self>> {
-        let batch = BATCH.with_borrow(Weak::upgrade)?;
-        (batch.runtime.id() == runtime).then_some(batch)
-    }
-
-    fn add(&self, lease: &Arc<Lease>) {
-        let mut leases = locked(&self.leases);
-        // Frees the memory of the last lease for the next, while it is still in the cache.
-        leases.pop_if(|last| last.strong_count() == 0);
-        leases.push(Arc::downgrade(lease));
-    }
-
-    fn open(runtime: &Handle, end: Instant, lease: &Arc<Lease>) {
-        let batch = Arc::new(Self {
-            runtime: runtime.clone(),
-            end,
-            leases: Mutex::new(vec![Arc::downgrade(lease)]),
-            _awake: keep_awake(runtime),
-        });
-        BATCH.set(Arc::downgrade(&batch));
-        runtime.spawn(async move {
-            sleep_until(end).await;
-            drop(batch);
-        });
-    }
-}
-
-impl Drop for Batch {
-    fn drop(&mut self) {
-        for lease in locked(&self.leases).iter().filter_map(Weak::upgrade) {
-            start_task(&lease, &self.runtime);
-        }
-    }
-}
+/// A lease that needs its task sooner than this does not rely on the alarm's being on time.
+const SOON: Duration = Alarm::INTERVAL.saturating_mul(10);
 
 /// Tells the work if the task is dropped with its runtime.
 struct Scheduled(Arc<Lease>);
@@ -78,30 +29,32 @@ impl Drop for Scheduled {
     }
 }
 
-/// Renews a lease until it is lost, or its release begins.
-pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle) {
+/// Renews a lease until it is lost, or its release begins. The caller keeps `awake` until then.
+pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle, awake: Option<&Awake>) {
     let Some(term) = lease.term() else { return };
-    let due = term.due.unwrap_or(term.end);
-    if let Some(batch) = Batch::current(runtime.id()).filter(|batch| batch.end < due) {
-        batch.add(lease);
-        // If it has ended meanwhile, its tasks start here.
-        if Arc::into_inner(batch).is_none() {
-            return;
-        }
+    if let Some(awake) = awake
+        && term.due.unwrap_or(term.end) > Instant::now() + SOON
+    {
+        awake.defer(Arc::<Lease>::downgrade(lease), runtime);
     } else {
-        Batch::open(runtime, due.min(Instant::now() + BATCH_TIME), lease);
+        start_task(lease, runtime);
+        let_renewals_run(runtime).await;
     }
-    let_renewals_run(runtime).await;
+}
+
+impl Deferred for Lease {
+    fn start(self: Arc<Self>, runtime: &Handle) {
+        start_task(&self, runtime);
+    }
 }
 
 /// Gives a lease its task, unless it has one. That must precede a change of its term.
 pub(crate) fn start_task(lease: &Arc<Lease>, runtime: &Handle) {
     if lease.take_renewing() {
-        let (scheduled, awake) = (Scheduled(lease.clone()), keep_awake(runtime));
+        let scheduled = Scheduled(lease.clone());
         runtime.spawn(async move {
             let lease = &scheduled.0;
             let _ = lease.while_held(keep_renewing(lease)).await;
-            drop(awake);
         });
     }
 }
