@@ -12,8 +12,8 @@ from clients.workers import Child, Order, Pool, after, delayed, now
 from scale import sized
 from testkit import Server, temporary, wait_until
 
-FREE = Workload(1, 1, 0, 0, rounds=5, seconds=0.025, slices=20, is_free=True)
-FREE_MANY = dataclasses.replace(FREE, clients_each=64, seconds=0.1, slices=6)
+FREE = Workload(1, 1, 0, 0, rounds=5, seconds=0.025, slices=40, is_free=True)
+FREE_MANY = dataclasses.replace(FREE, clients_each=64, seconds=0.1, slices=14)
 LOOPBACK = Workload(8, 1, delay_us=0, hold_us=0, rounds=3, seconds=1, lead_in_s=0.1)
 NETWORK = Workload(10, 10, delay_us=500, hold_us=1000, rounds=3, seconds=2, lead_in_s=0.3)
 DISTANT = Workload(8, 1, delay_us=10_000, hold_us=1000, rounds=3, seconds=1.2, lead_in_s=0.25)
