@@ -55,6 +55,15 @@ async fn a_lease_that_is_due_soon_gets_its_task_at_once() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_that_is_shortened_gets_its_task_at_once() -> Outcome {
+    let locks = MemoryServer::new().locks();
+    let guard = Lock::new("k").acquire(&locks).await?;
+    guard.extend(Duration::from_millis(1200)).await?;
+    assert!(tasks() > OF_THE_ALARM);
+    Ok(())
+}
+
 #[test]
 fn a_lease_gets_its_task_on_the_runtime_of_its_holder() -> Outcome {
     let (ending, running) = (runtime()?, runtime()?);

@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import org.apache.commons.pool2.PooledObject;
+import org.apache.commons.pool2.impl.DefaultPooledObject;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -11,6 +13,7 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
+import redis.clients.jedis.Connection;
 import redis.clients.jedis.ConnectionFactory;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.DefaultRedisCredentials;
@@ -129,16 +132,39 @@ class DirectRequestTest {
         }
     }
 
+    @Test
+    void whereTheStreamCannotBeFoundWorkersSendEverything() {
+        var factory =
+                new ConnectionFactory(sockets, DefaultJedisClientConfig.builder().build()) {
+                    @Override
+                    public PooledObject<Connection> makeObject() {
+                        // It connects at its first command, and has no stream until then.
+                        return new DefaultPooledObject<>(new Connection(sockets));
+                    }
+                };
+        connect(factory);
+        for (int round = 0; round < 50; round++) {
+            lock.lock();
+            lock.unlock();
+        }
+        assertEquals(50, sockets.acquires.get());
+        assertEquals(0, sockets.callersWrites.get());
+    }
+
     private record Cost(int requests, int connections) {}
 
-    // Jedis 8 deprecates the constructor that it shares with Jedis 5.
-    @SuppressWarnings("deprecation")
     private void connect() {
         var config =
                 DefaultJedisClientConfig.builder()
                         .credentialsProvider(() -> new DefaultRedisCredentials("app", password))
                         .build();
-        var provider = new PooledConnectionProvider(new ConnectionFactory(sockets, config));
+        connect(new ConnectionFactory(sockets, config));
+    }
+
+    // Jedis 8 deprecates the constructor that it shares with Jedis 5.
+    @SuppressWarnings("deprecation")
+    private void connect(ConnectionFactory factory) {
+        var provider = new PooledConnectionProvider(factory);
         jedis = new UnifiedJedis(provider, 1, Duration.ofSeconds(1));
         locks = new RedisLocks(new JedisConnector(jedis));
         lock = locks.get("k");
