@@ -23,7 +23,7 @@ QUICK_JIT = "-XX:TieredStopAtLevel=1"
 OURS = "redis-lock"
 # The package over a quorum, with a `ttl` of 6 s.
 QUORUM = "quorum"
-# The package's two commands through the same Redis client, which no package can outrun.
+# The package's two commands through the same Redis client, and nothing else.
 BARE = "bare-commands"
 
 
