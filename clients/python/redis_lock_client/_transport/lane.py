@@ -18,7 +18,8 @@ RECONNECT_PAUSE = 0.25
 
 # Each request with its reply, or with the error of its attempt.
 Outcomes = list[tuple[Request, object]]
-# Connections, each with the time of its last use, the most recent one last. Lanes can share them.
+# Connections, each with the time of its last use, the most recent one last. Lanes can share them,
+# and change them only under the mutex: two users of one connection would take each other's replies.
 Idle = deque[tuple[Sender, float]]
 
 
@@ -66,7 +67,8 @@ class Lane:
         # Not counted in `_busy`: a signal may interrupt a caller between any two assignments.
         self._loan: Loan | None = None
         self._connect_after = 0.0
-        self._epoch = topology.epoch
+        # No idle connection is from an earlier epoch. Another lane may have left some already.
+        self._epoch = 0
 
     @property
     def has_connections(self) -> bool:
@@ -120,12 +122,23 @@ class Lane:
 
     async def close_idle(self, seconds: float = 0.0) -> None:
         """Closes the connections that have been unused for this long."""
+        for connection in self._take_idle(seconds):
+            await connection.close()
+
+    def _take_idle(self, seconds: float) -> list[Sender]:
         unused = []
         with self._runtime.mutex:
             while self._idle and self._idle[0][1] + seconds <= self._runtime.now():
                 unused.append(self._idle.popleft()[0])
-        for connection in unused:
-            await connection.close()
+        return unused
+
+    def _keep(self, connection: Sender, epoch: int) -> bool:
+        """Returns False for a connection that may lead to a former primary."""
+        with self._runtime.mutex:
+            if epoch != self._topology.epoch:
+                return False
+            self._idle.append((connection, self._runtime.now()))
+            return True
 
     def _end_loan(self, reply: object) -> None:
         if not (loan := self._loan) or reply is UNREAD:
@@ -134,9 +147,7 @@ class Lane:
         loan.request.finish(reply)
         with self._runtime.mutex:
             self._loan = None
-            if loan.epoch == self._topology.epoch:
-                self._idle.append((loan.sender, self._runtime.now()))
-            else:
+            if not self._keep(loan.sender, loan.epoch):
                 self._runtime.start(loan.sender.close)
         if self._busy:
             self._start_if_needed()
@@ -193,8 +204,9 @@ class Lane:
         """Fills in the outcomes even if the task is cancelled, so that no request is forgotten."""
         connection, batch = None, []
         try:
+            # Before connecting: a failover meanwhile must not make the connection look new.
+            epoch = self._topology.epoch
             connection = await self._connection(borrowed)
-            epoch = self._epoch
             batch = self._take_batch()
             self._start_if_needed()
             outcomes += zip(batch, await connection.send(batch), strict=True)
@@ -220,18 +232,18 @@ class Lane:
             raise error
 
     async def _put_back(self, connection: Sender, epoch: int) -> None:
-        if epoch == self._topology.epoch:
-            self._idle.append((connection, self._runtime.now()))
-        else:
+        if not self._keep(connection, epoch):
             await connection.close()
 
     async def _connection(self, borrowed: BorrowedClient | None) -> Sender:
-        if self._epoch != self._topology.epoch:
-            self._epoch = self._topology.epoch
-            await self.close_idle()
+        stale = []
         with self._runtime.mutex:
-            if self._idle:
+            if self._epoch != (epoch := self._topology.epoch):
+                self._epoch, stale = epoch, self._take_idle(0.0)
+            elif self._idle:
                 return self._idle.pop()[0]
+        for connection in stale:
+            await connection.close()
         if (pause := self._connect_after - self._runtime.now()) > 0:
             await self._runtime.sleep(pause)
         try:
