@@ -2,9 +2,9 @@ import type { Lease } from "../lease/lease.js";
 import { TimeoutError } from "../protocol/errors.js";
 import {
   ATTEMPT_TIMEOUT,
+  cannotServe,
   decodeQuorumGrant,
   explain,
-  isTransient,
   type Reply,
   randomId,
 } from "../protocol/protocol.js";
@@ -117,7 +117,7 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     failures: number,
   ): Promise<void> {
     const { session } = this;
-    if (!isTransient(error)) throw explain(error);
+    if (!cannotServe(error)) throw explain(error);
     if (session.isClientClosed()) throw clientClosedError(error);
     const undone = attempt.abandon();
     if (attempt.mayHold && this.deadline < Infinity) this.#undoing.push(undone);

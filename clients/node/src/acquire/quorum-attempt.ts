@@ -2,9 +2,9 @@ import { TimeoutError } from "../protocol/errors.js";
 import { decodeInfo } from "../protocol/info.js";
 import {
   ATTEMPT_TIMEOUT,
+  cannotServe,
   codeOf,
   type Holder,
-  isTransient,
   type Reply,
 } from "../protocol/protocol.js";
 import type { Coordinator } from "../transport/coordinator.js";
@@ -72,7 +72,7 @@ export class Attempt {
     const reply = await this.#reply();
     probes.cancel();
     // An attempt that its caller has abandoned says nothing about the coordinator.
-    if (reply.error && isTransient(reply.error) && !this.#undone) session.moveOn(coordinator);
+    if (reply.error && cannotServe(reply.error) && !this.#undone) session.moveOn(coordinator);
     return reply;
   }
 
@@ -110,7 +110,7 @@ export class Attempt {
     this.#isProbing = true;
     const reply = await coordinator.probe(holder.info());
     this.#isProbing = false;
-    if (reply?.error && isTransient(reply.error)) this.#request.finish(reply);
+    if (reply?.error && cannotServe(reply.error)) this.#request.finish(reply);
     if (!reply?.value) return;
     const { locked, grants } = decodeInfo(holder.name, reply.value);
     const isIdle = !locked || grants.some(({ owner }) => owner === holder.owner);

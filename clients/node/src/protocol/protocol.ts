@@ -168,6 +168,16 @@ export function isTransient(error: unknown): boolean {
   return code === undefined || TRANSIENT.has(code);
 }
 
+/** Whether the server has refused the connection, because it has reached `maxclients`. */
+export function isFull(error: unknown): boolean {
+  return messageOf(error).startsWith("ERR max number of clients");
+}
+
+/** Whether a request that a coordinator has failed is worth sending to the next one. */
+export function cannotServe(error: unknown): boolean {
+  return isTransient(error) || isFull(error);
+}
+
 export function isTtlRefusal(error: unknown): boolean {
   return messageOf(error).includes("max-ttl allows");
 }

@@ -1,6 +1,6 @@
 import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
 import { stateOf } from "../protocol/info.js";
-import { type Command, codeOf, type Reply } from "../protocol/protocol.js";
+import { type Command, codeOf, isFull, type Reply } from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
 
 const CONNECTION_IDLE = 10_000;
@@ -71,12 +71,12 @@ export class Coordinator {
       this.#keep(connection);
       return value;
     } catch (error) {
-      if (codeOf(error)) {
+      if (codeOf(error) && !isFull(error)) {
         this.#keep(connection);
       } else {
         connection.close();
-        // The others are probably dead too.
-        this.closeIdle(0);
+        // The others are probably dead too. Those to a full server are the only ones that work.
+        if (!isFull(error)) this.closeIdle(0);
       }
       throw error;
     }

@@ -3,8 +3,8 @@ import { warn } from "../protocol/errors.js";
 import {
   ATTEMPT_TIMEOUT,
   backoff,
+  cannotServe,
   type Holder,
-  isTransient,
   QuorumHolder,
   type Reply,
 } from "../protocol/protocol.js";
@@ -77,6 +77,10 @@ export class QuorumSession extends Session {
     return Number.isInteger(rounds) ? backoff(rounds, longest) : 0;
   }
 
+  override mayRetry(error: unknown): boolean {
+    return cannotServe(error) && !this.isClientClosed();
+  }
+
   moveOn(failed: Coordinator): void {
     if (this.current !== failed) return;
     this.#current = (this.#current + 1) % this.coordinators.length;
@@ -112,7 +116,7 @@ export class QuorumSession extends Session {
     request.attempts++;
     const reply = await this.#send(request, coordinator);
     const { error } = reply;
-    if (error && isTransient(error)) this.moveOn(coordinator);
+    if (error && cannotServe(error)) this.moveOn(coordinator);
     if (!error || request.retries === "single" || !this.mayRetry(error)) {
       return request.finish(reply);
     }
