@@ -1,5 +1,7 @@
 import type { Client } from "../adapters/clients.js";
 import { LockError } from "../protocol/errors.js";
+import type { QuorumSession } from "../transport/quorum-session.js";
+import type { ServerSession } from "../transport/server-session.js";
 import { nullIfBusy } from "./acquire.js";
 import { HeldMultiLock } from "./held-multi-lock.js";
 import { keysOf } from "./keys.js";
@@ -48,10 +50,18 @@ async function acquireAllWith(
   options: AcquireAllOptions,
   defaultWait: number,
 ): Promise<MultiLock> {
+  return acquireAllIn(sessionOf(client), keys, options, defaultWait);
+}
+
+export async function acquireAllIn(
+  session: ServerSession | QuorumSession,
+  keys: readonly string[],
+  options: AcquireAllOptions,
+  defaultWait: number,
+): Promise<MultiLock> {
   const ordered = keysOf(keys);
   let settings = multiSettingsOf(options, defaultWait);
   const { signal } = options;
-  const session = sessionOf(client);
   const deadline = session.clock.now() + settings.wait;
   for (;;) {
     signal?.throwIfAborted();

@@ -15,7 +15,7 @@ for (const { name, settings, opening, steps, quorum, subscription, ...rest } of 
     const given = Object.entries(others).filter(([, value]) => value !== null);
     const options = { owner: "o", holdAtLeast, failoverTimeout, ...Object.fromEntries(given) };
     const coordinators = quorum ? (rest.coordinators ?? 1) : 0;
-    const script = new Script(options, coordinators, subscription === "refused");
+    const script = new Script(options, rest.keys, coordinators, subscription === "refused");
     return script.run([...(opening ? table.openings[opening] : []), ...steps]);
   });
 }

@@ -44,6 +44,7 @@ export interface Answer {
 export interface Sent {
   text: string;
   time: number;
+  coordinator: number;
   answer(answer: Answer): void;
 }
 
@@ -66,7 +67,29 @@ export class ScriptedAdapter implements Adapter {
   serverOf = () => "";
   servers = () => [""];
 
-  send(command: readonly (string | Buffer)[], onBroken = (_: Error) => {}): Promise<unknown> {
+  /** One of the coordinators that share this script. */
+  coordinator(number: number): Adapter {
+    const { keyPrefix, bypass, checkInternals, isClosed, outage, serverOf, servers } = this;
+    return {
+      ...{ keyPrefix, bypass, checkInternals, isClosed, outage, serverOf, servers },
+      send: (command) => this.#send(command, number),
+      open: () => this.#open(number),
+    };
+  }
+
+  send(command: readonly (string | Buffer)[]): Promise<unknown> {
+    return this.#send(command, 0);
+  }
+
+  open(): Connection {
+    return this.#open(0);
+  }
+
+  #send(
+    command: readonly (string | Buffer)[],
+    coordinator: number,
+    onBroken = (_: Error) => {},
+  ): Promise<unknown> {
     if (command[0] === "PING") return Promise.resolve("PONG");
     const text = command
       .join(" ")
@@ -80,17 +103,17 @@ export class ScriptedAdapter implements Adapter {
       };
       const rule = this.rules.find(({ request }) => matches(request, text));
       if (rule) answer(rule);
-      else this.untaken.push({ text, time: this.clock.now(), answer });
+      else this.untaken.push({ text, time: this.clock.now(), coordinator, answer });
     });
   }
 
-  open(): Connection {
+  #open(coordinator: number): Connection {
     let onBroken = (_: Error) => {};
     return {
       broken: new Promise((resolve) => {
         onBroken = resolve;
       }),
-      send: (command) => this.send(command, onBroken),
+      send: (command) => this.#send(command, coordinator, onBroken),
       subscribe: async (_channel, listener) => {
         if (this.refusesSubscriptions) throw new Error("NOPERM no permissions to access a channel");
         this.subscription = { listener, cut: () => onBroken(new Error("Connection is closed.")) };

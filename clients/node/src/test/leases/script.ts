@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { acquireIn } from "../../api/acquire.js";
+import { acquireAllIn } from "../../api/acquire-all.js";
 import { settingsOf } from "../../api/options.js";
-import { type AcquireOptions, type Lock, LockError } from "../../index.js";
+import { type AcquireOptions, type Lock, LockError, type MultiLock } from "../../index.js";
 import { QuorumSession } from "../../transport/quorum-session.js";
 import { ServerSession } from "../../transport/server-session.js";
 import { type Answer, FakeClock, matches, ScriptedAdapter, type Sent, settle } from "./fakes.js";
@@ -21,6 +22,8 @@ export interface Step extends Answer {
   min?: number;
   max?: number;
   ends?: number;
+  coordinator?: number;
+  cause?: string;
   to?: string;
   held: boolean;
   told?: boolean;
@@ -34,17 +37,21 @@ export class Script {
   readonly #requests = new Map<string, Sent>();
   readonly #results = new Map<string, string>();
   readonly #cancellation = new AbortController();
-  #lock!: Lock;
+  #error: unknown;
+  #lock!: Lock | MultiLock;
   #isTold = false;
+  #isReleased = false;
 
   constructor(
     private readonly options: AcquireOptions,
+    private readonly keys: string[] | undefined,
     coordinators: number,
     refusesSubscriptions: boolean,
   ) {
     this.#adapter = new ScriptedAdapter(this.#clock, refusesSubscriptions);
+    const adapters = Array.from({ length: coordinators }, (_, n) => this.#adapter.coordinator(n + 1));
     this.#session = coordinators
-      ? new QuorumSession(Array(coordinators).fill(this.#adapter), this.#clock)
+      ? new QuorumSession(adapters, this.#clock)
       : new ServerSession(() => this.#adapter, this.#clock);
   }
 
@@ -85,7 +92,7 @@ export class Script {
         return;
       case "returned":
         await clock.pass(from + (step.max ?? 10), () => this.#results.has(step.call));
-        return assert.equal(this.#results.get(step.call), step.result);
+        return this.#assertResult(step);
       case "pending":
         return assert.equal(this.#results.get(step.call), undefined);
       case "held":
@@ -106,16 +113,23 @@ export class Script {
       this.#cancellation.abort();
       return;
     }
+    this.#isReleased = call === "release";
     const work = async () => {
       if (call === "release") return (await this.#lock.release()) ? "held" : "lost";
-      if (call === "extend") return this.#lock.extend(ms).then(() => "ok");
-      this.#lock = await acquireIn(this.#session, settingsOf("k", this.options, Infinity), signal);
+      if (call === "extend") return (this.#lock as Lock).extend(ms).then(() => "ok");
+      this.#lock = await this.#acquire(signal);
       this.#lock.signal.addEventListener("abort", () => {
         this.#isTold = true;
       });
-      return `${this.#lock.token}`;
+      if ("token" in this.#lock) return `${this.#lock.token}`;
+      const { tokens } = this.#lock;
+      return [...tokens.keys()]
+        .sort()
+        .map((key) => tokens.get(key))
+        .join(" ");
     };
     const failure = (error: unknown) => {
+      this.#error = error;
       if (error instanceof LockError) return error.code;
       return error === signal.reason ? "cancelled" : "error";
     };
@@ -125,13 +139,27 @@ export class Script {
       .then((result) => this.#results.set(call, result));
   }
 
-  async #expect({ request, name, min = 0, max = 10, ends }: Step, from: number): Promise<void> {
+  #acquire(signal: AbortSignal): Promise<Lock | MultiLock> {
+    const { keys, options } = this;
+    if (!keys) return acquireIn(this.#session, settingsOf("k", options, Infinity), signal);
+    return acquireAllIn(this.#session, keys, { ...options, signal }, Infinity);
+  }
+
+  #assertResult({ call, result, cause = "" }: Step): void {
+    const seen = `${this.#results.get(call)}: ${textOf(this.#error)}`;
+    assert(result.split("|").includes(`${this.#results.get(call)}`), seen);
+    assert(textOf(this.#error).includes(cause), seen);
+  }
+
+  async #expect(step: Step, from: number): Promise<void> {
+    const { request, name, min = 0, max = 10, ends, coordinator } = step;
     const { untaken } = this.#adapter;
     await this.#clock.pass(from + max, () => untaken.length > 0);
     const sent = untaken.shift() ?? assert.fail("nothing was sent");
     const time = sent.time - from;
     const seen = `${sent.text} was sent at ${time}`;
     assert(matches(request, sent.text) && time >= min && time <= max, seen);
+    if (coordinator) assert.equal(sent.coordinator, coordinator, seen);
     if (ends) {
       const excess = time + Number(sent.text.split(" ")[3]) - ends;
       assert(excess >= 0 && excess <= 2, seen);
@@ -145,6 +173,12 @@ export class Script {
   /** The notice comes first, because asking whether the lock is held would set it off. */
   #assertHeld(held: boolean, told: boolean | undefined): void {
     if (told !== undefined) assert.equal(this.#isTold, told, `told is ${this.#isTold}`);
+    // The signal tells only of a loss before the release.
+    if (!this.#isReleased) assert.equal(this.#lock.signal.aborted, !held, `aborted is ${held}`);
     assert.equal(this.#lock.held, held, `held is ${!held}`);
   }
+}
+
+function textOf(error: unknown): string {
+  return error instanceof Error ? `${error.message} ${textOf(error.cause)}` : "";
 }
