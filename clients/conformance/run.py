@@ -88,8 +88,13 @@ def can_build(target):
 def is_selected(scenario, target, options):
     if not scenario.applies_to(target) or (scenario.new_module and options.old_module):
         return False
+    only = target.version.only
+    if only and not any(word in scenario.name for word in only):
+        return False
     if options.only:
         return any(word in scenario.name for word in options.only)
+    if only:
+        return options.long or scenario.load is not Load.FULL
     is_newest = target.version.name == NEWEST
     if options.long:
         return is_newest or scenario.load is not Load.FULL

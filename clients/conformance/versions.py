@@ -28,6 +28,8 @@ class Version:
     # The traits of each client.
     clients: dict[str, list[str]]
     env: dict[str, str]
+    # Unless empty, the version runs just the scenarios with one of these words, on all its clients.
+    only: list[str]
 
     def __str__(self) -> str:
         return f"{self.package}@{self.name}"
@@ -110,6 +112,7 @@ def read_versions(path: Path) -> list[Version]:
             tests=row.get("tests", package["tests"] if name == NEWEST else []),
             clients={client: traits[client] for client in row.get("clients", traits)},
             env=row.get("env", {}),
+            only=row.get("only", []),
         )
         for name, row in package["versions"].items()
     ]

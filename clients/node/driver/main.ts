@@ -23,10 +23,11 @@ import {
 } from "redis-lock-client";
 import { MemoryServer } from "redis-lock-client/testing";
 import { type Application, type Connect, connect, load } from "./application.js";
+import { type Churn, churn } from "./churn.js";
 import { assertTraced, startTracing } from "./tracing.js";
 
 /** The fields of all requests. Each operation reads its own. */
-interface Request extends Omit<Connect, "kind"> {
+interface Request extends Omit<Connect, "kind">, Churn {
   kind: Connect["kind"] | "memory";
   id: number;
   op: keyof typeof operations;
@@ -194,6 +195,10 @@ const operations = {
     };
     await Promise.all(Array.from({ length: workers }, work));
     return result;
+  },
+
+  async churn(request: Request) {
+    return { rounds: await churn(client, request) };
   },
 
   async nest({ keys, wait }: Request) {
