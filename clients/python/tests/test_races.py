@@ -1,13 +1,21 @@
 """State that threads share. Each test holds one thread up between two steps while another acts."""
 
+import contextlib
+import math
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
 
-from redis_lock_client import Lock
+from redis_lock_client import Lock, LockError, LockLost
+from redis_lock_client._adapter.connection import BlockingConnection
 from redis_lock_client._adapter.direct import DirectSocket
+from redis_lock_client._lease.lease import Lease
+from redis_lock_client._protocol.request import Priority, Request
+from redis_lock_client._transport import session
+from redis_lock_client._transport.transport import Transport
 from testkit import wait_until
 from testkit.proxy import Proxy
 
@@ -29,10 +37,10 @@ def before(monkeypatch):
     def install(owner, name, action):
         method, actions = getattr(owner, name), [action]
 
-        def preceded(*arguments):
+        def preceded(*arguments, **options):
             if actions:
                 actions.pop()()
-            return method(*arguments)
+            return method(*arguments, **options)
 
         monkeypatch.setattr(owner, name, preceded)
         return lambda: not actions
@@ -61,3 +69,79 @@ def test_a_connection_that_comes_back_during_a_loan_is_not_lent_twice(server, pr
         renewal.join()
         wait_until("both are idle", lambda: len(idle_connections(lock)) == 2)
         assert len(set(idle_connections(lock))) == 2
+
+
+def test_an_extension_waits_for_what_its_reply_does_to_the_lease(server, client, before):
+    lock = Lock(client, "k")
+    lock.acquire()
+    server.call("DEL", "k")
+    before(Transport, "drain_if_starved", lambda: wait_until("the reply is there", has_reply))
+    has_reply = before(Lease, "_on_renewal", lambda: time.sleep(CHANCE))
+    with pytest.raises(LockLost):
+        lock.extend(60)
+
+
+def test_a_request_that_is_over_keeps_its_outcome():
+    given_up, answered = (Request(None, (), Priority.ACQUIRE, math.inf) for _ in range(2))
+    given_up.cancel()
+    answered.finish(1)
+    for request in given_up, answered:
+        request.finish(2)
+    assert (given_up.has_reply, answered.reply) == (False, 1)
+
+
+def test_threads_that_begin_at_once_share_a_session(client, monkeypatch):
+    class Slow(dict):
+        def __setitem__(self, key, value):
+            time.sleep(CHANCE)
+            super().__setitem__(key, value)
+
+    monkeypatch.setattr(session._servers, "data", Slow())
+    with ThreadPoolExecutor(2) as pool:
+        first, second = pool.map(lambda _: Lock(client, "k")._session(), range(2))
+    assert first is second
+
+
+def test_the_later_of_two_releases_leaves_the_next_holder_alone(client):
+    class Slow(dict):
+        def __delitem__(self, key):
+            if not has_looked.is_set():
+                has_looked.set()
+                time.sleep(CHANCE)
+            super().__delitem__(key)
+
+    lock, has_looked = Lock(client, "k"), threading.Event()
+    lock._holds._slots = Slow()
+    lock.acquire()
+    with ThreadPoolExecutor(1) as pool:
+        other = pool.submit(lock.release)
+        has_looked.wait()
+        with contextlib.suppress(LockError):
+            lock.release()
+        lock.acquire()
+        other.result()
+    assert lock.release()
+
+
+def fail_over(lock):
+    lock._session().transport._topology.epoch += 1
+
+
+def test_a_caller_sends_nothing_over_a_connection_from_before_a_failover(client, before):
+    with Lock(client, "first") as lock:
+        pass
+    fail_over(lock)
+    has_sent = before(DirectSocket, "ask", lambda: None)
+    former = idle_connections(lock)
+    assert lock.try_acquire()
+    assert not has_sent()
+    assert former != idle_connections(lock)
+
+
+def test_a_connection_that_opens_during_a_failover_is_not_kept(client, before):
+    lock = Lock(client, "k")
+    before(BlockingConnection, "open", lambda: (fail_over(lock), lock.inspect()))
+    lock.acquire()
+    [lane] = lock._session().transport._own_lanes
+    wait_until("both workers are done", lambda: not lane._busy)
+    assert len(idle_connections(lock)) == 1

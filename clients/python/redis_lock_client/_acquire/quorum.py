@@ -70,8 +70,8 @@ class QuorumAcquisition(Acquisition):
         while queue.head is not self._event:
             if (left := self._deadline - self.session.runtime.now()) > 0:
                 await self._pause(left)
-            elif queue.cause:
-                raise explain(queue.cause)
+            elif cause := queue.cause:
+                raise explain(cause)
             elif queue.is_contended:
                 raise busy(self._settings)
             else:
@@ -167,8 +167,9 @@ class QuorumAcquisition(Acquisition):
             self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
         if not library.is_timeout(error):
             self._cause = error
-        queue.is_contended, queue.cause = False, self._cause or error
-        self._note_failure(queue.cause, failures // coordinators.count)
+        queue.cause = cause = self._cause or error
+        queue.is_contended = False
+        self._note_failure(cause, failures // coordinators.count)
         now = self.session.runtime.now()
         # Each coordinator is tried once. More rounds after the wait need a `failover_timeout`.
         goes_on = failures < coordinators.count or self._settings.grace > GRACE

@@ -71,11 +71,11 @@ class Attempt:
 
     def release(self) -> Request:
         holder, expires = self._holder, self._session.runtime.now() + self._holder.ttl
-        self._last_release = Request(
+        self._last_release = release = Request(
             holder, holder.release(None), Priority.RELEASE, expires, lambda _: self._event.set()
         )
-        self._session.transport.send(self._last_release)
-        return self._last_release
+        self._session.transport.send(release)
+        return release
 
     def _on_reply(self, _request: Request) -> None:
         with self._session.runtime.mutex:

@@ -74,7 +74,8 @@ class Topology:
 
     def suspect(self, address: Address, error: Exception | None) -> None:
         """Notes that a server may no longer be a primary."""
-        self._is_demoted |= error is not None and self.library.is_demotion(error)
+        if error is not None and self.library.is_demotion(error):
+            self._is_demoted = True
 
     async def look_up(self) -> None:
         if self._is_demoted:

@@ -162,7 +162,8 @@ class BaseLock:
         try:
             was_held = await hold.lease.release(hold.ticket, patience)
         finally:
-            hold.owner.is_reusable &= was_held
+            if not was_held:
+                hold.owner.is_reusable = False
         return was_held
 
     def _abandon(self, hold: Hold) -> None:

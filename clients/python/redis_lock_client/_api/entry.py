@@ -84,7 +84,9 @@ class Entry:
         return None
 
     def _refuse_reentry(self) -> None:
-        self._holds.drop_inherited(self._caller)
+        if self._holds:
+            with self._session.runtime.mutex:
+                self._holds.drop_inherited(self._caller)
         if hold := self._holds.own():
             if hold.lease.is_held:
                 raise self._acquired_already()
@@ -135,7 +137,8 @@ class Entry:
             await acquisition.abandon()
             raise
         finally:
-            owner.is_reusable &= acquisition.is_settled
+            if not acquisition.is_settled:
+                owner.is_reusable = False
             self._waiters.remove(acquisition)
 
     def _acquisition(self, owner: Owner) -> Acquisition:

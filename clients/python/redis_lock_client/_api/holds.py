@@ -1,5 +1,6 @@
 """Who holds one lock object, and what each caller of it may see and end."""
 
+import contextlib
 import itertools
 import weakref
 from collections.abc import Callable, Iterator
@@ -34,7 +35,10 @@ class Hold:
 
 
 class Holds:
-    """Each field changes by single operations only: a mutex could be inherited locked in a fork."""
+    """Has no mutex of its own, which a fork could inherit locked.
+
+    Each field changes by single operations, or under the mutex of a session of this process.
+    """
 
     def __init__(self, runtime: type[Runtime], settings: Settings) -> None:
         self._runtime = runtime
@@ -117,6 +121,12 @@ class Holds:
 
     def forget(self, hold: Hold) -> None:
         """Can be repeated. The block of the hold stays open."""
+        session = hold.lease.session
+        # Two threads may release at once, and the later must not empty the next holder's slot.
+        with contextlib.nullcontext() if session.is_inherited else session.runtime.mutex:
+            self._forget(hold)
+
+    def _forget(self, hold: Hold) -> None:
         hold.is_released = True
         slot, outer = self._slot(hold.caller), hold.outer
         while outer and outer.is_released:

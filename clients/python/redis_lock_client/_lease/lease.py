@@ -61,7 +61,8 @@ class Lease:
 
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
-        self._schedule()
+        with self.session.runtime.mutex:
+            self._schedule()
 
     async def extend(self, ttl_ms: int) -> None:
         with self._renewing_as_caller():

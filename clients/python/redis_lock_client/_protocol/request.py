@@ -64,8 +64,13 @@ class Request:
             self.on_failure(self.cause, self.failures)
 
     def finish(self, reply: object) -> None:
-        self.reply = reply
-        self.has_reply = True
-        on_reply, self.on_reply = self.on_reply, None
-        if on_reply:
+        """Does nothing once the request is over, so that its outcome stays as the caller saw it.
+
+        Other threads than the caller's hold the mutex for this. A caller that finds the reply and
+        then takes the mutex can rely on what `on_reply` has made of it.
+        """
+        if on_reply := self.on_reply:
+            self.reply = reply
+            self.has_reply = True
+            self.on_reply = None
             on_reply(self)

@@ -62,7 +62,8 @@ class LocalQueue:
         finally:
             if connection:
                 await connection.close()
-            request.finish(reply)
+            with self._runtime.mutex:
+                request.finish(reply)
 
     async def _connection(self, index: int) -> Connection:
         with self._runtime.mutex:

@@ -7,8 +7,8 @@ session, which closes whatever is idle: a client per call leaves nothing behind.
 import copy
 import os
 import weakref
-from collections.abc import Hashable, Sequence
-from typing import ClassVar
+from collections.abc import Hashable, MutableMapping, Sequence
+from typing import ClassVar, TypeVar
 
 from .._adapter.borrowed import BorrowedClient, must_borrow
 from .._adapter.library import Client, library_of
@@ -29,6 +29,8 @@ from .warnings import Warnings
 SWEEP_INTERVAL = 1.0
 # A sweep that begins this late shows a busy event loop.
 BUSY_LAG = 0.25
+
+S = TypeVar("S", bound="Session")
 
 
 class Session:
@@ -66,12 +68,14 @@ class Session:
         await self.transport.close_idle(seconds)
 
     def _plan_sweep(self) -> None:
-        if self._sweep_at is None:
-            self._sweep_at = self.runtime.now() + SWEEP_INTERVAL
-            self.runtime.call_later(SWEEP_INTERVAL, lambda: self.runtime.start(self._sweep))
+        with self.runtime.mutex:
+            if self._sweep_at is None:
+                self._sweep_at = self.runtime.now() + SWEEP_INTERVAL
+                self.runtime.call_later(SWEEP_INTERVAL, lambda: self.runtime.start(self._sweep))
 
     async def _sweep(self) -> None:
-        due, self._sweep_at = self._sweep_at, None
+        with self.runtime.mutex:
+            due, self._sweep_at = self._sweep_at, None
         # A busy loop takes so long to open a connection that the next renewal could be too late.
         if due is None or self.runtime.now() < due + BUSY_LAG:
             await self._close_idle(self._idle_time)
@@ -141,7 +145,7 @@ def session_of(client: Client | Quorum, kind: type[Runtime]) -> ServerSession | 
     # Never borrowed: a client's own retry would find the lock that its first attempt took.
     runtime = kind()
     topologies = [topology_of(runtime, library, each) for each in client.coordinators]
-    return _quorums.setdefault(key, QuorumSession(runtime, topologies))
+    return _register(_quorums, key, QuorumSession(runtime, topologies))
 
 
 def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
@@ -155,7 +159,7 @@ def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
     if session := _servers.get(key):
         return session
     borrowed = BorrowedClient(shared.runtime, shared.library, client, changes_keys)
-    return _servers.setdefault(key, shared.through(borrowed))
+    return _register(_servers, key, shared.through(borrowed))
 
 
 def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
@@ -165,4 +169,11 @@ def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
     if session := _servers.get(key):
         return session
     runtime = kind()
-    return _servers.setdefault(key, ServerSession(runtime, topology_of(runtime, library, client)))
+    return _register(_servers, key, ServerSession(runtime, topology_of(runtime, library, client)))
+
+
+def _register(sessions: MutableMapping[Hashable, S], key: Hashable, session: S) -> S:
+    """Returns the first session of a key: a re-entry finds its lease only in the same one."""
+    # The `setdefault` of a weak dictionary takes several steps.
+    with session.runtime.mutex:
+        return sessions.setdefault(key, session)

@@ -205,7 +205,7 @@ class Transport:
         failures = []
         for request, reply in outcomes:
             if not isinstance(reply, Exception):
-                request.finish(reply)
+                self._finish(request, reply)
             elif target := self._topology.redirect(reply, address):
                 self._redirect(request, reply, target)
             else:
@@ -215,6 +215,10 @@ class Transport:
                     self.request_lookup()
                 failures.append((request, reply))
         self._fail(failures)
+
+    def _finish(self, request: Request, reply: object) -> None:
+        with self._runtime.mutex:
+            request.finish(reply)
 
     def _redirect(self, request: Request, error: Exception, target: Address) -> None:
         request.redirections += 1
@@ -232,7 +236,7 @@ class Transport:
                 request.note_failure(error, self._library.is_timeout(error))
                 retries.append(request)
             else:
-                request.finish(error)
+                self._finish(request, error)
         if retries:
             # One pause for all keeps them in order, and in one pipeline.
             pause = backoff(min(request.failures for request in retries))
