@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::lease::{Lease, Term};
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, Error, Holder, LockInfo, MAX_TIME, MIN_QUORUM_TIMEOUT, Mode,
-    decode_quorum_grant, is_transient, no_reply, random_id, round_up, slow_link,
+    ATTEMPT_TIMEOUT, Error, Holder, LockInfo, MAX_TIME, MIN_QUORUM_TIMEOUT, Mode, cannot_serve,
+    decode_quorum_grant, is_no_reply, no_reply, random_id, round_up, slow_link,
 };
 use crate::runtime::timeout_while_running;
 use crate::transport::{CALL_TIMEOUT, Coordinators, Idle, Lane, LocalQueue, Session};
@@ -116,17 +116,16 @@ impl<'a> QuorumAcquisition<'a> {
                         }
                         Err(error)
                             if route.ttl_limit().follow(&error, &mut self.holder.settings) => {}
-                        Err(error) if is_transient(&error) => {
+                        Err(error) if cannot_serve(&error) => {
                             queue.is_contended.store(false, Ordering::Relaxed);
-                            let error = match cause.take() {
-                                Some(earlier) if error.is_timeout() => earlier,
-                                _ => error,
-                            };
+                            if !error.is_timeout() || cause.is_none() && !is_no_reply(&error) {
+                                cause = Some(error);
+                            }
                             failures += 1;
                             if failures > self.coordinators.count() && !self.rest().is_zero() {
-                                self.coordinators.outage.report(began, &error);
+                                let cause = route.explain(&self.holder.key, cause.clone());
+                                self.coordinators.outage.report(began, &cause);
                             }
-                            cause = Some(error);
                             sleep(backoff.next()).await;
                         }
                         Err(error) => return Err(error.into()),
@@ -138,7 +137,7 @@ impl<'a> QuorumAcquisition<'a> {
                 Err(_) => timeout_while_running(grace, attempts).await,
             }
         };
-        outcome.unwrap_or_else(|| Err(cause.unwrap_or_else(no_reply).into()))
+        outcome.unwrap_or_else(|| Err(route.explain(&self.holder.key, cause).into()))
     }
 
     /// Asks under a new owner, with `BLOCK` if it gets the queue's connection.
@@ -242,7 +241,7 @@ impl<'a> QuorumAcquisition<'a> {
                 LockInfo::of_quorum(key, &self.coordinators.probe(index, &command).await?)
             };
             suspicious = match info.await {
-                Err(error) if is_transient(&error) => return error,
+                Err(error) if cannot_serve(&error) => return error,
                 Ok(info)
                     if !info.is_locked()
                         || info.holders.iter().any(|holder| holder.owner == owner) =>

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::lease::{Lease, Term};
 use crate::protocol::{
     ATTEMPT_TIMEOUT, Error, GRACE, Holder, MIN_BACKOFF, Mode, Queue, Reply, decode_acquire,
-    is_transient, no_reply, random_id, slow_link,
+    is_transient, random_id, slow_link,
 };
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Backoff, Lane, Listener, Session, Subscriber, Transport, Waiter};
@@ -131,7 +131,7 @@ impl<'a> Acquisition<'a> {
             return Ok(self.lease(grant));
         }
         let cause = self.transport.cause().or(self.cause.take());
-        Err(cause.unwrap_or_else(no_reply).into())
+        Err(self.session.route.explain(&self.holder.key, cause).into())
     }
 
     /// Sends requests until there is an outcome.
@@ -153,10 +153,14 @@ impl<'a> Acquisition<'a> {
                     if self.phase != Phase::Leaving
                         && (failed_before || sent.elapsed() >= ATTEMPT_TIMEOUT)
                     {
-                        let cause = self.transport.cause();
+                        let (key, last) = (&self.holder.key, Some(error.clone()));
+                        let cause = self
+                            .transport
+                            .cause()
+                            .or(last.filter(|error| !error.is_timeout()));
                         self.transport
-                            .outage_of(&self.holder.key)
-                            .report(sent, cause.as_ref().unwrap_or(&error));
+                            .outage_of(key)
+                            .report(sent, &route.explain(key, cause));
                     }
                     if !error.is_timeout() {
                         self.cause = Some(error);

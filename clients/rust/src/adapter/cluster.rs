@@ -17,7 +17,7 @@ use redis::{
 };
 
 use super::connection::{Source, subscribe};
-use super::contract::{Adapter, Subscription};
+use super::contract::{Adapter, Dialer, Subscription};
 use crate::protocol::CONNECT_TIMEOUT;
 use crate::runtime::{locked, within};
 
@@ -62,6 +62,11 @@ impl Topology {
             topology.nodes.extend(nodes.iter().filter_map(address));
         }
         Ok(topology)
+    }
+
+    fn primary_of(&self, key: &str) -> Option<&Address> {
+        let range = self.primaries.range(..=slot(key)).next_back();
+        range.map(|(_, primary)| primary)
     }
 }
 
@@ -234,10 +239,26 @@ impl Adapter for ClusterAdapter {
 
     fn server_of(&self, key: &str) -> usize {
         let topology = locked(&self.topology);
-        let range = topology.primaries.range(..=slot(key)).next_back();
-        range
-            .and_then(|(_, primary)| topology.nodes.iter().position(|node| node == primary))
+        topology
+            .primary_of(key)
+            .and_then(|primary| topology.nodes.iter().position(|node| node == primary))
             .unwrap_or(0)
+    }
+
+    fn dialer_for<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Option<Box<dyn Dialer>>> {
+        Box::pin(async {
+            let mut primary = locked(&self.topology).primary_of(key).cloned();
+            if primary.is_none()
+                && let Ok(topology) = Self::ask(self.seed.get_connection_info().clone()).await
+            {
+                primary = topology.primary_of(key).cloned();
+            }
+            let client = match primary {
+                Some(primary) => Client::open(self.settings_for(&primary)).ok()?,
+                None => self.seed.clone(),
+            };
+            Some(Box::new(client) as Box<dyn Dialer>)
+        })
     }
 }
 

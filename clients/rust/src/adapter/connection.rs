@@ -1,5 +1,6 @@
 //! Adapters for the connections of redis-rs.
 
+use std::any::Any;
 use std::sync::Mutex;
 
 use futures_util::StreamExt;
@@ -7,10 +8,12 @@ use futures_util::future::BoxFuture;
 use redis::aio::{
     ConnectionLike, ConnectionManager, ConnectionManagerConfig, MultiplexedConnection, PubSub,
 };
-use redis::{AsyncConnectionConfig, Client, Cmd, RedisResult, Value, cmd};
+use redis::{
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisError, RedisResult, Value, cmd,
+};
 
 use super::contract::{Adapter, Connection, Dialer, Subscription};
-use crate::protocol::CONNECT_TIMEOUT;
+use crate::protocol::{CONNECT_TIMEOUT, timed_out};
 use crate::runtime::locked;
 
 /// Where locks get further connections from: the client that made the application's connection `C`.
@@ -115,6 +118,13 @@ where
     fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>> {
         Box::pin(async { subscribe(self.source.pubsub().await?, channel).await })
     }
+
+    fn dialer_for<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<Box<dyn Dialer>>> {
+        Box::pin(async {
+            let client: &Client = (&self.source as &dyn Any).downcast_ref()?;
+            Some(Box::new(client.clone()) as Box<dyn Dialer>)
+        })
+    }
 }
 
 pub(super) async fn subscribe(mut connection: PubSub, channel: &str) -> RedisResult<Subscription> {
@@ -135,6 +145,21 @@ impl Dialer for Client {
     fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>> {
         let client = self.clone();
         Box::pin(async move { Ok(Box::new(connect(&client).await?) as Box<dyn Connection>) })
+    }
+
+    fn address(&self) -> String {
+        self.get_connection_info().addr().to_string()
+    }
+
+    /// A plain port takes a handshake for the beginning of a command, and waits for the rest.
+    fn unfinished_handshake(&self) -> Option<RedisError> {
+        let address = self.get_connection_info().addr();
+        matches!(address, ConnectionAddr::TcpTls { .. }).then(|| {
+            timed_out(format!(
+                "the TLS handshake with {address} did not finish: that port does not use TLS, or \
+                 the server is silent"
+            ))
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use redis::{Cmd, RedisResult, Value};
+use redis::{Cmd, RedisError, RedisResult, Value};
 
 /// The application's way to a server or cluster.
 pub(crate) trait Adapter: Send + Sync {
@@ -19,6 +19,11 @@ pub(crate) trait Adapter: Send + Sync {
     /// Numbers the server that probably has a key.
     fn server_of(&self, _key: &str) -> usize {
         0
+    }
+
+    /// Connects to the server that probably has a key, to find out why no reply comes.
+    fn dialer_for<'a>(&'a self, _key: &'a str) -> BoxFuture<'a, Option<Box<dyn Dialer>>> {
+        Box::pin(async { None })
     }
 
     /// Tells the holder at once when a test revokes this grant. A real server tells nobody.
@@ -40,9 +45,16 @@ pub(crate) struct Subscription {
     pub(crate) ping: Ping,
 }
 
-/// Opens connections of the package's own to one coordinator.
+/// Opens connections of the package's own to one server.
 pub(crate) trait Dialer: Send + Sync {
     fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>>;
+
+    fn address(&self) -> String;
+
+    /// What to report if a call's time ends while it connects, where that says more than "no reply".
+    fn unfinished_handshake(&self) -> Option<RedisError> {
+        None
+    }
 }
 
 /// Closes when it is dropped, never reconnects, and sends nothing again.

@@ -155,6 +155,10 @@ impl MultiLock {
                     _ = join(releases, place.closed()) => {}
                     _ = join(sleep(GRACE), async { drop(patience.await) }) => {}
                 }
+                // Another round would have a grace of its own.
+                if Instant::now() >= deadline {
+                    return Err(error);
+                }
             } else {
                 let _ = timeout(self.time_to_release(&error, deadline), releases).await;
                 return Err(error);

@@ -14,10 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::handle::Handle;
 use super::term::Term;
-use crate::protocol::{
-    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_transient, no_reply,
-    round_up,
-};
+use crate::protocol::{Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, round_up};
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Lane, Route};
 
@@ -44,7 +41,7 @@ struct State {
     is_over: bool,
     is_releasing: bool,
     has_task: bool,
-    /// Why the last renewal or release failed.
+    /// The last failure of a renewal or release that says more than a timeout.
     cause: Option<RedisError>,
 }
 
@@ -87,7 +84,7 @@ impl Lease {
         if state.term.due.is_none() {
             self.lose(state, "its fixed lease expired");
         } else {
-            let cause = state.cause.take().unwrap_or_else(no_reply);
+            let cause = self.route.explain(&self.holder.key, state.cause.take());
             self.lose(state, format_args!("the lease expired: {cause}"));
         }
         None
@@ -177,10 +174,12 @@ impl Lease {
             if !matches!(renewal, Renewal::Extension(_)) && self.follow_limit(&error, min_hold) {
                 continue;
             }
-            if !is_transient(&error) && !matches!(renewal, Renewal::Due) {
+            if !self.route.may_retry(&error) && !matches!(renewal, Renewal::Due) {
                 return Err(error);
             }
-            locked(&self.state).cause = Some(error);
+            if !error.is_timeout() {
+                locked(&self.state).cause = Some(error);
+            }
             sleep(backoff.next().min(MIN_BACKOFF.max(self.ttl() / 10))).await;
             min_hold = self.hold_left();
         }

@@ -11,6 +11,8 @@ use super::wire::{Settings, round_down};
 /// Ends the refusals of `lock.max-ttl` and `lock.quorum-max-ttl`, which have no code of their own.
 const TTL_TOO_LONG: &str = "max-ttl allows";
 
+const NO_REPLY: &str = "no reply from the server";
+
 /// Why a lock was not granted, or not kept.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -59,13 +61,20 @@ impl From<redis::RedisError> for Error {
     }
 }
 
+pub(crate) fn timed_out(text: impl Into<String>) -> RedisError {
+    io::Error::new(io::ErrorKind::TimedOut, text.into()).into()
+}
+
 pub(crate) fn no_reply() -> RedisError {
-    io::Error::new(io::ErrorKind::TimedOut, "no reply from the server").into()
+    timed_out(NO_REPLY)
+}
+
+pub(crate) fn is_no_reply(error: &RedisError) -> bool {
+    error.is_timeout() && error.to_string() == NO_REPLY
 }
 
 pub(crate) fn slow_link() -> RedisError {
-    let text = "the lease expired before the reply arrived: raise ttl";
-    io::Error::new(io::ErrorKind::TimedOut, text).into()
+    timed_out("the lease expired before the reply arrived: raise ttl")
 }
 
 /// Whether another server may be the primary by now.
@@ -86,6 +95,23 @@ pub(crate) fn is_transient(error: &RedisError) -> bool {
         Some("NOQUORUM") => !error.to_string().contains(TTL_TOO_LONG),
         _ => error.kind() != ErrorKind::AuthenticationFailed && needs_lookup(error),
     }
+}
+
+/// Whether the error says that there is no connection, and not why.
+pub(crate) fn hides_cause(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::ClusterConnectionNotFound
+}
+
+/// Whether the server has reached `maxclients`. It closes the connection after this reply.
+pub(crate) fn is_full(error: &RedisError) -> bool {
+    error
+        .detail()
+        .is_some_and(|detail| detail.starts_with("max number of clients"))
+}
+
+/// Whether a coordinator is to be left for the next.
+pub(crate) fn cannot_serve(error: &RedisError) -> bool {
+    is_transient(error) || is_full(error)
 }
 
 /// The longest lease to ask for, if the server refused the `ttl` as too long. Older modules do not

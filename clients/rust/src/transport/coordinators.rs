@@ -15,7 +15,7 @@ use super::pool::Pool;
 use super::room::{Lane, Room, Ticket};
 use super::ttl_limit::TtlLimit;
 use crate::adapter::{Connection, Dialer};
-use crate::protocol::{ATTEMPT_TIMEOUT, Fields, is_transient, no_reply};
+use crate::protocol::{ATTEMPT_TIMEOUT, Fields, cannot_serve, is_full, no_reply};
 use crate::runtime::timeout_while_running;
 use crate::runtime::{locked, within};
 
@@ -82,12 +82,18 @@ impl Coordinators {
 
     /// Moves on from a coordinator that has failed, unless another request has done so.
     pub(crate) fn report(&self, index: usize, error: &RedisError) {
-        if is_transient(error) {
+        if cannot_serve(error) {
             let next = (index + 1) % self.count();
             let _ =
                 self.current
                     .compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn unfinished_handshake(&self) -> Option<RedisError> {
+        self.all
+            .iter()
+            .find_map(|coordinator| coordinator.pool.unfinished_handshake())
     }
 
     /// Opens a connection for `BLOCK`, which does not count towards the bound.
@@ -143,7 +149,7 @@ impl Coordinators {
             () = coordinator.failed_probe.notified() => return Err(no_reply()),
             reply = attempt => reply,
         };
-        if reply.as_ref().is_err_and(is_transient) {
+        if reply.as_ref().is_err_and(cannot_serve) {
             coordinator.failed_probe.notify_waiters();
         }
         reply
@@ -195,7 +201,7 @@ impl Reservation<'_> {
         if reply.as_ref().is_err_and(|error| error.code().is_none()) {
             // Its other connections are probably dead too.
             coordinator.pool.close_idle();
-        } else {
+        } else if !reply.as_ref().is_err_and(is_full) {
             coordinator.replies.fetch_add(1, Ordering::Relaxed);
             coordinator.pool.put(self.connection);
         }

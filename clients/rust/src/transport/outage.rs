@@ -1,11 +1,13 @@
-//! An outage of a server or quorum is logged once, however many wait.
+//! An outage of a server or quorum is logged once, however many wait, and its cause is looked for.
 
 use std::sync::Mutex;
 
 use redis::RedisError;
 use tokio::time::Instant;
 
-use crate::runtime::locked;
+use crate::adapter::Dialer;
+use crate::protocol::{ATTEMPT_TIMEOUT, LOOKUP_INTERVAL, timed_out};
+use crate::runtime::{locked, within};
 
 #[derive(Default)]
 pub(crate) struct Outage(Mutex<State>);
@@ -14,14 +16,53 @@ pub(crate) struct Outage(Mutex<State>);
 struct State {
     last_reply: Option<Instant>,
     is_reported: bool,
+    last_diagnosis: Option<Instant>,
+    /// Why a new connection failed, if no reply has come since.
+    diagnosis: Option<RedisError>,
 }
 
 impl Outage {
     pub(super) fn end(&self) {
-        *locked(&self.0) = State {
-            last_reply: Some(Instant::now()),
-            is_reported: false,
+        let mut state = locked(&self.0);
+        state.last_reply = Some(Instant::now());
+        (state.is_reported, state.diagnosis) = (false, None);
+    }
+
+    pub(super) fn diagnosis(&self) -> Option<RedisError> {
+        locked(&self.0).diagnosis.clone()
+    }
+
+    /// Returns true once in a lookup interval at most, and only if a request that was sent at
+    /// `began` has had no reply since, nor has any other.
+    pub(super) fn needs_diagnosis(&self, began: Instant) -> bool {
+        let mut state = locked(&self.0);
+        let is_due = state.last_reply < Some(began)
+            && state
+                .last_diagnosis
+                .is_none_or(|last| last.elapsed() >= LOOKUP_INTERVAL);
+        if is_due {
+            state.last_diagnosis = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Opens a connection to see why that fails. Cluster connections and connection managers of
+    /// redis-rs reconnect for longer than a caller waits, and say nothing meanwhile.
+    pub(super) async fn diagnose(&self, dialer: &dyn Dialer) {
+        let began = Instant::now();
+        let record = |diagnosis| {
+            let mut state = locked(&self.0);
+            if state.last_reply < Some(began) {
+                state.diagnosis = diagnosis;
+            }
         };
+        record(self.diagnosis().or_else(|| dialer.unfinished_handshake()));
+        let address = dialer.address();
+        record(match within(ATTEMPT_TIMEOUT, dialer.dial()).await {
+            Ok(_) => None,
+            Err(error) if error.is_timeout() => dialer.unfinished_handshake(),
+            Err(error) => Some(timed_out(format!("cannot connect to {address}: {error}"))),
+        });
     }
 
     /// Logs why an attempt has failed, unless another has had a reply since it began.

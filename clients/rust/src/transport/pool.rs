@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use redis::RedisResult;
+use redis::{RedisError, RedisResult};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
@@ -18,6 +19,8 @@ use crate::runtime::{locked, within};
 pub(super) struct Pool {
     pub(super) dialer: Box<dyn Dialer>,
     idle: Mutex<Idle>,
+    /// From when a connection is asked for until one is open.
+    is_connecting: AtomicBool,
 }
 
 #[derive(Default)]
@@ -29,8 +32,16 @@ struct Idle {
 
 impl Pool {
     pub(super) fn new(dialer: Box<dyn Dialer>) -> Arc<Self> {
-        let idle = Mutex::default();
-        Arc::new(Self { dialer, idle })
+        Arc::new(Self {
+            dialer,
+            idle: Mutex::default(),
+            is_connecting: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn unfinished_handshake(&self) -> Option<RedisError> {
+        let is_connecting = self.is_connecting.load(Ordering::Relaxed);
+        self.dialer.unfinished_handshake().filter(|_| is_connecting)
     }
 
     /// Connects in a task, so that a slow handshake can serve a later attempt. The task has the
@@ -45,8 +56,12 @@ impl Pool {
         }
         let (sender, opened) = oneshot::channel();
         let pool = self.clone();
+        self.is_connecting.store(true, Ordering::Relaxed);
         tokio::spawn(async move {
             let connection = within(CONNECT_TIMEOUT, pool.dialer.dial()).await;
+            if !connection.as_ref().is_err_and(RedisError::is_timeout) {
+                pool.is_connecting.store(false, Ordering::Relaxed);
+            }
             if let Err(Ok((connection, _ticket))) =
                 sender.send(connection.map(|connection| (connection, ticket)))
             {

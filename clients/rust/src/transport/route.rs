@@ -13,8 +13,8 @@ use super::server::{Permit, Transport};
 use super::subscriber::Subscriber;
 use super::ttl_limit::TtlLimit;
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, decode_held, is_transient, milliseconds,
-    no_reply, request,
+    ATTEMPT_TIMEOUT, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, cannot_serve, decode_held, hides_cause,
+    is_transient, milliseconds, no_reply, request, timed_out,
 };
 use crate::runtime::timeout_while_running;
 
@@ -53,6 +53,32 @@ pub(crate) struct Retried {
 impl Route {
     pub(crate) fn is_quorum(&self) -> bool {
         matches!(self, Self::Quorum(_))
+    }
+
+    /// Whether a retry may succeed, there or on the next coordinator.
+    pub(crate) fn may_retry(&self, error: &RedisError) -> bool {
+        match self {
+            Self::Server(..) => is_transient(error),
+            Self::Quorum(_) => cannot_serve(error),
+        }
+    }
+
+    /// The error of a call whose time is over. `last` is the last failure of its attempts that says
+    /// more than a timeout.
+    pub(crate) fn explain(&self, key: &str, last: Option<RedisError>) -> RedisError {
+        let connecting = match self {
+            Self::Server(transport, _) => transport
+                .outage_of(key)
+                .diagnosis()
+                .or_else(|| Some(timed_out(format!("cannot connect: {}", transport.cause()?)))),
+            Self::Quorum(coordinators) => coordinators.unfinished_handshake(),
+        };
+        match (last, connecting) {
+            (Some(last), Some(cause)) if hides_cause(&last) => {
+                (last.kind(), "no connection", cause.to_string()).into()
+            }
+            (last, connecting) => last.or(connecting).unwrap_or_else(no_reply),
+        }
     }
 
     pub(crate) fn backoff(&self) -> Backoff {
@@ -101,7 +127,7 @@ impl Route {
         let mut cause = None;
         let attempts = self.repeat(key, lane, limit, command, |error| cause = Some(error));
         let outcome = timeout_while_running(limit, attempts).await;
-        outcome.unwrap_or_else(|| Err(cause.unwrap_or_else(no_reply)))
+        outcome.unwrap_or_else(|| Err(self.explain(key, cause)))
     }
 
     /// Repeats a request after transient errors, for as long as the caller waits. `note` gets
@@ -128,7 +154,7 @@ impl Route {
                 })
             };
             match attempt.await {
-                Err(error) if is_transient(&error) => {
+                Err(error) if self.may_retry(&error) => {
                     if !error.is_timeout() {
                         note(error);
                     }

@@ -3,9 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use redis::{Cmd, RedisError, RedisResult, Value};
+use redis::{Arg, Cmd, RedisError, RedisResult, Value};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
@@ -15,9 +18,13 @@ use super::room::Lane;
 use super::ttl_limit::TtlLimit;
 use crate::adapter::Adapter;
 use crate::protocol::{
-    ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, is_transient, needs_lookup,
+    ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, hides_cause, is_transient,
+    needs_lookup,
 };
-use crate::runtime::{locked, within};
+use crate::runtime::{locked, timeout_while_running, within};
+
+/// Half of the grace, so that a caller who does not wait still learns the cause.
+const SLOW_REPLY: Duration = Duration::from_millis(500);
 
 /// Each kind of request has its own share of a server's bound, and never waits for another kind.
 fn capacity(lane: Lane) -> usize {
@@ -46,6 +53,8 @@ struct Lookups {
     /// Whether a primary has replied since the last one began.
     has_reply: bool,
     moves_subscriber: bool,
+    /// Where the task of the connection probably runs.
+    runtime: Option<Handle>,
 }
 
 pub(crate) struct Transport {
@@ -65,7 +74,10 @@ impl Transport {
             moved: Notify::new(),
             ttl_limit: TtlLimit::default(),
             lanes: Mutex::default(),
-            lookups: Mutex::default(),
+            lookups: Mutex::new(Lookups {
+                runtime: Handle::try_current().ok(),
+                ..Lookups::default()
+            }),
             outages: Mutex::default(),
         }
     }
@@ -91,12 +103,24 @@ impl Transport {
     ) -> RedisResult<Value> {
         let generation = locked(&self.lookups).generation;
         let server = permit.server;
-        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
-        let reply = within(ATTEMPT_TIMEOUT, self.adapter.send(command)).await;
+        let began = Instant::now();
+        let mut request = pin!(self.adapter.send(command));
+        let reply = if let Some(reply) = timeout_while_running(SLOW_REPLY, &mut request).await {
+            reply
+        } else {
+            self.look_into_silence(server, command, began);
+            within(ATTEMPT_TIMEOUT.saturating_sub(SLOW_REPLY), request).await
+        };
+        if reply
+            .as_ref()
+            .is_err_and(|error| error.is_timeout() || hides_cause(error))
+        {
+            self.look_into_silence(server, command, began);
+        }
         if reply.as_ref().is_err_and(RedisError::is_timeout) {
             // The connection's own timeout may be shorter, and the request is still in flight.
             tokio::spawn(async move {
-                sleep_until(deadline).await;
+                sleep_until(began + ATTEMPT_TIMEOUT).await;
                 drop(permit);
             });
         }
@@ -123,6 +147,26 @@ impl Transport {
         }
     }
 
+    fn look_into_silence(self: &Arc<Self>, server: usize, command: &Cmd, began: Instant) {
+        // The connection may belong to another runtime, on which a task computes. An empty
+        // task makes an idle worker poll its sockets.
+        let runtime = locked(&self.lookups).runtime.clone();
+        if let Some(runtime) = runtime {
+            runtime.spawn(async {});
+        }
+        let outage = locked(&self.outages).entry(server).or_default().clone();
+        if let Some(Arg::Simple(key)) = command.args_iter().nth(1)
+            && outage.needs_diagnosis(began)
+        {
+            let (transport, key) = (self.clone(), String::from_utf8_lossy(key).into_owned());
+            tokio::spawn(async move {
+                if let Some(dialer) = transport.adapter.dialer_for(&key).await {
+                    outage.diagnose(&*dialer).await;
+                }
+            });
+        }
+    }
+
     pub(crate) fn outage_of(&self, key: &str) -> Arc<Outage> {
         let server = self.adapter.server_of(key);
         locked(&self.outages).entry(server).or_default().clone()
@@ -138,12 +182,12 @@ impl Transport {
 
     /// Looks up the primary in a task, so that a caller who leaves does not interrupt it.
     fn start_lookup(self: &Arc<Self>, lookups: &mut Lookups, is_broken: bool) {
-        if lookups
-            .task
-            .as_ref()
-            .is_some_and(|task| !task.is_finished())
-        {
-            return;
+        if let (Some(task), Some(start)) = (&lookups.task, lookups.last_start) {
+            // A task that is overdue is on a runtime that does not run.
+            if !task.is_finished() && start.elapsed() <= CONNECT_TIMEOUT + SLOW_REPLY {
+                return;
+            }
+            task.abort();
         }
         // A connection that worked and was closed is replaced at once: short leases cannot wait.
         let start = match lookups.last_start {
@@ -161,6 +205,7 @@ impl Transport {
             let mut lookups = locked(&transport.lookups);
             if let Ok(moves_subscriber) = outcome {
                 lookups.generation += 1;
+                lookups.runtime = Some(Handle::current());
                 lookups.moves_subscriber = moves_subscriber;
             }
             lookups.error = outcome.err();

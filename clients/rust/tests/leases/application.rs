@@ -9,20 +9,30 @@ use serde_json::Value as Json;
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::Instant;
 
-use crate::{Error, Lock, LockGuard, Locks};
+use super::guard::Guard;
+use crate::{Error, Lock, Locks, MultiLock};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Returned {
+    pub(super) result: String,
+    pub(super) error: String,
+    pub(super) time: Instant,
+}
 
 pub(super) struct Application {
     locks: Locks,
     lock: Lock,
-    guard: RefCell<Option<Rc<LockGuard>>>,
+    /// Takes the place of `lock`, and has its settings.
+    several: Option<MultiLock>,
+    guard: RefCell<Option<Rc<Guard>>>,
     /// The acquisition, and then the wait for a loss.
     task: RefCell<Option<JoinHandle<()>>>,
     pub(super) is_told: Cell<bool>,
-    pub(super) results: RefCell<HashMap<String, (String, Instant)>>,
+    pub(super) results: RefCell<HashMap<String, Returned>>,
 }
 
 impl Application {
-    pub(super) fn new(locks: Locks, settings: &Json) -> Rc<Self> {
+    pub(super) fn new(locks: Locks, settings: &Json, keys: &Json) -> Rc<Self> {
         let mut lock = Lock::new("k").owner("o");
         for (name, value) in settings.as_object().unwrap() {
             let time = || Duration::from_millis(value.as_u64().unwrap());
@@ -43,6 +53,7 @@ impl Application {
         Rc::new(Self {
             locks,
             lock,
+            several: keys.as_array().map(|keys| several(keys, settings)),
             guard: RefCell::default(),
             task: RefCell::default(),
             is_told: Cell::default(),
@@ -50,11 +61,9 @@ impl Application {
         })
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        self.guard
-            .borrow()
-            .as_ref()
-            .is_some_and(|guard| guard.is_held())
+    pub(super) fn is_held(&self) -> [bool; 3] {
+        let guard = self.guard.borrow();
+        guard.as_ref().map_or([false; 3], |guard| guard.is_held())
     }
 
     pub(super) fn call(self: &Rc<Self>, name: &str, time: Duration) {
@@ -69,6 +78,9 @@ impl Application {
             "extend" => {
                 let guard = self.guard.borrow().clone().unwrap();
                 spawn_local(async move {
+                    let Guard::One(guard) = &*guard else {
+                        panic!("several keys cannot be extended")
+                    };
                     this.record("extend", guard.extend(time).await.map(|()| "ok".into()));
                 });
             }
@@ -78,10 +90,14 @@ impl Application {
     }
 
     async fn acquire(self: Rc<Self>) {
-        match self.lock.acquire(&self.locks).await.map(Rc::new) {
+        let outcome = match &self.several {
+            Some(several) => several.acquire_all(&self.locks).await.map(Guard::Several),
+            None => self.lock.acquire(&self.locks).await.map(Guard::One),
+        };
+        match outcome.map(Rc::new) {
             Err(error) => self.record("acquire", Err(error)),
             Ok(guard) => {
-                self.record("acquire", Ok(guard.token().to_string()));
+                self.record("acquire", Ok(guard.tokens()));
                 self.guard.replace(Some(guard.clone()));
                 guard.lost().await;
                 self.is_told.set(true);
@@ -97,6 +113,11 @@ impl Application {
     }
 
     fn record(&self, call: &str, result: Result<String, Error>) {
+        let error = result
+            .as_ref()
+            .err()
+            .map(Error::to_string)
+            .unwrap_or_default();
         let result = result.unwrap_or_else(|error| {
             String::from(match error {
                 Error::Busy => "busy",
@@ -106,8 +127,30 @@ impl Application {
                 _ => "error",
             })
         });
-        self.results
-            .borrow_mut()
-            .insert(call.into(), (result, Instant::now()));
+        self.results.borrow_mut().insert(
+            call.into(),
+            Returned {
+                result,
+                error,
+                time: Instant::now(),
+            },
+        );
     }
+}
+
+fn several(keys: &[Json], settings: &Json) -> MultiLock {
+    let mut lock = MultiLock::new(keys.iter().map(|key| key.as_str().unwrap())).owner("o");
+    for (name, value) in settings.as_object().unwrap() {
+        let time = || Duration::from_millis(value.as_u64().unwrap());
+        lock = match (name.as_str(), value) {
+            (_, Json::Null) | ("renew", Json::Bool(true)) | ("shared", Json::Bool(false)) => lock,
+            ("ttl", _) => lock.ttl(time()),
+            ("wait", _) => lock.wait(time()),
+            ("keep", _) => lock.keep(time()),
+            ("failover_timeout", _) => lock.failover_timeout(time()),
+            ("hold_at_least", _) if time().is_zero() => lock,
+            (other, _) => panic!("several keys have no setting {other}"),
+        };
+    }
+    lock
 }

@@ -2,6 +2,7 @@
 //! because it takes the place of the adapter.
 
 mod application;
+mod guard;
 mod server;
 
 use std::collections::HashMap;
@@ -78,7 +79,8 @@ async fn run(table: &Json, case: &Json) {
     locked(&server.0).refuses_subscriptions = case["subscription"] == "refused";
     let session = if case["quorum"] == true {
         let count = case["coordinators"].as_u64().unwrap_or(1);
-        Session::quorum(Coordinators::new((0..count).map(|_| server.clone())))
+        let coordinators = (1..=count).map(|number| Server(server.0.clone(), number));
+        Session::quorum(Coordinators::new(coordinators))
     } else {
         Session::new(server.clone())
     };
@@ -87,7 +89,7 @@ async fn run(table: &Json, case: &Json) {
         settings[name] = value.clone();
     }
     let mut runner = Runner {
-        application: Application::new(Locks::with(session), &settings),
+        application: Application::new(Locks::with(session), &settings, &case["keys"]),
         server,
         times: HashMap::from([("start".to_owned(), Instant::now())]),
         taken: Vec::new(),
@@ -149,10 +151,14 @@ impl Runner {
             }
             "returned" => {
                 let result = || self.application.results.borrow().get(call).cloned();
-                let (result, returned) = poll_until(at("max", 10), step, result).await;
+                let call = poll_until(at("max", 10), step, result).await;
                 assert!(
-                    result == step["result"] && returned <= at("max", 10),
-                    "{step}: {result}"
+                    text(step, "result")
+                        .split('|')
+                        .any(|one| one == call.result)
+                        && call.error.contains(text(step, "cause"))
+                        && call.time <= at("max", 10),
+                    "{step}: {call:?}"
                 );
             }
             "pending" => assert_eq!(self.application.results.borrow().get(call), None, "{step}"),
@@ -182,6 +188,9 @@ impl Runner {
             "{step}: {words} after {:?}",
             sent - from
         );
+        if let Some(coordinator) = step["coordinator"].as_u64() {
+            assert_eq!(request.coordinator, coordinator, "{step}");
+        }
         if let Some(ends) = step["ends"].as_u64().map(Duration::from_millis) {
             let length = words.split(' ').nth(3).unwrap().parse().unwrap();
             let end = sent + Duration::from_millis(length) - from;
@@ -198,7 +207,7 @@ impl Runner {
     fn check(&self, step: &Json, is_held: bool, is_told: Option<bool>) {
         // First, because asking may be what tells.
         let was_told = self.application.is_told.get();
-        assert_eq!(self.application.is_held(), is_held, "held: {step}");
+        assert_eq!(self.application.is_held(), [is_held; 3], "held: {step}");
         assert_eq!(was_told, is_told.unwrap_or(was_told), "told: {step}");
     }
 }

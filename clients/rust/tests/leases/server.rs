@@ -18,6 +18,7 @@ use crate::runtime::locked;
 pub(super) struct Request {
     pub(super) text: String,
     pub(super) sent: Instant,
+    pub(super) coordinator: u64,
     reply: Option<oneshot::Sender<RedisResult<Value>>>,
 }
 
@@ -94,8 +95,9 @@ impl State {
     }
 }
 
+/// With its number as a coordinator.
 #[derive(Clone, Default)]
-pub(super) struct Server(pub(super) Arc<Mutex<State>>);
+pub(super) struct Server(pub(super) Arc<Mutex<State>>, pub(super) u64);
 
 impl Adapter for Server {
     fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
@@ -104,6 +106,7 @@ impl Adapter for Server {
         let mut request = Request {
             text: state.describe(command),
             sent: Instant::now(),
+            coordinator: self.1,
             reply: Some(sender),
         };
         match state.rules.iter().find(|rule| request.matches(rule)) {
@@ -142,6 +145,10 @@ impl Dialer for Server {
     fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>> {
         let connection: Box<dyn Connection> = Box::new(self.clone());
         Box::pin(async { Ok(connection) })
+    }
+
+    fn address(&self) -> String {
+        "the script".into()
     }
 }
 

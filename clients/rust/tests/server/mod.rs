@@ -29,7 +29,7 @@ fn module() -> PathBuf {
     path("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so")
 }
 
-fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0")
         .and_then(|probe| probe.local_addr())
         .expect("a free port")
@@ -43,9 +43,13 @@ impl Server {
 
     /// A cluster of one node.
     pub(crate) async fn cluster() -> Self {
+        Self::cluster_with("").await
+    }
+
+    pub(crate) async fn cluster_with(settings: &str) -> Self {
         let bus = free_port();
         let server = Self::with_module(&format!(
-            "cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1"
+            "cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1\n{settings}"
         ));
         server.call::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
         let info = || server.call::<String>(&["CLUSTER", "INFO"]);

@@ -1,0 +1,45 @@
+//! What a case holds: one key or several.
+
+use futures_util::FutureExt;
+
+use crate::{Error, LockGuard, MultiLockGuard};
+
+pub(super) enum Guard {
+    One(LockGuard),
+    Several(MultiLockGuard),
+}
+
+impl Guard {
+    pub(super) fn tokens(&self) -> String {
+        match self {
+            Self::One(guard) => guard.token().to_string(),
+            Self::Several(guard) => {
+                let tokens: Vec<_> = guard.tokens().values().map(u64::to_string).collect();
+                tokens.join(" ")
+            }
+        }
+    }
+
+    /// The answer of each way to ask.
+    pub(super) fn is_held(&self) -> [bool; 3] {
+        let is_untold = self.lost().now_or_never().is_none();
+        match self {
+            Self::One(guard) => [is_untold, guard.is_held(), guard.expires_at().is_some()],
+            Self::Several(guard) => [is_untold, guard.is_held(), guard.expires_at().is_some()],
+        }
+    }
+
+    pub(super) async fn lost(&self) {
+        match self {
+            Self::One(guard) => guard.lost().await,
+            Self::Several(guard) => guard.lost().await,
+        }
+    }
+
+    pub(super) async fn release(self) -> Result<(), Error> {
+        match self {
+            Self::One(guard) => guard.release().await,
+            Self::Several(guard) => guard.release().await,
+        }
+    }
+}
