@@ -4,8 +4,28 @@ mod server;
 
 use std::time::{Duration, Instant};
 
-use redis_lock_client::{Lock, Locks};
+use redis_lock_client::{Lock, LockGuard, Locks};
 use server::Server;
+use tokio::runtime::{Builder, Runtime};
+
+async fn connect(server: &Server) -> Locks {
+    let client = redis::Client::open(server.url()).unwrap();
+    let connection = client.get_connection_manager().await.unwrap();
+    Locks::new(client, connection)
+}
+
+fn runtime() -> Runtime {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(4).enable_all().build().unwrap()
+}
+
+/// Blocks its worker until the lock is renewed or lost.
+fn compute(lock: &LockGuard) {
+    let end = lock.expires_at().unwrap();
+    while lock.expires_at() == Some(end) && Instant::now() < end {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_task_that_computes_keeps_its_lock() {
@@ -25,14 +45,33 @@ async fn a_task_that_computes_keeps_its_lock() {
                 "extension" => lock.extend(ttl).await.unwrap(),
                 _ => {}
             }
-            let end = lock.expires_at().unwrap();
-            while lock.expires_at() == Some(end) && Instant::now() < end {
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            compute(&lock);
             assert!(lock.is_held(), "lost after the {key}");
         }
     });
     for work in cases {
         tokio::spawn(work).await.unwrap();
+    }
+}
+
+/// The first runtime has opened the connection. Its task computes under a lock of the second.
+#[test]
+fn a_lock_depends_on_no_other_runtime() {
+    let server = Server::start();
+    let (first, second) = (runtime(), runtime());
+    let locks = first.block_on(connect(&server));
+    let lock = Lock::new("job").ttl(Duration::from_secs(3));
+    for (computing, has_leader) in [(&second, true), (&first, false)] {
+        let leader = has_leader.then(|| first.block_on(Lock::new("leader").acquire(&locks)));
+        let guard = second.block_on(lock.acquire(&locks)).unwrap();
+        let work = computing.spawn(async move {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            compute(&guard);
+            guard.release().await
+        });
+        computing.block_on(work).unwrap().unwrap();
+        if let Some(leader) = leader {
+            first.block_on(leader.unwrap().release()).unwrap();
+        }
     }
 }

@@ -11,7 +11,7 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The task that notices the end of the runtime.
+/// The task that notices the end of the runtime, while leases wait for theirs.
 const OF_THE_ALARM: usize = 1;
 
 fn tasks() -> usize {
@@ -40,7 +40,7 @@ async fn each_lease_that_stays_gets_one_task() -> Outcome {
     let short = Lock::new("short").acquire(&locks).await?;
     let long = Lock::new("long").acquire(&locks).await?;
     short.release().await?;
-    until(|| tasks() == 2 + OF_THE_ALARM).await?;
+    until(|| tasks() == 2).await?;
     long.release().await?;
     extended.release().await?;
     until(|| tasks() == 0).await
@@ -49,8 +49,8 @@ async fn each_lease_that_stays_gets_one_task() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_due_soon_gets_its_task_at_once() -> Outcome {
     let locks = MemoryServer::new().locks();
-    let lock = Lock::new("k").ttl(Duration::from_millis(1200));
-    let _short = lock.acquire(&locks).await?;
+    let lock = Lock::new("k").shared().ttl(Duration::from_millis(1200));
+    let _short = (lock.acquire(&locks).await?, lock.acquire(&locks).await?);
     assert!(tasks() > OF_THE_ALARM);
     Ok(())
 }
@@ -58,8 +58,11 @@ async fn a_lease_that_is_due_soon_gets_its_task_at_once() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_shortened_gets_its_task_at_once() -> Outcome {
     let locks = MemoryServer::new().locks();
-    let guard = Lock::new("k").acquire(&locks).await?;
-    guard.extend(Duration::from_millis(1200)).await?;
+    let lock = Lock::new("k").shared();
+    let guards = [lock.acquire(&locks).await?, lock.acquire(&locks).await?];
+    for guard in &guards {
+        guard.extend(Duration::from_millis(1200)).await?;
+    }
     assert!(tasks() > OF_THE_ALARM);
     Ok(())
 }

@@ -12,7 +12,6 @@ use tokio::time::{timeout, timeout_at};
 use super::locks::Locks;
 use crate::lease::{Lease, Renewal, let_renewals_run, schedule, start_task};
 use crate::protocol::{Error, MAX_TIME, round_down};
-use crate::runtime::Awake;
 use crate::transport::Session;
 
 /// A lock that is held. It is renewed until it is released, unless its lease is fixed, and dropping
@@ -31,7 +30,6 @@ struct Hold {
     session: Arc<Session>,
     lease: Arc<Lease>,
     runtime: Handle,
-    awake: Option<Arc<Awake>>,
     needs_release: bool,
 }
 
@@ -43,11 +41,10 @@ impl LockGuard {
         let hold = Arc::new(Hold {
             session: locks.session.clone(),
             lease: lease.clone(),
-            awake: locks.session.alarm.keep_awake(&runtime),
             runtime,
             needs_release: true,
         });
-        schedule(&lease, &hold.runtime, hold.awake.as_deref()).await;
+        schedule(&lease, &hold.runtime).await;
         Self { lease, hold }
     }
 

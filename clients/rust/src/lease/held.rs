@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::future::poll_fn;
 use std::mem;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use redis::{Cmd, RedisError, RedisResult, Value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::alarm::Awake;
 use super::handle::Handle;
 use super::term::Term;
 use crate::protocol::{Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, round_up};
@@ -34,6 +35,8 @@ pub(crate) struct Lease {
     /// Notified when the term changes, at an export, and when the release begins.
     pub(crate) changed: Notify,
     loss: Notify,
+    /// Kept here and not by the task, since the release needs a runtime that is awake too.
+    pub(super) awake: OnceLock<Arc<Awake>>,
 }
 
 struct State {
@@ -72,6 +75,7 @@ impl Lease {
             extending: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             loss: Notify::new(),
+            awake: OnceLock::new(),
         })
     }
 

@@ -1,5 +1,6 @@
 //! A lock that is held, lost or released, and the arithmetic of its lease.
 
+mod alarm;
 mod handle;
 mod held;
 mod scheduler;

@@ -5,7 +5,7 @@
 //!
 //! Starting and ending a task wakes other workers, which costs more than all else that the package
 //! does for a free lock. So on a multi-threaded runtime, a new lease gets its task only when the
-//! [`Alarm`] next rings.
+//! [`alarm`] next rings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
+use super::alarm;
 use super::held::{Lease, Renewal};
-use crate::runtime::{Alarm, Awake, Deferred};
 
 /// A lease that needs its task sooner than this does not rely on the alarm's being on time.
-const SOON: Duration = Alarm::INTERVAL.saturating_mul(10);
+const SOON: Duration = alarm::INTERVAL.saturating_mul(10);
 
 /// Tells the work if the task is dropped with its runtime.
 struct Scheduled(Arc<Lease>);
@@ -29,22 +29,13 @@ impl Drop for Scheduled {
     }
 }
 
-/// Renews a lease until it is lost, or its release begins. The caller keeps `awake` until then.
-pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle, awake: Option<&Awake>) {
+/// Renews a lease until it is lost, or its release begins.
+pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle) {
     let Some(term) = lease.term() else { return };
-    if let Some(awake) = awake
-        && term.due.unwrap_or(term.end) > Instant::now() + SOON
-    {
-        awake.defer(Arc::<Lease>::downgrade(lease), runtime);
-    } else {
+    let can_wait = has_workers(runtime) && term.due.unwrap_or(term.end) > Instant::now() + SOON;
+    if !(can_wait && alarm::defer(lease, runtime)) {
         start_task(lease, runtime);
         let_renewals_run(runtime).await;
-    }
-}
-
-impl Deferred for Lease {
-    fn start(self: Arc<Self>, runtime: &Handle) {
-        start_task(&self, runtime);
     }
 }
 
@@ -54,6 +45,9 @@ pub(crate) fn start_task(lease: &Arc<Lease>, runtime: &Handle) {
         let scheduled = Scheduled(lease.clone());
         runtime.spawn(async move {
             let lease = &scheduled.0;
+            if has_workers(&Handle::current()) {
+                lease.awake.get_or_init(alarm::keep_this_runtime_awake);
+            }
             let _ = lease.while_held(keep_renewing(lease)).await;
         });
     }
@@ -62,9 +56,13 @@ pub(crate) fn start_task(lease: &Arc<Lease>, runtime: &Handle) {
 /// A task that was just spawned or woken stays with this worker, where no other can take it. The
 /// caller may compute next, so that task gets to set its timer first.
 pub(crate) async fn let_renewals_run(runtime: &Handle) {
-    if runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+    if has_workers(runtime) {
         yield_now().await;
     }
+}
+
+fn has_workers(runtime: &Handle) -> bool {
+    runtime.runtime_flavor() != RuntimeFlavor::CurrentThread
 }
 
 async fn keep_renewing(lease: &Lease) {

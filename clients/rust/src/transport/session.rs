@@ -14,11 +14,9 @@ use super::server::Transport;
 use super::subscriber::Subscriber;
 use crate::adapter::Adapter;
 use crate::protocol::GRACE;
-use crate::runtime::Alarm;
 
 pub(crate) struct Session {
     pub(crate) route: Route,
-    pub(crate) alarm: Alarm,
     pub(crate) has_logged_quiet: AtomicBool,
     /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
     pub(crate) is_closed: watch::Sender<bool>,
@@ -38,7 +36,6 @@ impl Session {
     fn with(route: Route) -> Arc<Self> {
         Arc::new(Self {
             route,
-            alarm: Alarm::default(),
             has_logged_quiet: AtomicBool::new(false),
             is_closed: watch::channel(false).0,
         })
