@@ -27,6 +27,9 @@ pub(crate) enum Error {
     /// In the server's own words.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
+    /// In the server's own words, by which clients know to look for the primary.
+    #[error("READONLY You can't write against a read only replica.")]
+    ReadOnly,
     #[error("ERR unknown message '{0}'")]
     UnknownMessage(Printable),
     #[error("ERR {0} is ahead of the clock of this server by more than a day")]

@@ -9,6 +9,7 @@ use super::quiet::QuietTimes;
 use super::waiter::Waiter;
 use lock::engine::Engine;
 use lock::time::Now;
+use module_api::Context;
 use quorum::node::Node;
 
 /// The module's state.
@@ -45,4 +46,12 @@ pub(crate) struct Locks {
     pub(crate) changes: Changes,
     /// When the module was loaded.
     pub(crate) loaded_at: Now,
+}
+
+impl Locks {
+    /// Whether this is a replica that must not change locks, even if it accepts writes: `lock.max-ttl` promises one
+    /// holder across a primary and its replicas.
+    pub(crate) fn leaves_locks_to_primary(&self, ctx: Context<'_>) -> bool {
+        self.max_ttl_ms > 0 && ctx.is_replica()
+    }
 }

@@ -3,6 +3,7 @@
 use super::clock::{clocks, steady_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
+use super::doctor::replicated::missing_commands;
 use super::error::Error;
 use super::events::{Change, Needs};
 use super::info;
@@ -44,6 +45,9 @@ impl Module for Locks {
         self.loaded_at = clocks();
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
+        if let Some(objection) = missing_commands(ctx) {
+            ctx.warn(&format!("redis-lock: {objection}"));
+        }
         Ok(())
     }
 
@@ -191,6 +195,8 @@ impl Locks {
                 .waits
                 .orphans
                 .writes_paused(now.steady.as_millis());
+            Keys::read_only(ctx)
+        } else if self.leaves_locks_to_primary(ctx) {
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)

@@ -1,18 +1,19 @@
 //! Why the server refuses or delays every acquire at present, for `LOCK.DOCTOR`.
 
 use crate::keys::{is_out_of_memory, write_error};
+use crate::locks::Locks;
 use module_api::{Context, call};
 
 /// Any key will do: the server is asked by commands that change nothing.
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
 /// The doctor's line for a server that accepts no acquire.
-pub(crate) fn describe(ctx: Context<'_>) -> Option<String> {
-    cause(ctx).map(|cause| format!("This server grants no locks now: {cause}"))
+pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
+    cause(ctx, locks).map(|cause| format!("This server grants no locks now: {cause}"))
 }
 
-fn cause(ctx: Context<'_>) -> Option<&'static str> {
-    if ctx.is_replica() {
+fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
+    if ctx.is_replica() && !ctx.is_writable_replica() || locks.leaves_locks_to_primary(ctx) {
         return Some("it is a replica. Send lock commands to its primary.");
     }
     if ctx.is_paused() {

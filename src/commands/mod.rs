@@ -12,6 +12,7 @@ mod macquire;
 mod mrelease;
 mod mrenew;
 pub(crate) mod node;
+mod on_primary;
 mod queue;
 mod quiet;
 mod racquire;
@@ -22,21 +23,22 @@ mod watched;
 
 use crate::locks::Locks;
 use module_api::Entry;
+pub(crate) use on_primary::OnPrimary;
 
 /// The first version of the module.
 pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// All commands.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
-    Entry::of::<acquire::Acquire>(FIRST),
-    Entry::of::<racquire::ReentrantAcquire>(FIRST),
-    Entry::of::<release::Release>(FIRST),
-    Entry::of::<renew::Renew>(FIRST),
-    Entry::of::<macquire::MultiAcquire>(FIRST),
-    Entry::of::<mrelease::MultiRelease>(FIRST),
-    Entry::of::<mrenew::MultiRenew>(FIRST),
-    Entry::of::<guard::Guard>(FIRST),
-    Entry::of::<node::Node>(FIRST),
+    Entry::of::<OnPrimary<acquire::Acquire>>(FIRST),
+    Entry::of::<OnPrimary<racquire::ReentrantAcquire>>(FIRST),
+    Entry::of::<OnPrimary<release::Release>>(FIRST),
+    Entry::of::<OnPrimary<renew::Renew>>(FIRST),
+    Entry::of::<OnPrimary<macquire::MultiAcquire>>(FIRST),
+    Entry::of::<OnPrimary<mrelease::MultiRelease>>(FIRST),
+    Entry::of::<OnPrimary<mrenew::MultiRenew>>(FIRST),
+    Entry::of::<OnPrimary<guard::Guard>>(FIRST),
+    Entry::of::<OnPrimary<node::Node>>(FIRST),
     Entry::of::<quiet::Quiet>(FIRST),
     Entry::of::<info::Info>(FIRST),
     Entry::of::<queue::Queue>(FIRST),

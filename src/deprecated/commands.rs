@@ -3,8 +3,8 @@
 //! They are commands of their own, so ACL rules that name them keep their meaning. Their replies differ from those of
 //! the messages in one point: `LOCK.QEXTEND` tells the wall clock, and `LOCK.QRELOCK` gets that time back.
 
-use crate::commands::FIRST;
 use crate::commands::node::{end, extend, relock, settle, unvote, vote};
+use crate::commands::{FIRST, OnPrimary};
 use crate::error::Error;
 use crate::locks::Locks;
 use lock::time::Now;
@@ -14,12 +14,12 @@ use std::ffi::CStr;
 
 /// The aliases.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
-    Entry::of::<Vote>(FIRST),
-    Entry::of::<Settle>(FIRST),
-    Entry::of::<Unvote>(FIRST),
-    Entry::of::<Extend>(FIRST),
-    Entry::of::<Relock>(FIRST),
-    Entry::of::<End>(FIRST),
+    Entry::of::<OnPrimary<Vote>>(FIRST),
+    Entry::of::<OnPrimary<Settle>>(FIRST),
+    Entry::of::<OnPrimary<Unvote>>(FIRST),
+    Entry::of::<OnPrimary<Extend>>(FIRST),
+    Entry::of::<OnPrimary<Relock>>(FIRST),
+    Entry::of::<OnPrimary<End>>(FIRST),
 ];
 
 const KEY: ArgSpec = ArgSpec::new(c"key", ArgKind::Key);

@@ -13,6 +13,7 @@ pub(super) struct Facts {
     /// Whether a server that may have forgotten locks grants none until they have expired.
     pub(super) has_quiet_time: bool,
     pub(super) is_replica: bool,
+    pub(super) is_writable_replica: bool,
     pub(super) replicas: u64,
     /// Whether `min-replicas-to-write` is in force, which takes a `min-replicas-max-lag` too.
     pub(super) needs_replicas: bool,
@@ -29,9 +30,13 @@ pub(super) struct Facts {
 
 /// What only `CONFIG GET` tells.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting by itself")]
 pub(super) struct Settings {
     pub(super) syncs_always: bool,
     pub(super) syncs_during_rewrite: bool,
+    /// Whether a start reads a backup in place of the server's own files.
+    pub(super) preloads_file: bool,
+    pub(super) migrates_replicas: bool,
     pub(super) min_replicas: u64,
     pub(super) idle_timeout_s: u64,
     pub(super) keepalive_s: u64,
@@ -117,6 +122,12 @@ fn persistence(facts: &Facts) -> Option<String> {
             facts.quiet_time_remedy()
         ));
     };
+    if settings.preloads_file {
+        return Some(format!(
+            "A start with preload-file forgets the locks that are newer than that file, and {TWO_HOLDERS}. {}",
+            facts.quiet_time_remedy()
+        ));
+    }
     let is_off = facts.append_only == AppendOnly::Off;
     let wanted = [
         ("appendonly yes", is_off),
@@ -156,6 +167,22 @@ fn replication(facts: &Facts) -> Vec<String> {
             "A replica that is promoted may lack the last locks, and grants them again. {} The primary and all \
              replicas need the same value.",
             facts.quiet_time_remedy()
+        ));
+    }
+    if facts.is_writable_replica && !facts.has_quiet_time {
+        lines.push(format!(
+            "This replica accepts writes, and so grants locks that its primary grants too. {}",
+            facts.remedy(&["replica-read-only yes"])
+        ));
+    }
+    if facts
+        .settings
+        .is_some_and(|settings| settings.migrates_replicas)
+    {
+        lines.push(format!(
+            "The cluster can send a spare replica to a promoted server while the old primary keeps one of its own, \
+             and then both grant locks. {} All nodes need the same value.",
+            facts.remedy(&["cluster-allow-replica-migration no"])
         ));
     }
     // With half of the replicas, a primary has a majority of all servers. A replica does not know their number.
@@ -220,9 +247,9 @@ fn notes(facts: &Facts) -> Vec<String> {
     if facts.settings.is_none() {
         lines.push(format!(
             "{NOTE}CONFIG is disabled or renamed, so the module cannot read or check appendfsync, timeout, \
-             tcp-keepalive, maxclients, cluster-node-timeout and the numbers of min-replicas-to-write and \
-             min-replicas-max-lag. It assumes that a restart forgets locks. For the quiet time it takes the \
-             server's defaults, or the configuration file's values where they are higher."
+             tcp-keepalive, maxclients, cluster-node-timeout, cluster-allow-replica-migration and the numbers of \
+             min-replicas-to-write and min-replicas-max-lag. It assumes that a restart forgets locks. For the quiet \
+             time it takes the server's defaults, or the configuration file's values where they are higher."
         ));
     }
     if facts.evicted > 0 {
@@ -260,6 +287,8 @@ mod tests {
             settings: Some(Settings {
                 syncs_always: false,
                 syncs_during_rewrite: true,
+                preloads_file: false,
+                migrates_replicas: false,
                 min_replicas: 1,
                 idle_timeout_s: 0,
                 keepalive_s: 300,
@@ -289,7 +318,7 @@ mod tests {
     #[test]
     fn each_fault_has_its_own_advice() {
         assert_eq!(advice(&healthy()), Vec::<String>::new());
-        let cases: [(Fault, &str); 13] = [
+        let cases: [(Fault, &str); 15] = [
             (|facts| facts.may_evict = true, "noeviction. A full server"),
             (
                 |facts| (facts.replicas, facts.has_quiet_time) = (0, false),
@@ -316,6 +345,17 @@ mod tests {
                 "to-write 1 min-",
             ),
             (|facts| facts.replicas = 3, "min-replicas-to-write 2."),
+            (
+                |facts| settings(facts).migrates_replicas = true,
+                "migration no.",
+            ),
+            (
+                |facts| {
+                    (facts.replicas, facts.has_quiet_time) = (0, false);
+                    settings(facts).preloads_file = true;
+                },
+                "preload-file",
+            ),
             (|facts| settings(facts).idle_timeout_s = 1, "timeout 0"),
             (|facts| settings(facts).keepalive_s = 0, "tcp-keepalive 20"),
             (|facts| facts.uses_watchdog = true, "600 seconds"),

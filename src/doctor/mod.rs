@@ -3,6 +3,7 @@
 //! A line is a problem with its remedy, unless it begins with [`NOTE`].
 
 mod advice;
+pub(crate) mod replicated;
 mod restart;
 pub(crate) mod startup;
 
@@ -18,7 +19,7 @@ use startup::Startup;
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
 /// What `redis-lock doctor` compares between servers. None is a secret.
-const COMPARED: [&str; 8] = [
+const COMPARED: [&str; 9] = [
     "appendonly",
     "appendfsync",
     "no-appendfsync-on-rewrite",
@@ -26,13 +27,15 @@ const COMPARED: [&str; 8] = [
     "min-replicas-to-write",
     "min-replicas-max-lag",
     "cluster-node-timeout",
+    "cluster-allow-replica-migration",
     "quorum.nodes",
 ];
 
 /// The problems of this server or [`HEALTHY`], and then the notes.
 pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = facts(ctx, locks);
-    let mut lines: Vec<String> = outage::describe(ctx).into_iter().collect();
+    let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
+    lines.extend(replicated::missing_commands(ctx));
     lines.extend(advice::advice(&facts));
     lines.extend(locks.quiet_advice());
     lines.extend(locks.deprecated.missing_coordinator(ctx));
@@ -86,6 +89,7 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
         },
         has_quiet_time: locks.engine.max_ttl.millis() > 0,
         is_replica: ctx.is_replica(),
+        is_writable_replica: ctx.is_writable_replica(),
         replicas: number(c"replication", c"connected_slaves").unwrap_or(0),
         needs_replicas: number(c"replication", c"min_slaves_good_slaves").is_some(),
         settings: server_settings(ctx),
@@ -102,6 +106,9 @@ fn server_settings(ctx: Context<'_>) -> Option<Settings> {
     Some(Settings {
         syncs_always: ctx.try_setting("appendfsync")? == "always",
         syncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
+        preloads_file: !ctx.setting("preload-file").is_empty(),
+        migrates_replicas: ctx.is_in_cluster()
+            && ctx.try_setting("cluster-allow-replica-migration")? == "yes",
         min_replicas: number("min-replicas-to-write")?,
         idle_timeout_s: number("timeout")?,
         keepalive_s: number("tcp-keepalive")?,

@@ -10,13 +10,14 @@ use std::path::Path;
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
 /// The settings against a second holder, with their defaults.
-const PROTECTIONS: [(&str, &str); 7] = [
+const PROTECTIONS: [(&str, &str); 8] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
     ("no-appendfsync-on-rewrite", "no"),
     ("maxmemory-policy", "noeviction"),
     ("min-replicas-to-write", "0"),
     ("min-replicas-max-lag", "10"),
+    ("cluster-allow-replica-migration", "yes"),
     ("lock.max-ttl", "0"),
 ];
 

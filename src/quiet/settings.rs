@@ -62,14 +62,16 @@ pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
     good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))
 }
 
-/// Whether every write of this server is on disk before it is answered.
+/// Whether every write of this server is on disk before it is answered, and a start reads it from there. With
+/// `preload-file` it reads a backup instead.
 pub(super) fn forgets_nothing(ctx: Context<'_>) -> bool {
     has_setting(ctx, "appendonly", "yes")
         && has_setting(ctx, "appendfsync", "always")
         && has_setting(ctx, "no-appendfsync-on-rewrite", "no")
+        && has_setting(ctx, "preload-file", "")
 }
 
-/// Whether a setting of the server has a value. False if the server does not tell.
+/// Whether a setting of the server has a value. One that the server does not tell is empty.
 fn has_setting(ctx: Context<'_>, name: &str, value: &str) -> bool {
     ctx.setting(name).eq_ignore_ascii_case(value)
 }

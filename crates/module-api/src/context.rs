@@ -91,6 +91,11 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_SLAVE)
     }
 
+    /// Whether this server is a replica with `replica-read-only no`.
+    pub fn is_writable_replica(self) -> bool {
+        self.is_replica() && !self.has_flag(raw::REDISMODULE_CTX_FLAGS_READONLY)
+    }
+
     /// Whether nothing may be written at present, because clients are paused: by `CLIENT PAUSE`, or
     /// for a failover or a shutdown that waits for replicas.
     pub fn is_paused(self) -> bool {

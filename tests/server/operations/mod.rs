@@ -10,3 +10,4 @@ mod metrics;
 mod monitoring;
 mod roles;
 mod slowlog;
+mod unsafe_settings;

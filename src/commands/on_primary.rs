@@ -1,0 +1,20 @@
+//! Keeps a replica with `replica-read-only no` from changing locks.
+
+use crate::error::Error;
+use crate::locks::Locks;
+use module_api::{Args, Command, Context, Reply, Spec};
+use std::marker::PhantomData;
+
+/// A command that writes, refused as a read-only replica refuses it.
+pub(crate) struct OnPrimary<C>(PhantomData<C>);
+
+impl<C: Command<Locks>> Command<Locks> for OnPrimary<C> {
+    const SPEC: &'static Spec = C::SPEC;
+
+    fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
+        if module.leaves_locks_to_primary(ctx) {
+            return Err(Error::ReadOnly);
+        }
+        C::run(ctx, args, module)
+    }
+}

@@ -1,0 +1,110 @@
+//! Settings of the server that would give a lock a second holder.
+
+use std::fs;
+
+use testkit::{Server, on_every_server, on_servers, wait_until};
+
+fn doctor(server: &Server) -> String {
+    let reply = server.call("LOCK.DOCTOR");
+    let lines: Vec<_> = reply.items().iter().map(|line| line.as_text()).collect();
+    lines.join("\n")
+}
+
+on_every_server! {
+    fn a_writable_replica_leaves_locks_to_its_primary(flavour) needs(replicaof) {
+        let primary = Server::start(flavour);
+        let token = primary.call("LOCK.ACQUIRE held o 1000000").as_int();
+        let replica = Server::build(flavour).config("replica-read-only", "no").replica_of(&primary).start();
+        replica.wait_in_sync_with(&primary);
+        // Without lock.max-ttl nothing is promised across servers.
+        assert!(replica.call("LOCK.ACQUIRE local o 1000000").as_int() > 0);
+        let advice = doctor(&replica);
+        assert!(advice.contains("CONFIG SET replica-read-only yes.") && !advice.contains("grants no locks"), "{advice}");
+        let queued = "LOCK.ACQUIRE local p 1000 REQID 1 QUEUE 60000";
+        assert_eq!(replica.call(queued), 0);
+
+        assert_eq!(replica.call("CONFIG SET lock.max-ttl 1000000"), "OK");
+        for command in [
+            "LOCK.ACQUIRE free o 1000",
+            "LOCK.ACQUIRE held p 1000 BLOCK 0",
+            "LOCK.RACQUIRE held o 1000",
+            "LOCK.MACQUIRE 1 free o 1000",
+            "LOCK.RENEW held o 1000",
+            "LOCK.MRENEW 1 held o 1000",
+            "LOCK.RELEASE held o",
+            "LOCK.MRELEASE 1 held o",
+            "LOCK.NODE STATUS",
+            &format!("LOCK.GUARD held {token} SET data v"),
+        ] {
+            assert_eq!(replica.call(command).error_code(), Some("READONLY"), "{command}");
+        }
+        assert_eq!(replica.call("DEL local"), 1);
+        // Two turns of the event loop, in the first of which the timer would grant.
+        assert!(replica.call("BLPOP nothing 0.2").is_nil());
+        assert_eq!(replica.call("EXISTS local"), 0);
+        assert_eq!(replica.call("SET data v"), "OK");
+        assert!(doctor(&replica).starts_with("This server grants no locks now: it is a replica"));
+    }
+
+    fn the_log_and_the_doctor_name_a_disabled_command_that_locks_need(flavour) needs(own_config) {
+        let without = |names: &[&str]| {
+            let disable = |builder: testkit::ServerBuilder, name| builder.config(&format!("rename-command {name}"), "");
+            names.iter().fold(Server::build(flavour).without_follower(), disable).start()
+        };
+        let server = without(&["SET", "DEL", "PEXPIREAT", "HSET", "ZADD", "ZREM", "MULTI", "EXEC", "COMMAND"]);
+        let objection = "disabled or renamed: SET, DEL, PEXPIREAT, HSET, ZADD, ZREM, MULTI, EXEC.";
+        assert!(doctor(&server).lines().next().unwrap().contains(objection));
+        assert!(server.log().contains(objection));
+
+        let server = without(&["FLUSHALL", "KEYS"]);
+        assert!(!(doctor(&server) + &server.log()).contains("disabled or renamed"));
+    }
+
+    /// The doctor's advice in place of `rename-command`. No other command reaches the file than those that it checks.
+    fn locks_are_stored_although_the_acl_denies_those_commands(flavour) needs(own_config) {
+        let server = Server::build(flavour).aof().without_follower().start();
+        server.call("HSET hash o 2");
+        server.call("ACL SETUSER default -set -del -pexpireat -hset -zadd -zrem");
+        for command in [
+            "LOCK.ACQUIRE held o 100000", "LOCK.RENEW held o 200000", "LOCK.ACQUIRE released o 100000",
+            "LOCK.RELEASE released o", "LOCK.ACQUIRE shared a 100000 SHARED", "LOCK.ACQUIRE shared b 100000 SHARED",
+            "LOCK.RELEASE shared a", "LOCK.RELEASE hash o",
+        ] {
+            assert!(server.call(command).as_int() > 0, "{command}");
+        }
+        let stopped = server.kill();
+        let mut names: Vec<_> = stopped.aof_commands().iter().map(|words| words.0[0].to_ascii_uppercase()).collect();
+        names.sort();
+        names.dedup();
+        assert_eq!(names.join(&b' '), b"DEL EXEC HSET MULTI PEXPIREAT SELECT SET ZADD ZREM");
+        let server = stopped.start();
+        assert!(server.call("PTTL held").as_int() > 100_000);
+        assert_eq!(server.call("EXISTS released"), 0);
+    }
+}
+
+on_servers! {
+    [redis_8_10]
+
+    fn a_start_from_a_backup_has_a_quiet_time(flavour) needs(own_config) {
+        let build = || Server::build(flavour).aof().without_follower().config("lock.max-ttl", "60000");
+        let server = build().start();
+        server.call("LOCK.QUIET END");
+        server.call("SET data 1");
+        assert_eq!(server.call("BACKUP START"), "OK");
+        wait_until("the backup", || server.call("BACKUP SEAL") == "OK");
+        let backup = server.dir().join("copy");
+        fs::create_dir(&backup).unwrap();
+        let mut manifest = None;
+        for path in server.call("BACKUP LIST").items() {
+            let name = path.as_text().rsplit('/').next().unwrap();
+            fs::copy(path.as_text(), backup.join(name)).unwrap();
+            manifest = manifest.or(name.contains(".manifest").then(|| backup.join(name)));
+        }
+        assert!(server.call("LOCK.ACQUIRE job alice 60000").as_int() > 0);
+
+        let restored = build().config("preload-file", &format!("aof:{}", manifest.unwrap().display())).start();
+        assert_eq!(restored.call("GET data"), "1");
+        assert_eq!(restored.call("LOCK.ACQUIRE job bob 60000").error_code(), Some("QUIET"));
+    }
+}
