@@ -34,6 +34,10 @@ impl Caller for Asker<'_> {
         self.ctx.with_user(look)
     }
 
+    fn is_in_acl(&self, user: &[u8]) -> bool {
+        self.ctx.is_in_acl(user)
+    }
+
     fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool {
         self.ctx.may_publish(user, channel)
     }

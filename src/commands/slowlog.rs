@@ -36,7 +36,7 @@ impl Command<Locks> for SlowLog {
             entries
                 .filter(|entry| entry.lock.db == db)
                 .filter(|entry| options.key.is_none_or(|key| *key == *entry.lock.key))
-                .filter(|entry| ctx.may_read(user, &entry.lock.key))
+                .filter(|entry| ctx.may_read(user, &entry.lock.key, c"LOCK.INFO"))
                 .take(options.count.unwrap_or(DEFAULT_COUNT))
                 .map(describe)
                 .collect()

@@ -1,9 +1,10 @@
 //! What the server would let an ACL user do, asked where it does not ask itself.
 
-use super::api::{ERR, OK, api};
+use super::api::{ERR, OK, api, is_at_least_7_2};
 use super::context::Context;
 use super::string::{OwnedStr, Str};
 use redis_module::raw;
+use std::ffi::CStr;
 use std::io::{self, ErrorKind};
 use std::ptr::NonNull;
 
@@ -44,6 +45,11 @@ impl Context<'_> {
         io::Error::last_os_error().kind() == ErrorKind::NotFound
     }
 
+    /// Whether the ACL lists a user. It does not list those that other modules create.
+    pub fn is_in_acl(self, user: &[u8]) -> bool {
+        with_acl_user(user, |_| OK).is_some()
+    }
+
     /// Whether an ACL user exists and is not `off`. Redis before 7.0.6 tells only the former.
     pub fn is_enabled(self, user: &[u8]) -> bool {
         // SAFETY: reading a pointer that the server set while loading the module, and calling it with a user that
@@ -54,21 +60,23 @@ impl Context<'_> {
             let is_off = rules.is_some_and(|rules| rules.as_str().bytes().starts_with(b"off "));
             if is_off { ERR } else { OK }
         })
+        .unwrap_or(false)
     }
 
     /// Whether an ACL user may write a key.
     pub fn may_write(self, user: &[u8], key: Str<'_>) -> bool {
         let flags = raw::REDISMODULE_CMD_KEY_ACCESS | raw::REDISMODULE_CMD_KEY_INSERT;
-        Self::may_use(user, key, flags)
+        Self::may_use(user, key, flags).unwrap_or(false)
     }
 
-    /// Whether an ACL user may read a key.
-    pub fn may_read(self, user: &[u8], key: &[u8]) -> bool {
+    /// Whether the user whose command this is may read a key, as the command `reader` does.
+    pub fn may_read(self, user: &[u8], key: &[u8], reader: &CStr) -> bool {
         let key = OwnedStr::new(key);
         Self::may_use(user, key.as_str(), raw::REDISMODULE_CMD_KEY_ACCESS)
+            .unwrap_or_else(|| self.may_run(reader, key.as_str()))
     }
 
-    fn may_use(user: &[u8], key: Str<'_>, flags: u32) -> bool {
+    fn may_use(user: &[u8], key: Str<'_>, flags: u32) -> Option<bool> {
         // SAFETY: `with_acl_user` passes a user that lives until this returns, and the key's name is alive.
         with_acl_user(user, |user| unsafe {
             api!(RedisModule_ACLCheckKeyPermissions(
@@ -79,7 +87,8 @@ impl Context<'_> {
         })
     }
 
-    /// Whether an ACL user may publish to a channel.
+    /// Whether the user whose command this is may publish to a channel. The ACL has one list of channels for
+    /// publishers and subscribers.
     pub fn may_publish(self, user: &[u8], channel: &[u8]) -> bool {
         let flags = raw::REDISMODULE_CMD_CHANNEL_PUBLISH;
         let channel = OwnedStr::new(channel);
@@ -91,11 +100,33 @@ impl Context<'_> {
                 flags.cast_signed()
             ))
         })
+        .unwrap_or_else(|| self.may_run(c"SUBSCRIBE", channel.as_str()))
+    }
+
+    /// Whether the client may run a command with one argument. That is the only way to ask about a user that the ACL
+    /// does not list, and there is none before Redis 7.2.
+    fn may_run(self, command: &CStr, argument: Str<'_>) -> bool {
+        // SAFETY: the context and the argument are alive, and the format has its string. "D" only checks the command,
+        // so no key is touched. A refusal is an error, and whatever reply there is gets freed here.
+        is_at_least_7_2()
+            && unsafe {
+                let reply = api!(RedisModule_Call(
+                    self.as_raw(),
+                    command.as_ptr(),
+                    c"CDs".as_ptr(),
+                    argument.as_raw()
+                ));
+                reply.is_null() || {
+                    let kind = api!(RedisModule_CallReplyType(reply)).try_into();
+                    api!(RedisModule_FreeCallReply(reply));
+                    kind != Ok(raw::REDISMODULE_REPLY_ERROR)
+                }
+            }
     }
 }
 
-/// Whether the server says yes to a question about an ACL user. Of one who is gone it does not.
-fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32) -> bool {
+/// Whether the server says yes to a question about an ACL user. `None` if the ACL does not list the user.
+fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32) -> Option<bool> {
     let name = OwnedStr::new(name);
     // SAFETY: the name is alive. The user is freed by the one who got it.
     unsafe {
@@ -104,10 +135,10 @@ fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32
         ));
         if user.is_null() {
             // No user means no restrictions, see `with_user`.
-            return name.as_str().bytes().is_empty();
+            return name.as_str().bytes().is_empty().then_some(true);
         }
         let answer = ask(user);
         api!(RedisModule_FreeModuleUser(user));
-        answer == OK
+        Some(answer == OK)
     }
 }

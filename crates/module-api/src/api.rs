@@ -173,3 +173,9 @@ pub(crate) fn is_valkey() -> bool {
         })
     }
 }
+
+/// Whether the server has the API of Redis 7.2, as every Valkey has.
+pub(crate) fn is_at_least_7_2() -> bool {
+    // SAFETY: the function takes no arguments.
+    unsafe { api!(RedisModule_GetServerVersion()) >= 0x0007_0200 }
+}

@@ -19,7 +19,21 @@ pub(super) fn library() -> &'static Path {
 impl Server {
     /// Loads a module with the command `RELAY command [arg ...]`.
     pub fn load_relay(&self) {
-        let library = preload::build(self.dir(), "relay", include_str!("relay.c"));
+        self.load_source("relay", include_str!("relay.c"));
+    }
+
+    /// Loads a module with the commands `WORK.*`, which block without the flag.
+    pub fn load_worker(&self) {
+        self.load_source("worker", include_str!("worker.c"));
+    }
+
+    /// Loads an authentication module with the command `LOGIN`.
+    pub fn load_directory(&self) {
+        self.load_source("directory", include_str!("directory.c"));
+    }
+
+    fn load_source(&self, name: &str, source: &str) {
+        let library = preload::build(self.dir(), name, source);
         let path = library.to_str().expect("a path of text");
         assert_eq!(self.call(("MODULE", "LOAD", path)), "OK");
     }

@@ -7,6 +7,7 @@ mod io_threads;
 mod lifecycle;
 mod limits;
 mod metrics;
+mod module_users;
 mod monitoring;
 mod roles;
 mod slowlog;

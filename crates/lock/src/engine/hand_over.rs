@@ -130,7 +130,7 @@ impl<C: Client> Engine<C> {
         let user = waiter.user.name();
         // The server lets the open connections of a disabled user go on. A kept place outlives them.
         let is_disabled = waiter.patience.unattended().is_some() && !keys.is_enabled(user);
-        if is_disabled || !keys.permits(user, lock) {
+        if waiter.has_acl_user && (is_disabled || !keys.permits(user, lock)) {
             return Err(Refusal::NotPermitted);
         }
         if waiter.watch {
@@ -206,7 +206,7 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(&name) else {
                 return Ok(false);
             };
-            if !keys.permits(head.user.name(), lock) {
+            if head.has_acl_user && !keys.permits(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
             match keys.state(lock, head.asker(), wall) {

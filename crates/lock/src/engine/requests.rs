@@ -19,6 +19,9 @@ pub trait Caller {
     /// Runs `look` with the name of its ACL user.
     fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R;
 
+    /// Whether the ACL lists that user. It does not list one that an authentication module has created.
+    fn is_in_acl(&self, user: &[u8]) -> bool;
+
     /// Whether that user may publish to a channel.
     fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool;
 

@@ -147,6 +147,7 @@ impl<C: Client> Engine<C> {
                 places: found.len(),
                 watch: request.watch,
                 client_id,
+                has_acl_user: caller.is_in_acl(user.name()),
                 user,
                 since: arrival.rank.map_or(steady, |rank| rank.since),
                 has_missed_grant: arrival.rank.is_some(),

@@ -215,6 +215,10 @@ impl Caller for Asker<'_> {
         look(b"default")
     }
 
+    fn is_in_acl(&self, _user: &[u8]) -> bool {
+        true
+    }
+
     fn may_publish(&self, _user: &[u8], _channel: &[u8]) -> bool {
         true
     }

@@ -140,6 +140,9 @@ pub struct Waiter<C> {
     pub client_id: ClientId,
     /// The ACL user of that connection.
     pub user: Rc<User>,
+    /// Whether the ACL listed the user when the request arrived. Only then can its rights be checked again, and does
+    /// a missing user mean a deleted one.
+    pub has_acl_user: bool,
     /// When it began to wait.
     pub since: SteadyMillis,
     /// Whether an earlier grant expired before its client asked for it.
