@@ -1,8 +1,9 @@
 //! Which commands `LOCK.GUARD` runs.
 
+use super::commands::COMMANDS;
 use super::error::Error;
 use arguments::Printable;
-use foldhash::HashSet;
+use foldhash::HashMap;
 use module_api::{Arg, Args, Context, Value, call};
 
 /// The command that stands in front of a guarded one. Under itself it would only nest.
@@ -11,40 +12,49 @@ const GUARD: &[u8] = b"LOCK.GUARD";
 /// Commands that may run under a guard, as clients write them. To ask the server takes longer than most of
 /// them do.
 #[derive(Default)]
-pub(crate) struct Guardable(HashSet<Vec<u8>>);
+pub(crate) struct Guardable(HashMap<Vec<u8>, Guarded>);
+
+/// What matters of a command that may run under a guard.
+#[derive(Clone, Copy)]
+pub(crate) struct Guarded {
+    /// Whether a full server refuses it.
+    pub(crate) needs_memory: bool,
+    /// Whether it is another module's.
+    pub(crate) is_foreign: bool,
+}
 
 /// Names can be written in upper and lower case. Nobody writes them in so many ways.
 const MAX_KNOWN: usize = 1_000;
 
 impl Guardable {
+    /// A command that has passed [`check`](Self::check) before, by its name and its first argument.
+    pub(crate) fn known(&self, name: &[u8], first: Option<&[u8]>) -> Option<Guarded> {
+        let by_name = self.0.get(name);
+        by_name
+            .or_else(|| self.0.get(&full_name(name, first)?))
+            .copied()
+    }
+
     /// Refuses commands that make no sense under a guard, by what the server says of them: those that
     /// would wait, and those that change or are about the connection. So does the server for most of
     /// them when they come from a script, but not in words that a caller of `LOCK.GUARD` would expect.
     ///
     /// `args` begin with the command.
-    pub(crate) fn check(&mut self, ctx: Context<'_>, mut args: Args<'_>) -> Result<(), Error> {
+    pub(crate) fn check(&mut self, ctx: Context<'_>, mut args: Args<'_>) -> Result<Guarded, Error> {
         let name = args.next().ok_or(arguments::Error::WrongArity)?.bytes();
-        if self.0.contains(name) {
-            return Ok(());
+        let first = args.next().map(Arg::bytes);
+        if let Some(guarded) = self.known(name, first) {
+            return Ok(guarded);
         }
         let refuse = |reason| Err(Error::Unguardable(Printable::new(name), reason));
         if name.eq_ignore_ascii_case(GUARD) {
             return refuse("it is a guard itself");
         }
-        // No name has this byte, but the server takes a name to pieces by it: a key of millions of them,
-        // which is no subcommand, would keep it busy for seconds.
-        let is_divided = |name: &[u8]| name.contains(&b'|');
         // The server compares names only up to a NUL, so it finds `SET` for "set\0" whenever their hashes collide.
         if is_divided(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
-        let subcommand = args.next().map(Arg::bytes);
-        let full_name = subcommand
-            .filter(|subcommand| subcommand.len() <= MAX_SUBCOMMAND && !is_divided(subcommand))
-            .map(|subcommand| [name, b"|", subcommand].concat());
-        if full_name.as_ref().is_some_and(|name| self.0.contains(name)) {
-            return Ok(());
-        }
+        let full_name = full_name(name, first);
         let names: Vec<Vec<u8>> = full_name.into_iter().chain([name.to_vec()]).collect();
         let mut words: Vec<&[u8]> = vec![b"INFO"];
         words.extend(names.iter().map(Vec::as_slice));
@@ -73,14 +83,34 @@ impl Guardable {
         if has(b"noscript") {
             return refuse("it can't run in a script either");
         }
+        let is_own = COMMANDS
+            .iter()
+            .any(|own| own.spec.name.to_bytes().eq_ignore_ascii_case(name));
+        let guarded = Guarded {
+            needs_memory: has(b"denyoom"),
+            is_foreign: has(b"module") && !is_own,
+        };
         if command.item(SUBCOMMANDS).items().is_empty() {
             if self.0.len() >= MAX_KNOWN {
                 self.0.clear();
             }
-            self.0.insert(known_as.clone());
+            self.0.insert(known_as.clone(), guarded);
         }
-        Ok(())
+        Ok(guarded)
     }
+}
+
+/// No name has this byte, but the server takes a name to pieces by it: a key of millions of them, which is no
+/// subcommand, would keep it busy for seconds.
+fn is_divided(name: &[u8]) -> bool {
+    name.contains(&b'|')
+}
+
+/// The name of the subcommand, if the first argument can be one.
+fn full_name(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
+    first
+        .filter(|first| first.len() <= MAX_SUBCOMMAND && !is_divided(first))
+        .map(|first| [name, b"|", first].concat())
 }
 
 /// Where a command's flags stand in the answer of `COMMAND INFO`.

@@ -4,7 +4,7 @@ use super::deprecated::state::Deprecated;
 use super::events::Listening;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
-use super::memory::Changes;
+use super::memory::FullServer;
 use super::quiet::QuietTimes;
 use super::waiter::Waiter;
 use lock::engine::Engine;
@@ -43,7 +43,7 @@ pub(crate) struct Locks {
     /// an event.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,
-    pub(crate) changes: Changes,
+    pub(crate) full: FullServer,
     /// When the module was loaded.
     pub(crate) loaded_at: Now,
 }

@@ -20,7 +20,8 @@ use lock::name::{Lock, LockName};
 use lock::time::{Now, SteadyMillis};
 use lock::watchdog::ClientId;
 use module_api::{
-    Context, Entry, Event, Handle, KeyChange, KeyView, Module, Reply, Setting, Str, Wakeup,
+    Context, Entry, Event, Handle, Incoming, KeyChange, KeyView, Module, Reply, Setting, Str,
+    Wakeup,
 };
 use std::ffi::CStr;
 
@@ -146,6 +147,10 @@ impl Module for Locks {
         self.note_sync_request(id, offset);
     }
 
+    fn on_command(&mut self, command: Incoming<'_>) {
+        self.full.on_command(command, &self.guardable);
+    }
+
     fn reply(message: &Message) -> Result<Reply, Error> {
         message.tell()
     }
@@ -235,7 +240,7 @@ impl Locks {
         self.eviction.check(ctx);
         self.note_max_clients(ctx);
         self.note_max_memory(ctx);
-        self.changes.note(ctx);
+        self.full.review(ctx);
         self.configure_monitor();
         self.check_replicas(ctx);
     }
@@ -252,7 +257,7 @@ impl Locks {
         }
         self.engine.give_back(now);
         self.forget_expired_promises(now);
-        self.changes.note(ctx);
+        self.full.review(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
         // Without replicas that it needs, it would notice nothing in that time.
         let can_be_replaced = self.engine.max_ttl.millis() > 0

@@ -57,6 +57,7 @@ required! {
     RedisModule_CallReplyType,
     RedisModule_CloseKey,
     RedisModule_CommandFilterArgGet,
+    RedisModule_CommandFilterArgReplace,
     RedisModule_CreateCommand,
     RedisModule_CreateString,
     RedisModule_CreateTimer,

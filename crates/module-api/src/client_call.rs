@@ -4,6 +4,8 @@ use super::api::{OK, api};
 use super::args::{Arg, Args};
 use super::call::{Value, call};
 use super::context::Context;
+use super::filter::is_inside_batch;
+use super::in_script::in_script;
 use super::key::assert_closed;
 use super::main_thread::MainThread;
 use redis_module::raw;
@@ -21,6 +23,8 @@ pub enum Called {
     Failed(String),
     /// The command failed, and the server does not say why. The client was told nothing.
     Unanswered,
+    /// The command was not run, because nothing would keep it from blocking. The client was told nothing.
+    MayBlock,
 }
 
 /// Whether a full server refuses a command that needs memory.
@@ -122,6 +126,15 @@ impl<'c> Context<'c> {
             api!(RedisModule_FreeCallReply(reply));
             called
         }
+    }
+
+    /// As [`answer_by`](Self::answer_by), for a command of another module, which may block whatever its flags say.
+    pub fn answer_by_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
+        let answer = || self.answer_by(command, args, memory);
+        if is_inside_batch() {
+            return answer();
+        }
+        in_script(self, answer).unwrap_or(Called::MayBlock)
     }
 
     /// The error that the server kept back from the last command that was called. It stays in the client

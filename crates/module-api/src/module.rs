@@ -1,6 +1,7 @@
 //! What a module says of itself, and what it hears.
 
 use super::context::Context;
+use super::filter::Incoming;
 use super::key::KeyView;
 use super::reply::{Failure, Reply};
 use super::spec::Spec;
@@ -63,6 +64,9 @@ pub trait Module: Default + Stated {
 
     /// A replica asks to go on with this history from this offset. See [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
+
+    /// A client has sent a command. See [`Filter`](crate::Filter).
+    fn on_command(&mut self, _command: Incoming<'_>) {}
 
     /// A descriptor is ready that [`EventLoop::watch`](crate::EventLoop::watch) was told of.
     fn on_ready(&mut self, _fd: RawFd) {}

@@ -3,6 +3,7 @@
 mod acquire;
 mod arguments;
 mod guard;
+mod guard_modules;
 mod metadata;
 mod multi_key;
 mod shared;

@@ -2,5 +2,6 @@
 
 mod effects;
 mod foreign_keys;
+mod full_server;
 mod replicas;
 mod shared_effects;

@@ -1,0 +1,105 @@
+//! Guarded commands of other modules, which may block whatever their flags say.
+
+use testkit::guarding::{guard, is_denied, login, scripted};
+use testkit::{Flavour, Server, on_every_server, on_servers};
+
+fn take(server: &Server) -> i64 {
+    server.call("LOCK.ACQUIRE lock o 1000000").as_int()
+}
+
+fn with_worker(flavour: Flavour) -> (Server, i64) {
+    let server = Server::start(flavour);
+    server.load_worker();
+    let token = take(&server);
+    (server, token)
+}
+
+/// Waits until the server has dealt with all clients that were blocked, by blocking one more behind them.
+fn settle(server: &Server) {
+    server.call("WORK.BLUNT {lock}settled");
+}
+
+on_every_server! {
+    fn a_command_that_would_use_a_thread_finishes_at_once(flavour) {
+        let (server, token) = with_worker(flavour);
+        let mut witness = server.witness();
+        let mut client = server.raw();
+        for (count, name) in (1..).zip(["WORK.POLITE", "WORK.BATCH", "WORK.PLAIN"]) {
+            let guarded = guard("lock", token, (name, "{lock}n"));
+            assert_eq!(client.call(&guarded), count, "{name}");
+            assert_eq!(witness.saw().0, ["INCR {lock}n"], "{name}");
+        }
+        let guarded = guard("lock", token, "WORK.BATCH {lock}n");
+        assert_eq!(client.call(scripted("call", &guarded)), 4);
+        assert_eq!(client.call("MULTI"), "OK");
+        client.call(&guarded);
+        assert_eq!(client.call("EXEC").items()[0], 5);
+    }
+
+    fn a_command_that_insists_on_blocking_is_refused_and_writes_nothing(flavour) {
+        let (server, token) = with_worker(flavour);
+        let guarded = guard("lock", token, "WORK.BLUNT {lock}n");
+        let mut client = server.raw();
+        assert_eq!(client.call(&guarded).error_code(), Some("ERR"));
+        assert!(client.call(scripted("pcall", &guarded)).as_text().contains("Blocking module command"));
+        settle(&server);
+        assert_eq!(client.call("EXISTS {lock}n"), 0);
+        assert_eq!(client.call("WORK.BLUNT {lock}n"), 1);
+    }
+
+    fn a_command_of_another_module_keeps_its_reply_its_limits_and_the_rights_of_its_user(flavour) {
+        let (server, token) = with_worker(flavour);
+        // Lua would round this number.
+        server.call(("SET", "{lock}n", i64::MAX - 1));
+        let guarded = guard("lock", token, "WORK.PLAIN {lock}n");
+        let mut without_scripts = login(&server, "some", "~* +lock.guard +work.plain");
+        assert_eq!(without_scripts.call(&guarded), i64::MAX);
+        assert!(is_denied(flavour, &login(&server, "less", "~* +lock.guard").call(&guarded)));
+        assert!(is_denied(flavour, &login(&server, "few", "~lock +lock.guard +work.plain").call(&guarded)));
+        assert_eq!(server.call("CONFIG SET maxmemory 1"), "OK");
+        assert_eq!(server.call(&guarded).error_code(), Some("OOM"));
+        assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
+    }
+
+    fn a_command_that_starts_a_script_runs_in_a_transaction(flavour) {
+        let server = Server::start(flavour);
+        server.load_relay();
+        let guarded = guard("lock", take(&server), ("RELAY", "EVAL", "return 7", 0));
+        let mut client = server.raw();
+        let refusal = client.call(&guarded);
+        assert!(refusal.as_text().contains("only in a transaction"), "{refusal:?}");
+        assert_eq!(client.call("MULTI"), "OK");
+        client.call(&guarded);
+        assert_eq!(client.call("EXEC").items()[0], 7);
+        assert_eq!(client.call(("EVAL", "return 8", 0)), 8);
+    }
+
+    fn a_server_without_scripts_guards_them_only_in_a_transaction(flavour) needs(own_config) {
+        let server = Server::build(flavour).config("rename-command EVAL_RO", "").start();
+        server.load_worker();
+        let token = take(&server);
+        let guarded = guard("lock", token, "WORK.BATCH {lock}n");
+        let mut client = server.raw();
+        assert!(client.call(&guarded).as_text().ends_with("only in a transaction"));
+        assert_eq!(client.call("MULTI"), "OK");
+        client.call(&guarded);
+        assert_eq!(client.call("EXEC").items()[0], 1);
+        assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 2);
+        assert_eq!(client.call(guard("lock", token, "LOCK.RENEW lock o 1000000")), 1);
+    }
+}
+
+on_servers! {
+    [redis_8_0, redis_8_8, redis_8_10]
+
+    fn vector_sets_can_be_guarded(flavour) {
+        let server = Server::start(flavour);
+        let token = take(&server);
+        assert_eq!(server.call("VADD {lock}items VALUES 2 1 2 first"), 1);
+        assert_eq!(server.call(guard("lock", token, "VADD {lock}items VALUES 2 3 4 second CAS")), 1);
+        let search = "VSIM {lock}items VALUES 2 1 1 WITHSCORES";
+        for mut client in [server.raw(), server.raw_resp3()] {
+            assert_eq!(client.call(guard("lock", token, search)), client.call(search));
+        }
+    }
+}

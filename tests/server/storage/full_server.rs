@@ -1,0 +1,142 @@
+//! Guarded writes on a server that has reached `maxmemory`: they stop, and nothing is left half done.
+
+use testkit::{Flavour, Raw, Reply, Server, on_every_server};
+
+struct Full {
+    server: Server,
+    client: Raw,
+    token: i64,
+}
+
+impl Full {
+    /// A full server with the lock `k`, the string `{k}old` and the list `{k}jobs`. The module has noticed that it is
+    /// full, and knows the commands that the tests guard.
+    fn start(flavour: Flavour) -> Self {
+        let server = Server::build(flavour).without_follower().start();
+        let mut client = server.raw();
+        let token = client.call("LOCK.ACQUIRE k o 1000000").as_int();
+        let mut full = Self {
+            server,
+            client,
+            token,
+        };
+        for command in ["SET {k}old v", "RPUSH {k}jobs 1 2", "DEL {k}new"] {
+            full.client.call(full.guard(command));
+        }
+        assert_eq!(full.server.call("CONFIG SET maxmemory 1"), "OK");
+        let refusal = full.server.call("LOCK.ACQUIRE {k}other o 1000");
+        assert_eq!(refusal.error_code(), Some("OOM"));
+        full
+    }
+
+    fn guard(&self, command: &str) -> String {
+        format!("LOCK.GUARD k {} {command}", self.token)
+    }
+
+    /// The reply to `EXEC`. Another client renews a lock after each command.
+    fn transaction(&mut self, commands: &[&str]) -> Reply {
+        for command in ["MULTI"].iter().chain(commands) {
+            self.client.call(*command);
+            self.server.call("LOCK.RENEW k o 1000000");
+        }
+        self.client.call("EXEC")
+    }
+
+    /// Runs the commands as a script, right after a write of another client.
+    fn script(&mut self, first_line: &str, commands: &[&str]) -> Reply {
+        let call = |command: &&str| format!("redis.call('{}') ", command.replace(' ', "','"));
+        let script = first_line.to_owned() + &commands.iter().map(call).collect::<String>();
+        assert_eq!(self.server.call("LOCK.RENEW k o 1000000"), 1);
+        self.client.call(("EVAL", script, 1, "k"))
+    }
+
+    fn exists(&self, key: &str) -> bool {
+        self.server.call(("EXISTS", key)) == 1
+    }
+}
+
+/// Redis before 7.4 refuses to queue any command while it is full.
+fn is_refused(reply: &Reply) -> bool {
+    match reply {
+        Reply::Error(text) => text.starts_with("EXECABORT"),
+        replies => replies.items()[0].error_code() == Some("OOM"),
+    }
+}
+
+on_every_server! {
+    fn a_transaction_of_guards_that_needs_memory_is_refused_as_a_whole(flavour) {
+        let mut full = Full::start(flavour);
+        let (set, del) = (full.guard("SET {k}new v"), full.guard("DEL {k}old"));
+        for commands in [[&*set, &*del], [&del, &set], [&set, "LOCK.RENEW k o 1000000"]] {
+            let reply = full.transaction(&commands);
+            assert!(is_refused(&reply), "{commands:?}: {reply:?}");
+            assert!(full.exists("{k}old") && !full.exists("{k}new"), "{commands:?}");
+        }
+        assert_eq!(full.server.call("CONFIG SET maxmemory 0"), "OK");
+        assert!(!is_refused(&full.transaction(&[&set, &del])));
+        assert!(!full.exists("{k}old") && full.exists("{k}new"));
+    }
+
+    fn guarded_deletions_run_like_plain_ones(flavour) {
+        let mut full = Full::start(flavour);
+        assert!(is_refused(&full.transaction(&[&full.guard("SET {k}new v")])));
+        let is_plain_refused = is_refused(&full.transaction(&["DEL {k}new"]));
+        assert_eq!(is_refused(&full.transaction(&[&full.guard("DEL {k}old")])), is_plain_refused);
+        assert_eq!(full.exists("{k}old"), is_plain_refused);
+        assert_eq!(full.client.call(full.guard("DEL {k}jobs")), 1);
+    }
+
+    fn a_transaction_with_an_unguarded_write_is_never_cut_in_half(flavour) {
+        for is_guard_first in [true, false] {
+            let mut full = Full::start(flavour);
+            let set = full.guard("SET {k}new v");
+            full.transaction(&if is_guard_first { [&*set, "DEL {k}old"] } else { ["DEL {k}old", &set] });
+            assert_ne!(full.exists("{k}old"), full.exists("{k}new"));
+        }
+    }
+
+    fn a_script_is_refused_only_before_its_first_write(flavour) {
+        let mut full = Full::start(flavour);
+        let push = full.guard("RPUSH {k}done 1");
+        let acquire = "LOCK.ACQUIRE {k}job o 100000";
+        for commands in [[&*push, "LPOP {k}jobs"], ["GET {k}old", &push], [acquire, "LPOP {k}jobs"]] {
+            assert_eq!(full.script("", &commands).error_code(), Some("OOM"), "{commands:?}");
+        }
+        assert_eq!(full.server.call("LLEN {k}jobs"), 2);
+        for last in [&*push, acquire] {
+            assert_eq!(full.script("", &["LPOP {k}jobs", last]).error_code(), None, "{last}");
+        }
+        assert!(full.exists("{k}done") && full.exists("{k}job") && !full.exists("{k}jobs"));
+    }
+
+    /// What SECURITY.md advises for requests that `maxmemory` does not limit.
+    fn the_server_itself_refuses_a_batch_that_declares_its_writes(flavour) {
+        let mut full = Full::start(flavour);
+        let set = full.guard("SET {k}new v");
+        assert_eq!(full.script("#!lua\n", &["DEL {k}old", &set]).error_code(), Some("OOM"));
+        for is_full in [true, false] {
+            full.client.call("MULTI");
+            full.client.call(("SETRANGE", "{k}unused", 0, ""));
+            full.client.pipeline([&*set, "DEL {k}old", "LOCK.ACQUIRE {k}job o 100000"]);
+            assert_eq!(is_refused(&full.client.call("EXEC")), is_full);
+            assert_eq!([!full.exists("{k}old"), full.exists("{k}new"), full.exists("{k}job")], [!is_full; 3]);
+            assert_eq!(full.server.call("CONFIG SET maxmemory 0"), "OK");
+        }
+    }
+
+    /// The server answers other clients while a script runs for too long. Their scripts do not begin.
+    fn a_script_of_another_client_does_not_hide_the_write_of_a_slow_one(flavour) {
+        let mut full = Full::start(flavour);
+        assert_eq!(full.server.call("CONFIG SET busy-reply-threshold 1"), "OK");
+        let mut other = full.server.raw();
+        let script = format!(
+            "redis.call('LPOP', '{{k}}jobs') \
+             while not redis.call('INFO', 'errorstats'):find('errorstat_BUSY') do end \
+             return redis.call('{}')",
+            full.guard("RPUSH {k}done 1").replace(' ', "','")
+        );
+        full.client.send(("EVAL", script, 1, "k"));
+        testkit::wait_until("the script to be slow", || other.call(("EVAL", "return 1", 0)).error_code() == Some("BUSY"));
+        assert_eq!(full.client.read(), 1);
+    }
+}
