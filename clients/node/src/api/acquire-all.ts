@@ -10,7 +10,7 @@ import { MultiAcquisition } from "./multi-acquisition.js";
 import { type AcquireAllOptions, multiSettingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { onAbort } from "./signals.js";
+import { onAbort, throwIfAborted } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
@@ -64,7 +64,7 @@ export async function acquireAllIn(
   const { signal } = options;
   const deadline = session.clock.now() + settings.wait;
   for (;;) {
-    signal?.throwIfAborted();
+    throwIfAborted(signal);
     const acquisition = new MultiAcquisition(session, settings, deadline);
     const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
     try {

@@ -11,7 +11,7 @@ import type { Lock } from "./lock.js";
 import { type AcquireOptions, settingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { onAbort } from "./signals.js";
+import { onAbort, throwIfAborted } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
@@ -74,7 +74,7 @@ function acquireWith(
   try {
     const settings = settingsOf(key, options, defaultWait);
     const { signal } = options;
-    signal?.throwIfAborted();
+    throwIfAborted(signal);
     return acquireIn(sessionOf(client), settings, signal);
   } catch (error) {
     // An async function would cost every lock three more promises.

@@ -33,7 +33,7 @@ export function isAbortBy(signal: AbortSignal, error: unknown): boolean {
 
 /** A signal that calls `check` when it is asked, since a blocked event loop runs no timers. */
 export function readingClock(signal: AbortSignal, check: () => void): AbortSignal {
-  for (const property of ["aborted", "reason", "throwIfAborted"]) {
+  for (const property of ["aborted", "reason"]) {
     Object.defineProperty(signal, property, {
       get() {
         check();
@@ -41,5 +41,10 @@ export function readingClock(signal: AbortSignal, check: () => void): AbortSigna
       },
     });
   }
-  return signal;
+  return Object.defineProperty(signal, "throwIfAborted", { value: () => throwIfAborted(signal) });
+}
+
+/** The signals of Jest 29's jsdom lack this method. */
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal?.aborted) throw signal.reason;
 }

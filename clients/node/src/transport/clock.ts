@@ -19,7 +19,8 @@ export class Clock {
   /** Runs an action after a delay. Only a timer that a caller waits for keeps the process alive. */
   after(delay: number, action: () => void, isAwaited = false): Timer {
     const timer = setTimeout(action, Math.min(Math.max(Math.ceil(delay), 1), MAX_TIMER));
-    if (!isAwaited) timer.unref();
+    // Under jsdom a timer is a number.
+    if (!isAwaited) timer.unref?.();
     return { cancel: () => clearTimeout(timer) };
   }
 
