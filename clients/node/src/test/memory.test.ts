@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -32,11 +31,34 @@ test("two servers share nothing", async () => {
   );
 });
 
-test("a grant that is revoked on its way to the caller is lost without a renewal", async () => {
+test("a grant that is revoked on its way to the caller is lost when it arrives", async () => {
   const server = new MemoryServer();
   const pending = acquire(server, "k", { ttl: 3_600_000 });
   server.revoke("k");
-  await once((await pending).signal, "abort");
+  assert.equal((await pending).held, false);
+});
+
+test("a revoked key has aborted the signal of several keys, and those made from it", async () => {
+  const server = new MemoryServer();
+  for (const key of ["a", "b"]) {
+    const lock = await acquireAll(server, ["a", "b"]);
+    const derived = AbortSignal.any([lock.signal]);
+    server.revoke(key);
+    assert.equal(derived.reason?.code, "lost");
+    await lock.release();
+  }
+});
+
+test("a block with several keys fails if one was lost, and leaves no key", async () => {
+  const server = new MemoryServer();
+  for (const key of ["a", "b"]) {
+    const block = async () => {
+      await using _lock = await acquireAll(server, ["a", "b"]);
+      server.revoke(key);
+    };
+    await assert.rejects(block, { code: "lost", message: new RegExp(`"${key}" was lost`) });
+    assert.deepEqual(server.heldKeys(), []);
+  }
 });
 
 test("what the server does not do fails with its name", async () => {

@@ -1,14 +1,16 @@
 // What the server's locks mean, as docs/commands.md has it. Time is an argument, in milliseconds.
 
+const MAX_PLACES_OF_AN_OWNER = 100;
+
 /** One LOCK.ACQUIRE. */
 export interface Ask {
   readonly id: string;
   readonly owner: string;
   readonly ttl: number;
   /** How many may hold the lock: undefined for an exclusive one, and Infinity for readers. */
-  readonly limit: number | undefined;
-  /** For how long to keep a place in the queue. 0 does not wait, and gives the place up. */
-  readonly keep: number;
+  readonly limit?: number | undefined;
+  /** For how long to keep a place in the queue: 0 gives it up, and undefined asks for none. */
+  readonly keep?: number | undefined;
 }
 
 export interface Hold {
@@ -29,12 +31,14 @@ export interface LockState {
 
 export class LockTable {
   readonly #locks = new Map<string, LockState>();
+  /** Ids, since a withdrawal can overtake its request. */
+  readonly #withdrawn = new Set<string>();
   #lastToken = 0;
 
   /** `onGrant` gets the id of each request that is granted in the queue. */
   constructor(private readonly onGrant: (id: string) => void) {}
 
-  /** The token, 0 for a place in the queue, or null for a busy lock. Throws on a deadlock. */
+  /** The token, 0 for a place in the queue, or null for a busy lock. Throws an error reply. */
   acquire(key: string, ask: Ask, now: number): number | null {
     const lock = this.settle(key, now);
     const granted = lock.holds.find((hold) => hold.ask.id === ask.id);
@@ -42,26 +46,30 @@ export class LockTable {
       granted.ends = now + ask.ttl;
       return granted.token;
     }
+    if (this.#withdrawn.has(ask.id)) {
+      throw new Error("ENDED this request is over: it gave up its place");
+    }
     if (lock.queue.length === 0 && hasRoom(lock, ask)) {
       this.#locks.set(key, lock);
       return this.#grant(lock, ask, now + ask.ttl);
     }
+    if (ask.keep === undefined) return null;
+    if (ask.keep === 0) this.#withdrawn.add(ask.id);
     const place = lock.queue.find((each) => each.ask.id === ask.id);
     if (place) {
       place.ends = now + ask.keep;
       this.settle(key, now);
     } else if (ask.keep > 0) {
-      const cycle = this.#cycle(key, ask, ask.owner, now, new Set());
-      if (cycle) throw new Error(`DEADLOCK ${cycle.join(", ")}`);
+      this.#checkWait(key, ask, now);
       lock.queue.push({ ask, ends: now + ask.keep });
     }
     return ask.keep > 0 ? 0 : null;
   }
 
   /** Makes a lease end `ttl` from now, so 0 releases it. Returns the reply of LOCK.RENEW. */
-  setLease(key: string, token: number, ttl: number, now: number): number {
+  setLease(key: string, owner: string, token: number, ttl: number, now: number): number {
     const { holds } = this.settle(key, now);
-    const hold = holds.find((each) => each.token === token);
+    const hold = holds.find((each) => each.ask.owner === owner && each.token === token);
     if (!hold) return holds.length > 0 ? 0 : -1;
     hold.ends = now + ttl;
     this.settle(key, now);
@@ -92,13 +100,22 @@ export class LockTable {
     return this.#lastToken;
   }
 
+  #checkWait(key: string, ask: Ask, now: number): void {
+    const cycle = this.#cycle(key, ask, ask.owner, now, new Set());
+    if (cycle) throw new Error(`DEADLOCK ${cycle.join(", ")}`);
+    const places = this.settle(key, now).queue.filter((place) => place.ask.owner === ask.owner);
+    if (places.length >= MAX_PLACES_OF_AN_OWNER) {
+      throw new Error("QUEUEFULL too many requests of this owner wait for this lock");
+    }
+  }
+
   /** The waits that lead from a request back to the owner `start`, if there are any. */
   #cycle(key: string, ask: Ask, start: string, now: number, seen: Set<string>): string[] | null {
-    // Any of the holders may give a permit back.
-    const wantsPermit = Number.isFinite(ask.limit);
-    for (const hold of this.settle(key, now).holds) {
+    const lock = this.settle(key, now);
+    const needsAll = waitsForAllHolders(lock, ask);
+    for (const hold of lock.holds) {
       const { owner } = hold.ask;
-      if (wantsPermit && owner !== ask.owner) continue;
+      if (!needsAll && owner !== ask.owner) continue;
       const wait = `${ask.owner} waits for ${key} held by ${owner}`;
       if (owner === start) return [wait];
       if (seen.has(owner)) continue;
@@ -122,4 +139,11 @@ function hasRoom({ holds }: LockState, { owner, limit }: Ask): boolean {
   if (limit === undefined) return holds.length === 0;
   const areShares = holds.every(({ ask }) => ask.limit !== undefined && ask.owner !== owner);
   return areShares && holds.length < limit;
+}
+
+/** With a writer neither in the lock nor ahead, it is enough that any of the holders leaves. */
+function waitsForAllHolders({ holds, queue }: LockState, ask: Ask): boolean {
+  const position = queue.findIndex((place) => place.ask === ask);
+  const ahead = position < 0 ? queue : queue.slice(0, position);
+  return [...holds, ...ahead, { ask }].some((each) => each.ask.limit === undefined);
 }

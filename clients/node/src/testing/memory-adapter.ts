@@ -5,6 +5,7 @@ import { type Ask, type LockState, LockTable } from "./lock-table.js";
 /** The default of the server's `lock.max-keep`. */
 const MAX_KEEP = 60_000;
 const MAX_OWNER_BYTES = 512;
+const MAX_LIMIT = 2 ** 32 - 1;
 const MAX_GRANTS_SHOWN = 100;
 
 /** Answers the package's requests from a table in memory, in place of a client and its server. */
@@ -72,14 +73,15 @@ export class MemoryAdapter implements Adapter {
 
   #run(name: string, key: string, args: string[]): unknown {
     const { table } = this;
+    const [owner = ""] = args;
     const now = this.clock.now();
     switch (name) {
       case "LOCK.ACQUIRE":
         return table.acquire(key, askOf(args), now);
       case "LOCK.RENEW":
-        return table.setLease(key, Number(args[3]), Number(args[1]), now);
+        return table.setLease(key, owner, Number(args[3]), positive("ttl", args[1]), now);
       case "LOCK.RELEASE":
-        return table.setLease(key, Number(args[2]), 0, now);
+        return table.setLease(key, owner, Number(args[2]), 0, now);
       case "LOCK.INFO":
         return infoOf(table.settle(key, now), now);
       default:
@@ -101,15 +103,21 @@ function askOf([owner = "", ttl, ...options]: string[]): Ask {
     options.includes(name) ? options[options.indexOf(name) + 1] : undefined;
   const isShared = options.includes("SHARED");
   const permits = valueAfter("LIMIT");
-  const keep = Number(valueAfter("QUEUE") ?? 0);
+  const keep = options.includes("QUEUE") ? Number(valueAfter("QUEUE")) : undefined;
   if (owner === "" || Buffer.byteLength(owner) > MAX_OWNER_BYTES) {
     throw new Error(`ERR owner must be 1 to ${MAX_OWNER_BYTES} bytes long`);
   }
   if (owner === "*") throw new Error("ERR REQID needs an owner of yours, not '*'");
   if (isShared && permits) throw new Error("ERR SHARED and LIMIT can't be given together");
-  if (keep > MAX_KEEP) throw new Error("ERR QUEUE is longer than lock.max-keep allows");
-  const limit = permits ? Number(permits) : isShared ? Infinity : undefined;
-  return { id: valueAfter("REQID") ?? "", owner, ttl: Number(ttl), limit, keep };
+  if (keep && keep > MAX_KEEP) throw new Error("ERR QUEUE is longer than lock.max-keep allows");
+  const limit = permits ? positive("LIMIT", permits, MAX_LIMIT) : isShared ? Infinity : undefined;
+  return { id: valueAfter("REQID") ?? "", owner, ttl: positive("ttl", ttl), limit, keep };
+}
+
+function positive(name: string, word: string | undefined, max = Number.MAX_SAFE_INTEGER): number {
+  const value = Number(word);
+  if (value >= 1 && value <= max) return value;
+  throw new Error(`ERR ${name} is not an integer or out of range`);
 }
 
 function infoOf({ holds, queue }: LockState, now: number): object {

@@ -1,13 +1,11 @@
 import { EventEmitter } from "node:events";
-import { setImmediate } from "node:timers";
 import type { InMemory } from "../adapters/clients.js";
 import { inByteOrder } from "../api/keys.js";
 import { setSession } from "../api/sessions.js";
-import type { Lease } from "../lease/lease.js";
 import { randomId } from "../protocol/protocol.js";
 import { Clock } from "../transport/clock.js";
-import { ServerSession } from "../transport/server-session.js";
 import { MemoryAdapter, unsupported } from "./memory-adapter.js";
+import { MemorySession } from "./memory-session.js";
 
 /**
  * Locks in memory, for unit tests. It takes the place of a client or a `Quorum` in every function
@@ -16,7 +14,7 @@ import { MemoryAdapter, unsupported } from "./memory-adapter.js";
 export class MemoryServer extends EventEmitter implements InMemory {
   readonly #clock = new Clock();
   readonly #adapter = new MemoryAdapter(this.#clock);
-  readonly #session = new ServerSession(() => this.#adapter, this.#clock);
+  readonly #session = new MemorySession(() => this.#adapter, this.#clock);
 
   constructor() {
     super();
@@ -26,7 +24,7 @@ export class MemoryServer extends EventEmitter implements InMemory {
   /** Lets somebody else hold a key exclusively, until `revoke`. Throws if the key is held. */
   occupy(key: string): void {
     checkKey(key);
-    const ask = { id: randomId(), owner: "MemoryServer", ttl: Infinity, limit: undefined, keep: 0 };
+    const ask = { id: randomId(), owner: "MemoryServer", ttl: Infinity };
     if (!this.#adapter.table.acquire(key, ask, this.#clock.now())) {
       throw new Error(`MemoryServer cannot occupy ${JSON.stringify(key)}: it is held already`);
     }
@@ -40,15 +38,13 @@ export class MemoryServer extends EventEmitter implements InMemory {
     checkKey(key);
     const { table } = this.#adapter;
     const now = this.#clock.now();
-    const tokens = table.settle(key, now).holds.map(({ token }) => token);
-    if (tokens.length === 0) {
+    const { holds } = table.settle(key, now);
+    if (holds.length === 0) {
       throw new Error(`MemoryServer cannot revoke ${JSON.stringify(key)}: nobody holds it`);
     }
-    for (const token of tokens) table.setLease(key, token, 0, now);
+    for (const { ask, token } of holds) table.setLease(key, ask.owner, token, 0, now);
     this.#adapter.watchExpiry(key);
-    this.#tellOfLoss(tokens);
-    // A grant may still be on its way to the caller.
-    setImmediate(() => this.#tellOfLoss(tokens));
+    this.#session.scheduler.revoke(holds.map(({ token }) => token));
   }
 
   /** While false, every request fails as with a refused connection, and leases expire. */
@@ -65,12 +61,6 @@ export class MemoryServer extends EventEmitter implements InMemory {
   /** Rejects, since there are only locks. */
   async sendCommand(..._words: unknown[]): Promise<never> {
     throw unsupported("sendCommand()");
-  }
-
-  #tellOfLoss(tokens: number[]): void {
-    for (const lease of this.#session.scheduler.all() as Lease[]) {
-      if (tokens.includes(lease.token)) lease.lose();
-    }
   }
 }
 

@@ -27,7 +27,7 @@ export class Scheduler {
     this.#groups.delete(due);
   }
 
-  all(): Scheduled[] {
+  protected all(): Scheduled[] {
     return [...this.#groups.values()].flatMap(({ leases }) => [...leases]);
   }
 

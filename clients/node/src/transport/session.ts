@@ -20,7 +20,7 @@ interface OwnConnections {
   closeIdle(unusedFor?: number): void;
 }
 
-interface Waiter {
+export interface Waiter {
   /** Resolves when the server has nothing left of the waiter. */
   cancel(reason: unknown): Promise<void>;
 }
@@ -88,6 +88,10 @@ export abstract class Session {
     this.#isClosed = true;
     await this.clock.before(this.clock.now() + GRACE, this.#failWaiters(closedError()));
     this.#closeIdle(0);
+  }
+
+  protected get hasWaiters(): boolean {
+    return this.#waiters.size > 0;
   }
 
   protected startSweeping(): void {

@@ -28,6 +28,19 @@ module.exports = ({ test, expect, beforeEach, afterEach, timers, locks, MemorySe
     expect(server.heldKeys()).toEqual([]);
   });
 
+  test("a test that has released its locks leaves no timer", async () => {
+    const first = await acquire(server, "k");
+    const waiting = acquireAll(server, ["k", "a"]);
+    await timers.advanceTimersByTimeAsync(1000);
+    await first.release();
+    await (await waiting).release();
+    server.occupy("k");
+    const busy = codeOf(acquire(server, "k", { wait: 1000 }));
+    await timers.advanceTimersByTimeAsync(1000);
+    expect(await busy).toBe("busy");
+    expect(timers.getTimerCount()).toBe(0);
+  });
+
   test("a wait ends when the time has been advanced by that much", async () => {
     server.occupy("k");
     let code;

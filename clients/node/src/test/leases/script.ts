@@ -49,7 +49,9 @@ export class Script {
     refusesSubscriptions: boolean,
   ) {
     this.#adapter = new ScriptedAdapter(this.#clock, refusesSubscriptions);
-    const adapters = Array.from({ length: coordinators }, (_, n) => this.#adapter.coordinator(n + 1));
+    const adapters = Array.from({ length: coordinators }, (_, n) =>
+      this.#adapter.coordinator(n + 1),
+    );
     this.#session = coordinators
       ? new QuorumSession(adapters, this.#clock)
       : new ServerSession(() => this.#adapter, this.#clock);
