@@ -17,7 +17,7 @@ use super::delivery::Undelivered;
 use super::holders::Holder;
 use super::keyspace::Keyspace;
 use super::name::LockName;
-use super::queue::{Client, Ticket, WaitTable};
+use super::queue::{Client, Ticket, WaitTable, WaitingSharers};
 use super::record::{Owner, OwnerBuf};
 use super::rules::{Asker, LockState, Mode};
 use super::time::UnixMillis;
@@ -185,26 +185,55 @@ impl<C: Client> Search<'_, C> {
                 if shares.own.is_some() {
                     return vec![self.asking.owner.clone()];
                 }
-                // Only holders that wait matter. Go through the shorter list: holders, or waiters.
-                let limit = self.left.min(self.table.len());
-                if let Some(holders) = keys.sharers(wait.lock.as_lock(), limit, self.asking.now) {
-                    self.left -= holders.len();
-                    return holders;
-                }
-                let mut sharing = Vec::new();
-                for owner in self.table.owners() {
-                    let Some(left) = self.left.checked_sub(1) else {
-                        break;
-                    };
-                    self.left = left;
-                    if has_share(keys, &wait.lock, owner, self.asking.now) {
-                        sharing.push(owner.clone());
-                    }
-                }
-                sharing
+                let known = self.table.take_sharers(&wait.lock, shares.highest);
+                let sharers = self.waiting_sharers(&wait.lock, known, keys);
+                let owners = sharers.owners.clone();
+                self.table.note_sharers(&wait.lock, shares.highest, sharers);
+                owners
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Updates which holders of a shared lock wait. Goes through the shorter list: all holders, or those that were
+    /// known to wait and the requests that have arrived since.
+    fn waiting_sharers(
+        &mut self,
+        lock: &LockName,
+        known: WaitingSharers,
+        keys: &mut impl Keyspace,
+    ) -> WaitingSharers {
+        let (table, now) = (self.table, self.asking.now);
+        let waits = |owner: &OwnerBuf| table.waits_of(owner).next().is_some();
+        let WaitingSharers { mut owners, next } = known;
+        owners.retain(waits);
+        let limit = (owners.len() + table.len_from(next)).min(table.len());
+        if let Some(mut owners) = keys.sharers(lock.as_lock(), limit.min(self.left), now) {
+            self.left -= owners.len();
+            owners.retain(waits);
+            let next = table.end();
+            return WaitingSharers { owners, next };
+        }
+        let Some(left) = self.left.checked_sub(owners.len()) else {
+            self.left = 0;
+            return WaitingSharers { owners, next };
+        };
+        self.left = left;
+        owners.retain(|owner| has_share(keys, lock, owner, now));
+        let mut seen: HashSet<OwnerBuf> = owners.iter().cloned().collect();
+        for (next, owner) in table.owners_from(next) {
+            if seen.insert(owner.clone()) {
+                let Some(left) = self.left.checked_sub(1) else {
+                    return WaitingSharers { owners, next };
+                };
+                self.left = left;
+                if has_share(keys, lock, owner, now) {
+                    owners.push(owner.clone());
+                }
+            }
+        }
+        let next = table.end();
+        WaitingSharers { owners, next }
     }
 
     /// Adds the step from a wait to the owner that causes it, and queues the waits of that owner.

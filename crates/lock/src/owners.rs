@@ -44,13 +44,4 @@ impl Owners {
         let places = self.0.range(place(Ticket::FIRST)..=place(Ticket::LAST));
         places.map(|(.., ticket)| *ticket).collect()
     }
-
-    /// All owners that have a place, each once.
-    pub(super) fn all(&self) -> impl Iterator<Item = &OwnerBuf> {
-        let mut last = None;
-        self.0
-            .iter()
-            .map(|(owner, ..)| owner)
-            .filter(move |owner| last.replace(*owner) != Some(*owner))
-    }
 }

@@ -371,6 +371,35 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
+    /// The search remembers which readers wait, which must hide no later change.
+    fn a_reader_that_begins_to_wait_or_to_share_is_in_the_next_cycle(flavour) {
+        let server = Server::start(flavour);
+        let queue = |lock: &str, owner: &str, mode: &str| {
+            server.call(format!("LOCK.ACQUIRE {{x}}{lock} {owner} 600000 REQID {lock} QUEUE 60000 {mode}"))
+        };
+        let readers = (0..400).map(|number| format!("LOCK.ACQUIRE {{x}}s r{number} 600000 SHARED"));
+        server.raw().pipeline(readers);
+        server.call("LOCK.ACQUIRE {x}z a 600000");
+        let ask_as_a = || {
+            let reply = server.call("LOCK.ACQUIRE {x}s a 600000 BLOCK 1");
+            reply.error_code() == Some("DEADLOCK")
+        };
+        assert_eq!(queue("s", "first", ""), 0);
+        assert_eq!(queue("s", "late", "SHARED"), 0);
+        assert_eq!(queue("z", "late", ""), 0);
+        assert_eq!(queue("s", "second", ""), 0);
+        assert!(!ask_as_a());
+
+        assert_eq!(queue("z", "r7", ""), 0);
+        assert!(ask_as_a() && ask_as_a());
+        assert_eq!(server.call("LOCK.RELEASE {x}s r7"), 1);
+        assert!(!ask_as_a());
+
+        server.call("LOCK.ACQUIRE {x}s first 600000 REQID s QUEUE 0");
+        assert!(queue("s", "late", "SHARED").as_int() > 0);
+        assert!(ask_as_a());
+    }
+
     /// Both would wait for the other to give up its share, so the first one is told already.
     fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) {
         let server = Server::start(flavour);

@@ -17,6 +17,7 @@ impl<C: Client> WaitTable<C> {
         let ticket = Ticket(rank.map_or(self.next_ticket, |rank| rank.number));
         self.next_ticket += 1;
         if rank.is_some() {
+            self.returns += 1;
             locks.iter().for_each(|name| self.reset_head(name));
             self.exempt_before.update(|start| start.min(ticket));
         }
@@ -297,6 +298,7 @@ impl<C: Client> WaitTable<C> {
         if let Some(mut queue) = queues.and_then(|queues| queues.remove(&name.key)) {
             self.holders.remove(name, &mem::take(&mut queue.holder));
             queue.deadline = None;
+            queue.sharers.take();
             if let Some(after) = queue.recheck_after.take() {
                 self.rechecks.remove(&(after, name.clone()));
             }

@@ -23,12 +23,14 @@ mod due;
 mod offer;
 mod oldest;
 mod orphans;
+mod sharers;
 mod waiter;
 
 pub use due::TimedOut;
 pub use offer::{Granted, HandOver, Offer, Passed};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
+pub(crate) use sharers::WaitingSharers;
 pub use waiter::{Client, Kept, Limits, Obstacle, Patience, Ticket, Waiter};
 
 use crate::holders::{Holder, Holders};
@@ -41,7 +43,7 @@ use crate::time::{SteadyMillis, UnixMicros, UnixMillis};
 use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
@@ -85,6 +87,7 @@ struct Queue {
     recheck_after: Option<Deadline>,
     /// The number of its mark, if it is marked.
     mark: Option<u64>,
+    sharers: RefCell<Option<Box<sharers::Note>>>,
 }
 
 impl Queue {
@@ -145,6 +148,8 @@ pub struct WaitTable<C: Client> {
     pub(crate) held_back: BTreeSet<Ticket>,
     sweep: Option<Sweep>,
     next_ticket: u64,
+    /// How many places have returned to their ranks.
+    returns: u64,
     /// Where the search for the [oldest](WaitTable::oldest) request starts.
     exempt_before: Cell<Ticket>,
 }
@@ -168,6 +173,7 @@ impl<C: Client> Default for WaitTable<C> {
             held_back: BTreeSet::new(),
             sweep: None,
             next_ticket: 0,
+            returns: 0,
             exempt_before: Cell::new(Ticket::FIRST),
         }
     }
@@ -269,11 +275,6 @@ impl<C: Client> WaitTable<C> {
     /// The locks that an owner waits for, and the place it has in each queue.
     pub(super) fn waits_of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
         self.owners.of(owner)
-    }
-
-    /// All owners that wait.
-    pub(super) fn owners(&self) -> impl Iterator<Item = &OwnerBuf> {
-        self.owners.all()
     }
 
     /// Who held a lock when it was last looked at, if somebody waits for it and that lease runs on.
