@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from testkit import wait_until
 
-from .nodes import Quorum
+from .nodes import Quorum, blocked
 from .registry import Load, Reach, scenario
 from .steps import (
     GRACE_S,
@@ -20,6 +20,8 @@ from .steps import (
 BEHIND = "renewals are falling behind"
 TTL_MS = 6000
 CALLERS = 64
+# The connections that acquisitions leave to renewals and releases.
+RESERVED = 16
 
 
 def distant_quorum(trial, nodes):
@@ -47,7 +49,14 @@ def many_locks_are_renewed_side_by_side(trial):
     idle = connections(quorum.first)
     locks = driver.hold_many("k", 150, ttl=TTL_MS)
     set_distance(0.1)
-    pass_on([driver.acquire(f"other{number}") for number in range(2 * QUORUM_CONNECTIONS)])
+    requests = [driver.acquire(f"other{number}") for number in range(2 * QUORUM_CONNECTIONS)]
+
+    def all_are_granted():
+        assert blocked(quorum.first) <= QUORUM_CONNECTIONS - RESERVED
+        return all(request.done() for request in requests)
+
+    wait_until("the other keys are granted", all_are_granted)
+    pass_on(requests)
     end = time.monotonic() + TTL_MS / 1000 + 1
     while time.monotonic() < end:
         assert connections(quorum.first) <= idle + QUORUM_CONNECTIONS

@@ -1,9 +1,9 @@
 """Rule 4: an error carries its real cause."""
 
-from testkit import TlsServer
+from testkit import TlsServer, wait_until
 
 from .registry import Reach, scenario
-from .steps import GRACE_S, assert_cause, warm_driver, within
+from .steps import FOR_EVER_MS, GRACE_S, assert_cause, hold, occupy, warm_driver, within
 
 
 def first_failure(trial, server, wait_ms, **options):
@@ -20,6 +20,32 @@ def connection_refused(trial):
     server.crash()
     assert_cause(within(3 + GRACE_S, driver.acquire("k", wait=3000)), "refused|connect call failed")
     assert within(GRACE_S, driver.acquire("k", wait=0)).error() == "other"
+
+
+@scenario(reach=Reach.PACKAGES)
+def timeout_carries_the_last_failure(trial):
+    """The server refuses each call, and then falls silent. leases.json has the cases of acquire."""
+    server = trial.server()
+    link = trial.proxy(server)
+    driver = trial.driver(link)
+    handle = hold(driver, "resumed", ttl=FOR_EVER_MS, handle=True).export().field("handle")
+    lock = hold(driver, "released", ttl=FOR_EVER_MS, failover_timeout=3000)
+    occupy(server, "forced")
+    seen = driver.send("inspect", key="forced")
+    assert seen.field("locked")
+
+    server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    sent = link.record()
+    requests = {
+        b"resumed": driver.resume(handle),
+        b"forced": driver.send("force_release", inspected=seen.id),
+    }
+    if "patient-release" not in driver.traits:
+        requests[b"released"] = lock.start_release()
+    wait_until("each is repeated", lambda: all(sent.count(key) > 1 for key in requests))
+    link.freeze()
+    for request in requests.values():
+        assert_cause(request, "NOREPLICAS|good replicas")
 
 
 @scenario(reach=Reach.PACKAGES)

@@ -1,4 +1,7 @@
-"""Locks in memory. One list of cases runs on them and on a server, so that the two stay alike."""
+"""Locks in memory, through the package's calls. One list of cases runs on them and on a server.
+
+What the two reply to single requests is in replies.json.
+"""
 
 import time
 
@@ -89,16 +92,6 @@ def held_keys_are_listed(stage, driver):
 
 
 @case
-def tokens_rise(_, driver):
-    token = 0
-    for _ in range(3):
-        lock = hold(driver, "k")
-        assert lock.token() > token
-        token = lock.token()
-        assert lock.release()
-
-
-@case
 def a_try_finds_the_lock_busy(stage, driver):
     stage.occupy("k")
     assert driver.try_acquire("k").token() is None
@@ -124,11 +117,6 @@ def a_waiter_follows_the_other_holder(stage, driver):
     stage.revoke("k")
     assert waiter.token()
     assert waiter.release()
-
-
-@case
-def waiters_are_served_in_order(_, driver):
-    pass_on_in_order([hold(driver, "k"), *(join_queue(driver, "k") for _ in range(4))])
 
 
 @case
@@ -188,27 +176,6 @@ def a_minimum_hold_outlasts_the_release(stage, driver):
     assert driver.try_acquire("k").token() is None
     assert 45_000 < inspect(driver, "k")["grants"][0]["ttl"] <= 60_000
     stage.revoke("k")
-
-
-@case
-def readers_share_and_do_not_overtake_a_writer(_, driver):
-    first, second = (hold(driver, "k", shared=True) for _ in range(2))
-    writer = join_queue(driver, "k")
-    reader = join_queue(driver, "k", shared=True)
-    assert first.release()
-    assert [grant["token"] for grant in inspect(driver, "k")["grants"]] == [second.token()]
-    pass_on_in_order([second, writer, reader])
-
-
-@case
-def a_limit_admits_so_many(_, driver):
-    first, second = (hold(driver, "k", limit=2) for _ in range(2))
-    third = join_queue(driver, "k", limit=2)
-    assert second.release()
-    assert third.token()
-    assert driver.try_acquire("k", limit=2).token() is None
-    assert first.release()
-    assert third.release()
 
 
 @case
@@ -314,5 +281,46 @@ def controls_act_at_once_or_fail(trial):
     assert_cause(within(0, lock.guard("INCR", ["n"])), "MemoryServer")
     assert lock.held(block=100)
     stage.revoke("order:17")
+    assert not lock.held()
     assert within(0, told).field("lost")
     assert not lock.release()
+
+
+@scenario(unless="wrapped")
+def controls_act_on_every_holder_before_they_return(trial):
+    """No step waits, and no renewal is due that could find a loss."""
+    stage = InMemory(trial)
+    driver = stage.driver
+    for key in "abc":
+        several = driver.acquire_all(["a", "b", "c"], ttl=FOR_EVER_MS)
+        several.tokens()
+        told = several.lost()
+        assert several.held(block=100)
+        stage.revoke(key)
+        assert not several.held()
+        assert stage.held_keys() == sorted(set("abc") - {key})
+        assert within(0, told).field("lost")
+        assert not several.release()
+        assert stage.held_keys() == []
+
+    for mode in ({"shared": True}, {"limit": 2}):
+        holders = [hold(driver, "k", ttl=FOR_EVER_MS, **mode) for _ in range(2)]
+        writer = join_queue(driver, "k")
+        stage.revoke("k")
+        assert stage.held_keys() == ["k"]
+        assert not any(holder.held() for holder in holders)
+        assert within(0, writer).token()
+        assert writer.release()
+
+    outer = hold(driver, "k", ttl=FOR_EVER_MS, reentrant=True)
+    inner = outer.reenter()
+    inner.token()
+    stage.revoke("k")
+    assert not inner.held()
+    assert not outer.held()
+
+    stage.set_reachable(False)
+    assert driver.acquire_all(["x", "y"], wait=0, **{"try": True}).error() == "other"
+    assert stage.held_keys() == []
+    stage.set_reachable(True)
+    assert driver.try_acquire("z").token()

@@ -55,6 +55,22 @@ def silent_coordinator(trial):
     moves_on(trial, lambda coordinator: coordinator.freeze())
 
 
+@scenario()
+def full_coordinator(trial):
+    """Its refusal comes while the Redis client connects, and each client has its own error."""
+    quorum = Quorum(trial, nodes=1)
+    driver = warm_driver(trial, quorum)
+    for coordinator in quorum.coordinators:
+        coordinator.call("CONFIG", "SET", "maxclients", 1)
+        coordinator.call("CLIENT", "KILL", "TYPE", "normal")
+    request = driver.acquire("k")
+    wait_until("the outage is logged", lambda: request.done() or "still waiting" in trial.log())
+    # The connections that were cut have failed by then, so the next failures are refusals.
+    time.sleep(1)
+    quorum.second.call("CONFIG", "SET", "maxclients", 100)
+    pass_on([request])
+
+
 @scenario(reach=Reach.PACKAGES)
 def coordinator_without_nodes(trial):
     quorum = Quorum(trial)

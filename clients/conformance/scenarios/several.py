@@ -131,9 +131,22 @@ def an_outage_half_way_leaves_no_key(trial):
     assert within(2 * CANCELLATION_GRACE_S, cancelled).error() == "cancelled"
     sleep_until(started + 8)
     # One grace for the last request, and one for all releases.
-    assert within(2 * GRACE_S, timed).error() in ("busy", "other")
+    assert within(2 * GRACE_S, timed).error() == "other"
     link.thaw()
     wait_until_free(server, *"abcdefghijkl")
+
+
+@scenario(reach=Reach.PACKAGES, unless="patient-release")
+def one_failover_timeout_covers_all_releases(trial):
+    server = trial.server()
+    link = trial.proxy(server)
+    lock = trial.driver(link).acquire_all(ACCOUNTS, ttl=FOR_EVER_MS, failover_timeout=1500)
+    lock.tokens()
+    link.freeze()
+    assert within(1.5, lock.start_release()).error() == "other"
+    link.cut()
+    link.thaw()
+    wait_until_free(server, *ACCOUNTS)
 
 
 @scenario(reach=Reach.PACKAGES)

@@ -2,7 +2,7 @@
 
 import re
 import time
-from concurrent.futures import as_completed, wait
+from concurrent.futures import FIRST_COMPLETED, as_completed, wait
 
 from testkit import TIMEOUT_S, wait_until
 
@@ -102,7 +102,15 @@ def pass_on(requests):
 
 
 def pass_on_in_order(requests):
-    pass_on(requests)
+    """The same for one exclusive lock: each gets it after the release of the one before."""
+    releases = []
+    for number, request in enumerate(requests):
+        wait(requests[number:], TIMEOUT_S, FIRST_COMPLETED)
+        early = [later.answer() for later in requests[number + 1 :] if later.done()]
+        assert not early, f"answered before number {number} has released the lock: {early}"
+        request.token()
+        releases.append(request.start_release())
+    assert all(release.field("held") for release in releases), "a lock was lost"
     # Each grant has a higher token than the one before.
     tokens = [request.token() for request in requests]
     assert tokens == sorted(tokens), f"not in the order of arrival: {tokens}"
