@@ -3,15 +3,18 @@
 Programs pass that token to other objects and processes, so the server alone says who holds a lock.
 """
 
+import functools
 import math
 import uuid
 from typing import Any, Literal
 
+import redis.asyncio.lock
+import redis.lock
 from redis.exceptions import LockNotOwnedError
 
 from ._acquire.server import ServerAcquisition
 from ._acquire.waiters import waiters_of
-from ._errors import Deadlock, LockBusy, QueueFull
+from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
 from ._lease.lease import Lease
@@ -24,6 +27,13 @@ from ._transport.session import Session, server_session_of
 
 # About three seconds of refused connections.
 MAX_FAILURES = 8
+
+_BASES = redis.lock.Lock, redis.asyncio.lock.Lock
+# By verb: redis-py's own scripts, whose effects the module's commands have.
+_SCRIPTS = {
+    verb: [getattr(base, f"LUA_{verb.upper()}_SCRIPT") for base in _BASES]
+    for verb in ("release", "extend", "reacquire")
+}
 
 # Locks without a timeout, by session, key and owner. They stay held when their object is dropped.
 _renewed: dict[tuple[Session, bytes, bytes], set[Lease]] = {}
@@ -52,6 +62,9 @@ class Operations:
         self, sleep: float | None, blocking: bool | None, wait: float | None, token: Name | None
     ) -> bool:
         lock = self._lock
+        # Not only at the release, which would leave the lock held.
+        _refuse_own_script(lock, "release")
+        _warn_of_own_acquire(lock.__class__)
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
@@ -78,6 +91,7 @@ class Operations:
         return await self._own_grant() is not None
 
     async def release(self, token: Name) -> None:
+        _refuse_own_script(self._lock, "release")
         holder = self._session.holder(self._key, token)
         # With several, as under different prefixes, the next renewal shows which one has ended.
         match list(_renewed.get((self._session, holder.key, holder.owner), ())):
@@ -88,12 +102,14 @@ class Operations:
             raise self._not_owned("release")
 
     async def extend(self, seconds: float, replaces: bool) -> Literal[True]:
+        _refuse_own_script(self._lock, "extend")
         grant = await self._own_grant()
         if not grant or grant.ttl is None or not self._lock.timeout:
             raise self._not_owned("extend")
         return await self._renew("extend", grant, seconds if replaces else grant.ttl + seconds)
 
     async def reacquire(self) -> Literal[True]:
+        _refuse_own_script(self._lock, "reacquire")
         if not (grant := await self._own_grant()):
             raise self._not_owned("reacquire")
         return await self._renew("reacquire", grant, self._lock.timeout)
@@ -147,6 +163,30 @@ class Operations:
         # The constructor of redis-py 5.0 does not take the name.
         vars(error)["lock_name"] = self._lock.name
         return error
+
+
+def _refuse_own_script(lock: Any, verb: str) -> None:
+    """A script cannot read the module's value, and skipping it could give another lease."""
+    name, source = f"lua_{verb}", f"LUA_{verb.upper()}_SCRIPT"
+    # Any use of redis-py's class leaves its own scripts there for subclasses to inherit.
+    script = getattr(lock, name)
+    if script is not None and getattr(script, "script", None) not in _SCRIPTS[verb]:
+        replaced = name
+    elif getattr(lock, source) not in _SCRIPTS[verb]:
+        replaced = source
+    else:
+        return
+    advice = "; extend(seconds, replace_ttl=True) sets the time" if verb == "extend" else ""
+    raise NotImplementedError(
+        f"{type(lock).__name__} runs no scripts, so it cannot {verb} {lock.name!r} with your"
+        f" {replaced}: remove that{advice}"
+    )
+
+
+@functools.lru_cache
+def _warn_of_own_acquire(kind: Any) -> None:
+    if all(kind.do_acquire is not base.do_acquire for base in _BASES):
+        logger.warning("%s.do_acquire is never called: override acquire instead", kind.__name__)
 
 
 def _keep(lease: Lease) -> None:

@@ -110,3 +110,71 @@ def test_a_refused_release_can_be_retried(server, client):
     lock.release()
     with pytest.raises(LockError, match="unlocked"):
         lock.release()
+
+
+SET_TIME = "return redis.call('PEXPIRE', KEYS[1], ARGV[2])"
+CALLS = {
+    "extend": lambda lock: lock.extend(100),
+    "reacquire": lambda lock: lock.reacquire(),
+    "release": lambda lock: lock.release(),
+}
+
+
+@pytest.mark.parametrize("verb", CALLS)
+@pytest.mark.parametrize("where", ["object", "class", "source", "redis-py's source"])
+def test_a_replaced_script_is_refused(client, monkeypatch, verb, where):
+    kind = type("Own", (RedisPyLock,), {})
+    lock = client.lock("k", timeout=100, lock_class=kind)
+    lock.acquire()
+    name, script = f"LUA_{verb.upper()}_SCRIPT", SET_TIME
+    if "source" not in where:
+        name, script = f"lua_{verb}", client.register_script(SET_TIME)
+    owner = {"object": lock, "redis-py's source": redis.lock.Lock}.get(where, kind)
+    monkeypatch.setattr(owner, name, script)
+    end = client.pexpiretime("k")
+    with pytest.raises(NotImplementedError, match=f"Own runs no scripts.*{name}"):
+        CALLS[verb](lock)
+    assert client.pexpiretime("k") == end
+    monkeypatch.undo()
+    lock.release()
+
+
+def test_a_lock_that_could_not_be_released_is_not_acquired(client):
+    lock = lock_of(client)
+    lock.lua_release = client.register_script(SET_TIME)
+    with pytest.raises(NotImplementedError, match="lua_release"):
+        lock.acquire()
+    assert not lock.locked()
+
+
+def test_the_advice_for_a_script_that_sets_the_time_works(server):
+    async def main():
+        client = redis.asyncio.Redis(port=server.port)
+        async with client.lock("k", 25, lock_class=AsyncRedisPyLock) as lock:
+            lock.lua_extend = client.register_script(SET_TIME)
+            with pytest.raises(NotImplementedError, match="replace_ttl=True"):
+                await lock.extend(25)
+            del lock.lua_extend
+            await lock.extend(50, replace_ttl=True)
+            assert 25 < server.call("TTL", "k") <= 50
+
+    asyncio.run(main())
+
+
+def test_the_scripts_that_the_lock_of_redis_py_registers_are_no_replacement(client):
+    client.lock("other")
+    with lock_of(client, timeout=100) as lock:
+        assert lock.lua_extend and lock.extend(1) and lock.reacquire()
+
+
+def test_an_override_that_is_never_called_is_logged_once(client, caplog):
+    class Counting(RedisPyLock):
+        def do_acquire(self, token):
+            raise AssertionError
+
+    for kind in RedisPyLock, Counting, Counting:
+        with client.lock("k", lock_class=kind):
+            pass
+    assert [text for text in caplog.messages if "do_acquire" in text] == [
+        "Counting.do_acquire is never called: override acquire instead"
+    ]
