@@ -104,8 +104,8 @@ class Acquisition(ABC):
         self._end_request()
         if request.has_reply:
             self._note_reply()
-        elif request.cause and not self.session.library.is_timeout(request.cause):
-            self._cause = request.cause
+        elif cause := request.cause:
+            self._note_cause(cause)
         return request
 
     def _time_left(self, until: float = math.inf) -> float:
@@ -137,10 +137,23 @@ class Acquisition(ABC):
         if self._error:
             raise self._error.with_traceback(None)
 
-    def _failure(self, reason: str) -> Exception:
-        if self._cause:
-            return self._cause.with_traceback(None)
-        return self.session.library.timeout(f"timeout acquiring {self._settings.key!r}: {reason}")
+    def _failure(self) -> Exception:
+        return self.session.failure(f"acquiring {self._settings.key!r}", self._cause)
+
+    def _too_slow(self) -> Exception:
+        library = self.session.library
+        if self._cause and not library.is_timeout(self._cause):
+            return self._failure()
+        error = library.timeout(f"timeout acquiring {self._settings.key!r}: {TOO_SLOW}")
+        error.__cause__ = self._cause
+        return error
+
+    def _note_cause(self, error: Exception) -> Exception:
+        """Returns the most telling of the errors since the last reply."""
+        is_timeout = self.session.library.is_timeout
+        if not self._cause or is_timeout(self._cause) or not is_timeout(error):
+            self._cause = error
+        return self._cause
 
     def _note_reply(self) -> None:
         self._cause = None

@@ -11,7 +11,7 @@ from .._protocol.request import Request
 from .._protocol.settings import Settings
 from .._transport.local_queue import LocalQueue
 from .._transport.session import QuorumSession
-from .acquisition import TOO_SLOW, Acquisition, busy
+from .acquisition import Acquisition, busy
 from .quorum_attempt import Attempt
 
 PROBE_INTERVAL = 1.0
@@ -100,7 +100,7 @@ class QuorumAcquisition(Acquisition):
             if self.session.runtime.now() < self._deadline:
                 continue
             if reply is not None:
-                raise self._failure(TOO_SLOW)
+                raise self._too_slow()
             if not await self._undo_unanswered():
                 raise busy(self._settings)
 
@@ -135,8 +135,7 @@ class QuorumAcquisition(Acquisition):
             await coordinators.drain_if_starved()
         while not request.has_reply:
             if attempt.failure or self._time_left() <= 0:
-                timeout = session.library.timeout("timeout waiting for a reply")
-                return attempt, attempt.failure or timeout
+                return attempt, attempt.failure or coordinators.silence(attempt.coordinator)
             if session.runtime.now() >= probe_at:
                 probe_at = session.runtime.now() + PROBE_INTERVAL
                 attempt.probe()
@@ -165,9 +164,7 @@ class QuorumAcquisition(Acquisition):
         attempt.abandon()
         if attempt.may_hold:
             self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
-        if not library.is_timeout(error):
-            self._cause = error
-        queue.cause = cause = self._cause or error
+        queue.cause = cause = self._note_cause(error)
         queue.is_contended = False
         self._note_failure(cause, failures // coordinators.count)
         now = self.session.runtime.now()
@@ -175,11 +172,11 @@ class QuorumAcquisition(Acquisition):
         goes_on = failures < coordinators.count or self._settings.grace > GRACE
         until = now + coordinators.retry_pause(failures)
         if now >= (self._grace.end if goes_on else self._deadline):
-            raise self._failure("no reply from a coordinator")
+            raise self._failure()
         while (left := self._time_left(until if goes_on else min(until, self._deadline))) > 0:
             await self._pause(left)
         if self._time_left() <= 0:
-            raise self._failure("no reply from a coordinator")
+            raise self._failure()
 
     async def _accept(self, request: Request, has_blocked: bool) -> Lease | None:
         match request.reply:

@@ -10,7 +10,7 @@ from .._protocol.replies import Granted, NotGranted, code_of, decode_acquire, de
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
 from .._transport.session import ServerSession
-from .acquisition import TOO_SLOW, Acquisition, busy
+from .acquisition import Acquisition, busy
 
 
 class ServerAcquisition(Acquisition):
@@ -102,7 +102,7 @@ class ServerAcquisition(Acquisition):
     async def _last_request(self) -> Lease:
         request = await self._ask_finally()
         if not request.has_reply:
-            raise self._failure("no reply from the server")
+            raise self._failure()
         reply = decode_acquire(request.reply)
         self._note_quiet(request.reply)
         if not isinstance(reply, Granted):
@@ -110,7 +110,7 @@ class ServerAcquisition(Acquisition):
             raise busy(self._settings)
         if lease := await self._accept(reply.token, request.sent):
             return lease
-        raise self._failure(TOO_SLOW)
+        raise self._too_slow()
 
     async def _ask_finally(self) -> Request:
         priority = Priority.RELEASE if self._was_sent else Priority.ACQUIRE
@@ -142,7 +142,7 @@ class ServerAcquisition(Acquisition):
             return lease
         release = await self._send(holder.release(token), Priority.RELEASE)
         if not release.has_reply:
-            raise self._failure(TOO_SLOW)
+            raise self._too_slow()
         return None
 
     def _command(self, options: Command) -> Command:

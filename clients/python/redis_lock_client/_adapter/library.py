@@ -25,6 +25,7 @@ class Library:
         self.pool = module.ConnectionPool
         self.blocking_pool = module.BlockingConnectionPool
         self.sentinel_pool = module.SentinelConnectionPool
+        self.tls_connection = module.SSLConnection
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")
@@ -49,6 +50,9 @@ class Library:
 
     def error_reply(self, text: str) -> Exception:
         return cast(Exception, self.errors.ResponseError(text))
+
+    def uses_tls(self, connection_class: object) -> bool:
+        return self.tls_connection in getattr(connection_class, "__mro__", ())
 
     def is_own(self, error: Exception) -> bool:
         """Whether a request may have caused this error, and not a signal handler."""
@@ -81,6 +85,8 @@ class Library:
             isinstance(error, (*classes, errors.ClusterError, self._cluster_error))
             or self.is_demotion(error)
             or code_of(error) in ("BUSY", "UNBLOCKED", "CLUSTERDOWN", "TRYAGAIN")
+            # The libraries have a class only for the words that a server outside a cluster uses.
+            or str(error).startswith("max number of clients")
         )
 
 

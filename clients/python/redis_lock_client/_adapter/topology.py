@@ -26,6 +26,8 @@ Sender = Connection | BorrowedConnection | SpareConnection
 # Stands for the host and port, or the socket file, in the client's options.
 CONFIGURED: Address = ("", 0)
 
+NO_TLS = "no TLS connection was established: check that the server runs and this port uses TLS"
+
 
 class Topology:
     """A single server. Its name may lead to another one after a failover."""
@@ -40,6 +42,9 @@ class Topology:
         self._encoding: str = self._options.get("encoding", "utf-8")
         self._encoding_errors: str = self._options.get("encoding_errors", "strict")
         self._is_demoted = False
+        self._uses_tls = library.uses_tls(pool.connection_class)
+        # A plain port takes a handshake for the start of a command, and waits for the rest.
+        self._awaits_tls = self._uses_tls
 
     def encode(self, name: Name) -> bytes:
         if not isinstance(name, str):
@@ -61,8 +66,25 @@ class Topology:
             options = options | {"host": address[0], "port": address[1]}
         kind = AsyncConnection if self._runtime.is_async else BlockingConnection
         connection = kind(self._runtime, self.library, self._connection_class(**options))
-        await connection.open()
+        self._awaits_tls = self._uses_tls
+        try:
+            await connection.open()
+        except Exception as error:
+            if self._uses_tls and self.library.is_timeout(error):
+                raise self.library.timeout(f"timeout connecting: {NO_TLS}") from error
+            raise
+        self.note_contact()
         return connection
+
+    def note_contact(self) -> None:
+        self._awaits_tls = False
+
+    def timeout(self, doing: str, last: Exception | None = None) -> Exception:
+        """The error of a call whose time is over, and whose attempts had only timeouts."""
+        reason = NO_TLS if self._awaits_tls else str(last or "") or "no reply from the server"
+        error = self.library.timeout(f"timeout {doing}: {reason}")
+        error.__cause__ = last
+        return error
 
     def address_of(self, key: bytes) -> Address | None:
         """The server for a key, or None if that takes a lookup."""

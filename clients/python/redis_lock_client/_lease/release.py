@@ -1,7 +1,7 @@
 """Gives a lock back: at once, or at the end of its minimum hold."""
 
 from .._protocol.commands import Holder
-from .._protocol.replies import describe, explain, is_ttl_refusal
+from .._protocol.replies import describe, is_ttl_refusal
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
@@ -86,8 +86,7 @@ class Release:
             if is_impatient:
                 request.cancel()
                 self.start()
-                text = f"timeout releasing {self._holder.name!r}: no reply from the server"
-                raise explain(request.cause or self._session.library.timeout(text))
+                raise self._session.failure(f"releasing {self._holder.name!r}", request.cause)
             cause = f": {describe(request.cause)}" if request.cause else ""
             return f"the lease expired during the release{cause}"
         if isinstance(request.reply, Exception):

@@ -64,8 +64,7 @@ async def call(
     finally:
         request.cancel()
     if not request.has_reply:
-        timeout = session.library.timeout(f"timeout waiting for the reply to {command[0]!r}")
-        raise explain(request.cause or timeout)
+        raise session.failure(f"sending {command[0]!r}", request.cause)
     if isinstance(request.reply, Exception):
         raise explain(request.reply)
     return request

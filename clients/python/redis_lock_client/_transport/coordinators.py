@@ -80,7 +80,7 @@ class Coordinators:
             if left > TIMER_SLACK and not is_over:
                 limits.append(self._runtime.time_limit(left, lambda: expire(seconds)))
             else:
-                settle(self._library.timeout("timeout waiting for a reply"))
+                settle(self.silence(index))
 
         attempt = dataclasses.replace(
             request, is_single=True, sent=0.0, on_reply=lambda done: settle(done.reply)
@@ -114,6 +114,18 @@ class Coordinators:
     def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
         rounds, rest = divmod(failures, self.count)
         return 0.0 if rest else backoff(rounds, longest)
+
+    def timeout(self, doing: str, last: Exception | None) -> Exception:
+        # An attempt's own timeout speaks of its coordinator, which is no longer the current one.
+        if not last:
+            return self._topologies[self.current].timeout(doing)
+        error = self._library.timeout(f"timeout {doing}: {last}")
+        error.__cause__ = last
+        return error
+
+    def silence(self, index: int) -> Exception:
+        """The error of an attempt that a coordinator has not answered in time."""
+        return self._topologies[index].timeout("waiting for a coordinator")
 
     def _settle(self, index: int, request: Request, reply: object) -> None:
         if (

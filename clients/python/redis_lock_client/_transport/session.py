@@ -17,6 +17,7 @@ from .._adapter.topology import Topology, destination_of, topology_of
 from .._adapter.wrappers import may_change_keys
 from .._protocol.commands import Holder, Name, QuorumHolder
 from .._protocol.constants import CONNECTION_IDLE, QUORUM_IDLE
+from .._protocol.replies import explain
 from .._runtime.base import Runtime
 from .coordinators import Coordinators
 from .local_queue import LocalQueue
@@ -60,6 +61,12 @@ class Session:
 
     def holder(self, key: Name, owner: Name = b"", ttl_ms: int = 0) -> Holder:
         return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key, self.borrowed)
+
+    def failure(self, doing: str, cause: Exception | None) -> Exception:
+        """The error of a call whose time is over: the last real cause, or else a timeout."""
+        if cause and not self.library.is_timeout(cause):
+            return explain(cause)
+        return self.transport.timeout(doing, cause)
 
     async def close_unused(self, deadline: float) -> None:
         await self._close_idle(0.0)

@@ -116,6 +116,8 @@ class Transport:
                         self.send(request)
                     raise
                 reply = error
+            else:
+                self._topology.note_contact()
             if (
                 request.is_single
                 or not isinstance(reply, Exception)
@@ -153,6 +155,9 @@ class Transport:
 
     def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
         return backoff(failures, longest)
+
+    def timeout(self, doing: str, last: Exception | None) -> Exception:
+        return self._topology.timeout(doing, last)
 
     def request_lookup(self) -> None:
         self._wants_lookup = True
@@ -205,6 +210,7 @@ class Transport:
         failures = []
         for request, reply in outcomes:
             if not isinstance(reply, Exception):
+                self._topology.note_contact()
                 self._finish(request, reply)
             elif target := self._topology.redirect(reply, address):
                 self._redirect(request, reply, target)
