@@ -5,9 +5,8 @@ import collections
 import selectors
 
 import redis.asyncio
-from redis._parsers import BaseParser
 
-from redis_lock_client import AsyncLock
+from redis_lock_client import AsyncLock, AsyncMultiLock
 from redis_lock_client._runtime.tasks import AsyncioRuntime
 
 
@@ -65,9 +64,8 @@ class FakeTimeLock(AsyncLock):
     _runtime = FakeTimeRuntime
 
 
-def error_reply(text):
-    """The exception that redis-py makes of it."""
-    return BaseParser.parse_error(text)
+class FakeTimeMultiLock(AsyncMultiLock):
+    _lock_class = FakeTimeLock
 
 
 def scripted_client(on_command):

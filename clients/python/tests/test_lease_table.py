@@ -1,6 +1,7 @@
 """Runs the lease table, whose format clients/conformance/README.md describes."""
 
 import asyncio
+import functools
 import json
 import pathlib
 import random
@@ -8,10 +9,11 @@ import re
 from dataclasses import dataclass
 
 import pytest
-import redis
-from scripted import FakeTimeLock, error_reply, run_with_fake_time, scripted_client
+from scripted import FakeTimeLock, FakeTimeMultiLock, run_with_fake_time
+from streams import BROKEN, ErrorReply, streamed_client
 
-from redis_lock_client import Deadlock, LockBusy, LockLost, QueueFull, Quorum
+from redis_lock_client import Deadlock, LockBusy, LockError, LockLost, QueueFull, Quorum
+from redis_lock_client._adapter.direct import DirectStream
 
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
 TIMES = "ttl", "wait", "keep", "hold_at_least", "failover_timeout"
@@ -25,25 +27,38 @@ class Sent:
     text: str
     time: float
     reply: asyncio.Future
+    coordinator: int
 
 
 class Case:
-    def __init__(self, case):
+    def __init__(self, case, is_direct):
         self.case = case
         self.loop = asyncio.get_running_loop()
-        self.moments = {"start": self.loop.now()}
+        self.moments = {}
         self.ids = []
         self.rules = []
         self.untaken = []
         self.taken = {}
         self.calls = {}
+        self.causes = {}
         self.subscriber = self.channel = self.lock = None
         self.is_told = False
         self.changed = asyncio.Event()
-        clients = [scripted_client(self.on_command) for _ in range(case.get("coordinators", 1))]
+        clients = [
+            streamed_client(functools.partial(self.on_command, number + 1), is_direct)
+            for number in range(case.get("coordinators", 1))
+        ]
         self.client = Quorum(clients) if case.get("quorum") else clients[0]
 
+    async def warm_up(self):
+        """Leaves an idle connection, without which a caller sends nothing itself."""
+        self.rules = [{"request": ".*", "reply": 1}]
+        async with FakeTimeLock(self.client, "first"):
+            pass
+        self.rules, self.ids = [], []
+
     async def run(self):
+        self.moments["start"] = self.loop.now()
         for step in TABLE["openings"].get(self.case.get("opening"), []) + self.case["steps"]:
             if "name" in step:
                 self.moments[step["name"]] = self.loop.now()
@@ -59,17 +74,18 @@ class Case:
         start = self.moments[step["from"]] if "from" in step else self.loop.now()
         return lambda ms: start + ms / 1000
 
-    def on_command(self, connection, words, reply):
+    def on_command(self, coordinator, connection, words, reply):
         if words[0] == "PING":
             reply.set_result([b"pong", b""])
         elif words[0] == "SUBSCRIBE" and self.case.get("subscription") == "refused":
-            reply.set_result(error_reply("NOPERM no permissions to access a channel"))
+            reply.set_result(ErrorReply("NOPERM no permissions to access a channel"))
         elif words[0] == "SUBSCRIBE":
             self.subscriber, self.channel = connection, words[1].encode()
             reply.set_result([b"subscribe", self.channel, 1])
         else:
             text = re.sub("redis-lock:[0-9a-f]{32}", "channel", " ".join(words))
-            sent = Sent(re.sub("[0-9a-f]{32}", self.name_id, text), self.loop.now(), reply)
+            text = re.sub("[0-9a-f]{32}", self.name_id, text)
+            sent = Sent(text, self.loop.now(), reply, coordinator)
             for rule in self.rules:
                 if re.fullmatch(rule["request"], sent.text):
                     return self.give(sent, rule)
@@ -87,9 +103,9 @@ class Case:
         if "reply" in answer:
             sent.reply.set_result(answer["reply"])
         elif "error" in answer:
-            sent.reply.set_result(error_reply(answer["error"]))
+            sent.reply.set_result(ErrorReply(answer["error"]))
         elif answer.get("broken"):
-            sent.reply.set_result(redis.ConnectionError("Connection closed by server."))
+            sent.reply.set_result(BROKEN)
 
     async def pass_time(self, until, is_done=lambda: False):
         self.loop.catch_up()
@@ -106,11 +122,29 @@ class Case:
             for name, value in (TABLE["settings"] | self.case.get("settings", {})).items()
             if value is not None
         }
-        self.lock, self.is_told = FakeTimeLock(self.client, "k", owner="o", **settings), False
+        self.is_told = False
+        if keys := self.case.get("keys"):
+            for name in "renew", "hold_at_least", "shared":
+                del settings[name]
+            self.lock = FakeTimeMultiLock(self.client, keys, owner="o", **settings)
+        else:
+            self.lock = FakeTimeLock(self.client, "k", owner="o", **settings)
         await self.lock.acquire()
-        # Where `async with` puts the cancellation of its work.
-        self.lock._lease().on_loss = lambda: setattr(self, "is_told", True)
-        return str(self.lock.token)
+        for lock in self.lock._locks if keys else [self.lock]:
+            # Where `async with` puts the cancellation of its work.
+            lock._lease().on_loss = lambda: setattr(self, "is_told", True)
+        tokens = [self.lock.tokens[key] for key in sorted(keys)] if keys else [self.lock.token]
+        return " ".join(map(str, tokens))
+
+    def is_held(self):
+        """What both ways to ask say."""
+        try:
+            self.lock.check()
+        except LockError:
+            assert not self.lock.held
+            return False
+        assert self.lock.held
+        return True
 
     async def release(self, _step):
         return "held" if await self.lock.release() else "lost"
@@ -125,6 +159,7 @@ class Case:
         except asyncio.CancelledError:
             return "cancelled"
         except Exception as error:
+            self.causes[step["call"]] = messages_of(error)
             return next((name for kind, name in ERRORS.items() if isinstance(error, kind)), "error")
         finally:
             self.changed.set()
@@ -141,6 +176,7 @@ class Case:
         sent = self.taken[None] = self.taken[step.get("name")] = self.untaken.pop(0)
         assert re.fullmatch(step["request"], sent.text)
         assert at(step.get("min", 0)) - EPSILON <= sent.time <= at(step.get("max", 10)) + EPSILON
+        assert sent.coordinator == step.get("coordinator", sent.coordinator)
         if "ends" in step:
             end = sent.time + int(sent.text.split()[3]) / 1000
             assert at(step["ends"]) - EPSILON <= end <= at(step["ends"] + 2)
@@ -158,7 +194,7 @@ class Case:
         self.subscriber.expect().set_result([b"message", self.channel, text.encode()])
 
     async def do_unsubscribe(self, _step, _at):
-        self.subscriber.expect().set_result(redis.ConnectionError("Connection closed by server."))
+        self.subscriber.expect().set_result(BROKEN)
 
     async def do_pass(self, step, at):
         await self.pass_time(at(step["ms"]))
@@ -170,27 +206,63 @@ class Case:
         call = self.calls[step["call"]]
         await self.pass_time(at(step.get("max", 10)), call.done)
         assert call.done(), "the call has not returned"
-        assert call.result() == step["result"]
+        assert call.result() in step["result"].split("|")
+        assert step.get("cause", "") in self.causes.get(step["call"], "")
 
     async def do_pending(self, step, _at):
         assert not self.calls[step["call"]].done()
 
     async def do_held(self, step, _at):
-        assert self.lock.held == step["held"]
         assert self.is_told == step.get("told", self.is_told)
+        assert self.is_held() == step["held"]
 
     async def do_lost(self, step, at):
         if "ms" in step:
             await self.pass_time(at(step["ms"] - 3))
-            assert (self.lock.held, self.is_told) == (True, False)
+            assert (self.is_held(), self.is_told) == (True, False)
         await self.pass_time(at(step.get("ms", 0) + 2))
-        assert (self.lock.held, self.is_told) == (False, True)
+        assert (self.is_held(), self.is_told) == (False, True)
 
 
-@pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"])
-def test_case(case):
+def messages_of(error):
+    return f"{error}\n{messages_of(error.__cause__)}" if error else ""
+
+
+def run_case(case, is_direct):
     async def main():
-        await Case(case).run()
+        runner = Case(case, is_direct)
+        if is_direct:
+            await runner.warm_up()
+        await runner.run()
 
     random.seed(case["name"])
     run_with_fake_time(main())
+
+
+@pytest.fixture
+def sent_directly(monkeypatch):
+    ask, requests = DirectStream.ask, []
+
+    def recording(stream, packed, *others):
+        requests.append(packed)
+        ask(stream, packed, *others)
+
+    monkeypatch.setattr(DirectStream, "ask", recording)
+    return requests
+
+
+@pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"])
+def test_case(case, sent_directly):
+    run_case(case, is_direct=False)
+    assert not sent_directly
+
+
+# A quorum has workers only.
+@pytest.mark.parametrize(
+    "case",
+    [case for case in TABLE["cases"] if not case.get("quorum")],
+    ids=lambda case: case["name"],
+)
+def test_case_on_the_path_for_a_free_lock(case, sent_directly):
+    run_case(case, is_direct=True)
+    assert [each for each in sent_directly if b"LOCK.ACQUIRE" in each and b"first" not in each]

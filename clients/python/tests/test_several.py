@@ -10,6 +10,7 @@ import pytest
 import redis.asyncio
 
 from redis_lock_client import AsyncMultiLock, Deadlock, Lock, LockError, LockLost, MultiLock
+from redis_lock_client._api.entry import Entry
 from redis_lock_client._lease import release
 from redis_lock_client._protocol.request import Request
 from redis_lock_client._transport.transport import Transport
@@ -173,3 +174,23 @@ def test_an_interrupt_at_any_call_leaves_no_key_held(server, client):
         finally:
             sys.setprofile(None)
     assert goal > 100
+
+
+@pytest.mark.parametrize("key", "abc")
+def test_the_end_of_a_block_finds_the_loss_of_any_key(client, key):
+    with pytest.raises(LockLost), MultiLock(client, ["a", "b", "c"]):
+        client.delete(key)
+    assert client.keys() == []
+
+
+def test_a_key_that_the_server_took_away_with_no_time_left_is_busy(monkeypatch):
+    server, run = MemoryServer(), Entry.run
+
+    async def revoking(entry):
+        if server.held_keys():
+            server.revoke("a")
+        return await run(entry)
+
+    monkeypatch.setattr(Entry, "run", revoking)
+    assert not MultiLock(server, ["a", "b"]).try_acquire()
+    assert server.held_keys() == []

@@ -95,10 +95,11 @@ class BaseMultiLock:
         deadline = runtime.now() + wait
         lost, settled_at, refusals = "", -math.inf, 0
         while True:
+            outage = None
             try:
                 return await _Round(self._locks, wait, deadline, is_block).run()
             except _EarlierKeyLost as loss:
-                lost = str(loss)
+                lost, outage = str(loss), loss.outage
                 if settings.owner:
                     settled_at = runtime.now() + (settings.keep_ms + settings.ttl_ms) / 1000
             except Deadlock:
@@ -109,7 +110,7 @@ class BaseMultiLock:
                 pause = session.transport.retry_pause(refusals)
                 await runtime.sleep(max(min(pause, deadline - runtime.now()), 0))
             if runtime.now() >= deadline:
-                raise LockBusy(f"{lost} was lost before all keys were granted")
+                raise outage or LockBusy(f"{lost} was lost before all keys were granted")
 
     def _releasable(self) -> Held:
         return [(lock, lock._holds.first(lock._holds.releasable())) for lock in self._locks]
@@ -135,7 +136,8 @@ class BaseMultiLock:
 
 
 class _EarlierKeyLost(Exception):
-    pass
+    # Set unless the server has said that the key is gone. Only then may the call be busy.
+    outage: Exception | None = None
 
 
 class _Round:
@@ -195,6 +197,8 @@ class _Round:
             hold.lease.release_ahead(lock._settings.failover_timeout)
 
     async def _give_up(self, error: BaseException) -> None:
+        if isinstance(error, _EarlierKeyLost):
+            error.outage = next(filter(None, (hold.lease.outage() for _, hold in self._held)), None)
         # A signal may have kept the last hold out of `_held`.
         held = [
             (lock, hold)

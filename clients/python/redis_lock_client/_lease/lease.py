@@ -59,6 +59,12 @@ class Lease:
         if not self.is_held:
             raise LockLost(f"{self.holder.name!r} is no longer held") from self._cause
 
+    def outage(self) -> Exception | None:
+        """For a lease that has ended without the server saying so: why it was not renewed."""
+        if self._is_gone or self._ahead or self.is_held:
+            return None
+        return self.session.failure(f"renewing {self.holder.name!r}", self._cause)
+
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
         with self.session.runtime.mutex:
@@ -148,6 +154,11 @@ class Lease:
             self.session.scheduler.remove(self, self._due)
             if self._renewal and not self._renewal.sent:
                 self._renewal.finish(InterruptedError("the lease has ended"))
+
+    def note_gone(self) -> None:
+        """Makes `is_held` false at once, from any thread. `lose` has to follow."""
+        with self.session.runtime.mutex:
+            self._is_gone, self.term.end = True, 0.0
 
     def lose(self, reason: str = GONE) -> None:
         with self.session.runtime.mutex:
