@@ -77,7 +77,8 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
     if sys.is_finalizing():
         return False
     try:
-        BackgroundThread(target=target, name=name, daemon=True).start()
+        # Free-threaded Python would give it the caller's variables, though it serves all callers.
+        Context().run(BackgroundThread(target=target, name=name, daemon=True).start)
     except RuntimeError as error:
         # `start` waits on an Event, which can bury a signal handler's exception under this error.
         if error.__context__ and "unlocked lock" in str(error):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from redis_lock_client import AsyncLock, AsyncMultiLock, LockLost, aclose
 
+from . import schedules
 from .common import (
     OK,
     connect,
@@ -238,6 +239,9 @@ class Tasks:
             for key in request["keys"]:
                 await stack.enter_async_context(AsyncLock(self.client, key, **settings_of(request)))
         return OK
+
+    async def churn(self, request):
+        return await schedules.churn_async(self.client, request)
 
     async def hold_many(self, request):
         locks = [AsyncLock(self.client, key, **settings_of(request)) for key in keys_of(request)]

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from redis_lock_client import Lock, LockError, LockLost, MultiLock, close
 
+from . import schedules
 from .common import (
     OK,
     connect,
@@ -94,6 +95,8 @@ class Threads:
         return outcome
 
     def connect(self, request):
+        if "seed" in request:
+            schedules.force_switches(request["seed"])
         self.clients, self.client = connect(request)
         return OK
 
@@ -193,6 +196,9 @@ class Threads:
             for key in request["keys"]:
                 stack.enter_context(Lock(self.client, key, **settings_of(request)))
         return OK
+
+    def churn(self, request):
+        return schedules.churn(self.client, request)
 
     def hold_many(self, request):
         locks = [Lock(self.client, key, **settings_of(request)) for key in keys_of(request)]

@@ -1,0 +1,82 @@
+"""The callers of the scenario of random schedules, and the switches between their threads."""
+
+import asyncio
+import random
+import sys
+import threading
+import time
+
+from redis_lock_client import AsyncLock, Lock
+
+SETTINGS = {"ttl": 30, "failover_timeout": 20}
+# A thread stops at one in so many of the package's calls and returns. Most stops are just long
+# enough for a switch, and some for another thread to get a reply and deal with it.
+STOP_ODDS = 50
+STOPS_S = [0, 0, 0.0001, 0.001]
+
+
+def force_switches(seed):
+    """In all threads that start from now on, the package's too."""
+    chance = random.Random(seed)
+
+    def stop_sometimes(frame, _event, _argument):
+        if chance.random() * STOP_ODDS < 1 and "redis_lock_client" in frame.f_code.co_filename:
+            time.sleep(chance.choice(STOPS_S))
+
+    sys.setswitchinterval(0.0001)
+    threading.setprofile(stop_sometimes)
+
+
+def rounds_of(request):
+    """What to do next, and for how long to pause after it."""
+    chance, end = random.Random(request["seed"]), time.monotonic() + request["ms"] / 1000
+    while True:
+        yield chance.choice(request["does"]), chance.random() * request["pause"] / 1000
+        if time.monotonic() >= end:
+            return
+
+
+def churn(client, request):
+    busy, own, long = locks_of(Lock, client, request)
+    rounds = token = 0
+    assert not long or long.try_acquire(), "a free lock was busy"
+    for action, pause in rounds_of(request):
+        if action == "try":
+            assert not busy.try_acquire(), f"a held lock was granted with the token {busy.token}"
+        elif action == "take":
+            assert own.try_acquire(), "a free lock was busy"
+            assert token < (token := own.token), f"the token {token} did not rise"
+            assert own.release(), "a short lock was lost"
+        else:
+            long.extend(SETTINGS["ttl"])
+        if pause:
+            time.sleep(pause)
+        rounds += 1
+    assert not long or long.release(), "an extended lock was lost"
+    return {"rounds": rounds}
+
+
+async def churn_async(client, request):
+    busy, own, long = locks_of(AsyncLock, client, request)
+    rounds = token = 0
+    assert not long or await long.try_acquire(), "a free lock was busy"
+    for action, pause in rounds_of(request):
+        if action == "try":
+            assert not await busy.try_acquire(), f"a held lock was granted with {busy.token}"
+        elif action == "take":
+            assert await own.try_acquire(), "a free lock was busy"
+            assert token < (token := own.token), f"the token {token} did not rise"
+            assert await own.release(), "a short lock was lost"
+        else:
+            await long.extend(SETTINGS["ttl"])
+        if pause:
+            await asyncio.sleep(pause)
+        rounds += 1
+    assert not long or await long.release(), "an extended lock was lost"
+    return {"rounds": rounds}
+
+
+def locks_of(kind, client, request):
+    keys = request["busy"], request["key"], f"{request['key']}:long"
+    busy, own, long = (kind(client, key, **SETTINGS) for key in keys)
+    return busy, own, long if "extend" in request["does"] else None
