@@ -15,6 +15,7 @@ from ._protocol.table import Ask
 from ._runtime.base import Runtime
 from ._transport.scheduler import Scheduled, Scheduler
 from ._transport.session import ServerSession, SessionSource
+from ._transport.subscriber import Subscriber
 
 __all__ = ["MemoryServer"]
 
@@ -78,11 +79,40 @@ class MemoryServer(SessionSource):
         key = os.getpid(), kind.domain()
         with self._memory.mutex:
             if not (session := self._sessions.get(key)):
-                runtime = kind()
-                session = ServerSession(runtime, MemoryTopology(runtime, self._memory))
-                session.scheduler = _WatchedScheduler(session, self._holders)
-                self._sessions[key] = session
+                runtime = kind() if kind.is_async else _runtimes.setdefault(key, kind())
+                session = self._sessions[key] = _MemorySession(runtime, self._memory, self._holders)
             return session
+
+
+# By process and domain. Threads outlast a test by seconds, so all tests use the same ones.
+_runtimes: dict[Hashable, Runtime] = {}
+
+
+class _MemorySession(ServerSession):
+    """Keeps no connection for later: a new one costs nothing, and the test may be over."""
+
+    _idle_time = 0.0
+
+    def __init__(self, runtime: Runtime, memory: Memory, holders: "_Holders") -> None:
+        topology = MemoryTopology(runtime, memory)
+        super().__init__(runtime, topology)
+        self.scheduler = _WatchedScheduler(self, holders)
+        self.subscriber = _BriefSubscriber(self, topology, memory)
+
+
+class _BriefSubscriber(Subscriber):
+    """Gives its thread back as soon as nobody waits."""
+
+    def __init__(self, session: ServerSession, topology: MemoryTopology, memory: Memory) -> None:
+        super().__init__(session.runtime, topology, session.transport)
+        self._memory = memory
+
+    def remove(self, request_id: str) -> None:
+        super().remove(request_id)
+        self._linger_until = 0.0
+        connection = self._memory.subscribers.get(self.channel.encode())
+        if connection and not self.has_waiters:
+            connection.deliver(None)
 
 
 class _Holders:
@@ -99,6 +129,7 @@ class _Holders:
             # The grant was still on its way.
             is_revoked = lease.token in self._revoked
         if is_revoked:
+            lease.note_gone()
             lease.session.runtime.call_later(0, lease.lose)
 
     def tell(self, tokens: list[int]) -> None:
@@ -106,6 +137,8 @@ class _Holders:
             self._revoked.update(tokens)
             leases = [lease for lease in self._leases if lease.token in tokens]
         for lease in leases:
+            # An event loop on another thread tells its work only in its next turn.
+            lease.note_gone()
             lease.session.runtime.call_from_any_thread(lease.lose)
 
 

@@ -1,19 +1,26 @@
 """What only Python has of locks in memory. The conformance suite compares them with a server."""
 
 import asyncio
+import datetime
 import pathlib
+import re
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
+import freezegun
 import pytest
 import redis
 
-from redis_lock_client import AsyncLock, Lock, LockBusy, LockLost
+from redis_lock_client import AsyncLock, AsyncMultiLock, Lock, LockBusy, LockLost, MultiLock
 from redis_lock_client.compat import RedisPyLock
 from redis_lock_client.testing import MemoryServer
 from testkit import wait_until
+
+README = pathlib.Path(__file__).parents[1] / "README.md"
 
 
 @pytest.fixture
@@ -55,6 +62,87 @@ def test_revoke_cancels_async_work(memory, where):
             memory.revoke("k")
         with pytest.raises(LockLost):
             await asyncio.wait_for(task, 5)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("key", "ab")
+def test_a_holder_of_several_keys_knows_of_a_loss_when_revoke_returns(memory, key):
+    with pytest.raises(LockLost), MultiLock(memory, ["a", "b"]) as lock:
+        memory.revoke(key)
+        assert not lock.held
+
+
+@pytest.mark.parametrize("key", "ab")
+def test_work_that_revokes_its_own_lock_ends_at_its_next_await(memory, key):
+    steps = []
+
+    async def main():
+        async with AsyncMultiLock(memory, ["a", "b"]):
+            memory.revoke(key)
+            try:
+                await asyncio.sleep(0)
+                steps.append("work")
+            finally:
+                await asyncio.sleep(0.05)
+                steps.append("cleanup")
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+    assert steps == ["cleanup"]
+
+
+def test_a_task_knows_of_a_revoke_on_another_thread_before_its_loop_runs(memory):
+    async def main():
+        async with AsyncLock(memory, "k") as lock:
+            other = threading.Thread(target=memory.revoke, args=["k"])
+            other.start()
+            other.join()
+            assert not lock.held
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+
+
+def test_a_refusal_reads_like_that_of_a_server(memory, client):
+    errors = []
+    for each in memory, client:
+        with pytest.raises(redis.ResponseError) as refusal:
+            Lock(each, "k", owner="x" * 600).acquire()
+        errors.append(str(refusal.value))
+    assert errors[0] == errors[1]
+
+
+def test_threads_do_not_add_up_over_a_suite():
+    command = [sys.executable, "-m", "tests.programs.many_tests"]
+    assert int(subprocess.check_output(command, cwd=README.parent)) < 12
+
+
+@pytest.fixture(params=[False, True], ids=["standing", "ticking"])
+def frozen(request):
+    """With the arguments that the README gives."""
+    [call] = re.findall(r"`(freeze_time\(.*?\))`", README.read_text())
+    with eval(call, {"freeze_time": partial(freezegun.freeze_time, tick=request.param)}) as clock:
+        assert datetime.date.today().year == 2030
+        yield clock
+
+
+def test_freezegun_stops_no_lock(memory, frozen):
+    with Lock(memory, "k", ttl=1.5) as lock:
+        frozen.tick(3600)
+        assert not Lock(memory, "k").try_acquire(wait=1.6)
+        assert lock.held
+    memory.set_reachable(False)
+    with pytest.raises(redis.ConnectionError):
+        Lock(memory, "k").try_acquire()
+
+
+def test_freezegun_stops_no_asyncio_lock(memory, frozen):
+    async def main():
+        async with AsyncLock(memory, "k", ttl=1.5) as lock:
+            frozen.tick(3600)
+            assert not await AsyncLock(memory, "k").try_acquire(wait=1.6)
+            assert lock.held
 
     asyncio.run(main())
 
@@ -109,7 +197,7 @@ def test_the_main_module_does_not_import_it():
 
 
 def test_the_example_of_the_readme_passes():
-    page = (pathlib.Path(__file__).parents[1] / "README.md").read_text()
+    page = README.read_text()
     names = {"Lock": Lock, "LockBusy": LockBusy}
     exec(page.partition("## Test your code")[2].split("```")[1].removeprefix("python"), names)
     names["test_ship_order"]()

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._protocol.commands import Command
+from .._protocol.constants import MAX_NUMBER
 from .._protocol.table import Ask, Refusal, Row, Table
 from .._runtime.base import Runtime
 from .connection import Connection
@@ -15,6 +16,11 @@ from .library import Library
 from .topology import Address, Topology
 
 UNSUPPORTED = "MemoryServer only keeps locks: {} needs a real server"
+
+# The limits of a server with default settings.
+MAX_OWNER = 512
+MAX_KEEP = 60.0
+MAX_LIMIT = 2**32 - 1
 
 
 class Memory:
@@ -34,7 +40,7 @@ class Memory:
             case b"LOCK.ACQUIRE", [owner, ttl, *options]:
                 return table.acquire(key, _ask(owner, ttl, options), now)
             case b"LOCK.RENEW", [owner, ttl, *options]:
-                return table.renew(key, owner, _token(options), int(ttl) / 1000, now)
+                return table.renew(key, owner, _token(options), _seconds(ttl), now)
             case b"LOCK.RELEASE", [owner, *options]:
                 return table.renew(key, owner, _token(options), 0, now)
             case b"LOCK.INFO", []:
@@ -75,7 +81,8 @@ class MemoryConnection(Connection):
         try:
             return self._memory.execute(command)
         except Refusal as refusal:
-            return self._library.error_reply(str(refusal))
+            # redis-py drops this code.
+            return self._library.error_reply(str(refusal).removeprefix("ERR "))
 
     def _check_reachable(self) -> None:
         if not self._memory.is_reachable:
@@ -117,15 +124,33 @@ def _bytes_of(word: bytes | str | int) -> bytes:
 
 
 def _ask(owner: bytes, ttl: bytes, words: list[bytes]) -> Ask:
+    if not 1 <= len(owner) <= MAX_OWNER:
+        raise Refusal(f"ERR owner must be 1 to {MAX_OWNER} bytes long")
+    if owner == b"*":
+        raise Refusal("ERR REQID needs an owner other than *")
     paired = [word for word in words if word != b"SHARED"]
     options = dict(zip(paired[::2], paired[1::2], strict=True))
     room = math.inf if b"SHARED" in words else None
     if b"LIMIT" in options:
         if room:
-            raise Refusal("SHARED and LIMIT can't be given together")
-        room = int(options[b"LIMIT"])
+            raise Refusal("ERR SHARED and LIMIT can't be given together")
+        room = _number("LIMIT", options[b"LIMIT"], MAX_LIMIT)
     keep = int(options[b"QUEUE"]) / 1000 if b"QUEUE" in options else None
-    return Ask(options[b"REQID"], owner, int(ttl) / 1000, room, keep, options.get(b"NOTIFY", b""))
+    if keep and keep > MAX_KEEP:
+        raise Refusal("ERR QUEUE is longer than lock.max-keep allows")
+    return Ask(options[b"REQID"], owner, _seconds(ttl), room, keep, options.get(b"NOTIFY", b""))
+
+
+def _seconds(ttl: bytes) -> float:
+    return _number("ttl", ttl, MAX_NUMBER) / 1000
+
+
+def _number(name: str, word: bytes, highest: int) -> int:
+    if (number := int(word)) > highest:
+        raise Refusal(f"ERR {name} is not an integer or out of range")
+    if number < 1:
+        raise Refusal(f"ERR {name} must be positive")
+    return number
 
 
 def _token(options: list[bytes]) -> int | None:

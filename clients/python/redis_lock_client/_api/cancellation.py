@@ -36,9 +36,10 @@ class Canceller:
 
     def cancel(self) -> None:
         if asyncio.current_task() is self._task:
-            # A guard found the loss. A running task cannot take back a cancellation of itself,
-            # which would hit the code after the block.
-            self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)
+            # The work found the loss, by a guard or `revoke`. A running task cannot take back a
+            # cancellation of itself, which would hit the code after the block.
+            self._cancelled_at = self._loop.time()
+            self._timer = self._loop.call_soon(self._check)
         elif is_with_consumer(self._task, self._generators):
             self._check_after_next_step()
         elif self._task.cancel():

@@ -8,6 +8,9 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+# Of one owner in one queue.
+MAX_PLACES = 100
+
 
 class Refusal(Exception):
     """An error reply."""
@@ -51,6 +54,13 @@ class Row:
         has_room = self.is_shared and len(self.shares) < (ask.room or 0)
         return not self.shares or (has_room and ask.owner not in self.shares)
 
+    def blockers_of(self, ask: Ask) -> list[bytes]:
+        """The holders that have to leave first. For a mere permit, any other may make room."""
+        waiters = (waiter for waiter, _ in self.queue.values())
+        ahead = itertools.takewhile(lambda waiter: waiter.id != ask.id, waiters)
+        needs_all = not self.is_shared or any(not each.room for each in (ask, *ahead))
+        return [owner for owner in self.shares if needs_all or owner == ask.owner]
+
 
 class Table:
     def __init__(self, publish: Callable[[bytes, bytes], None]) -> None:
@@ -76,8 +86,11 @@ class Table:
                 row.queue.pop(ask.id, None)
                 self.row(key, now)
             return None
-        if ask.id not in row.queue and (cycle := self._cycle(key, ask, now)):
-            raise Refusal(f"DEADLOCK {cycle}")
+        if ask.id not in row.queue:
+            if cycle := self._cycle(key, ask, now):
+                raise Refusal(f"DEADLOCK {cycle}")
+            if sum(each.owner == ask.owner for each, _ in row.queue.values()) >= MAX_PLACES:
+                raise Refusal("QUEUEFULL too many requests of this owner wait for the lock")
         row.queue[ask.id] = ask, now + ask.keep
         return 0
 
@@ -132,10 +145,11 @@ class Table:
         """Describes the cycle of owners that this wait would close."""
         paths, seen = [("", key, ask)], set()
         for path, wanted, waiter in paths:
-            for holder in self.row(wanted, now).shares:
-                # Any holder may give a permit back.
-                if waiter.room not in (None, math.inf) and holder != waiter.owner:
-                    continue
+            row = self.row(wanted, now)
+            # The place may have ended, or been served, just now.
+            if waiter is not ask and waiter.id not in row.queue:
+                continue
+            for holder in row.blockers_of(waiter):
                 step = b"%s waits for %s held by %s" % (waiter.owner, wanted, holder)
                 longer = path + step.decode(errors="backslashreplace")
                 if holder == ask.owner:
