@@ -8,7 +8,9 @@ use std::ffi::CStr;
 /// The lines of the section, which the server prefixes with `lock_`.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let engine = &locks.engine;
-    let (stats, waits) = (&engine.stats, &engine.waits);
+    let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.node);
+    let waiters = waits.len() + node.waiters();
+    let contended = waits.contended_len() + node.contended().len();
     vec![
         (c"grants", stats.grants),
         (c"reentries", stats.reentries),
@@ -33,10 +35,11 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"watchdog_renewals", stats.watchdog_renewals),
         (c"lost", stats.lost),
         (c"evicted_locks", stats.evicted),
-        (c"waiters", waits.len() as u64),
+        (c"waiters", waiters as u64),
+        (c"node_waiters", node.waiters() as u64),
         (c"kept_places", (waits.len() - waits.blocked_len()) as u64),
-        (c"waiters_peak", stats.waiters_peak as u64),
-        (c"contended_keys", waits.contended_len() as u64),
+        (c"waiters_peak", stats.waiters_peak.max(waiters) as u64),
+        (c"contended_keys", contended as u64),
         (c"quiet_ms", engine.quiet.left(clocks())),
         (
             c"quiet_reason",
@@ -95,12 +98,13 @@ const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
 pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);
-    let now = clocks().steady.as_millis();
-    let oldest = locks
-        .engine
-        .waits
-        .oldest(|key| monitor.long_held.matches(key));
-    let oldest_ms = oldest.map_or(0, |since| now.0.saturating_sub(since.0));
+    let now = clocks();
+    let is_exempt = |key: &[u8]| monitor.long_held.matches(key);
+    let own = locks.engine.waits.oldest(is_exempt);
+    let own_ms = own.map(|since| now.steady.as_millis().0.saturating_sub(since.0));
+    let of_quorum = locks.node.oldest(is_exempt);
+    let quorum_ms = of_quorum.map(|since| since.age(now.wall.as_millis()).unsigned_abs());
+    let oldest_ms = own_ms.max(quorum_ms).unwrap_or(0);
 
     let mut lines = vec![(c"oldest_wait_ms", oldest_ms)];
     lines.extend(WAIT_BUCKETS.into_iter().zip(waits.cumulative()));

@@ -1,9 +1,12 @@
 //! `LOCK.CONTENDED [COUNT count]`
 
+use super::node::{DB, waiting_for};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{DEFAULT_COUNT, Options, Word};
+use lock::name::Lock;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
+use std::rc::Rc;
 
 /// Shows the locks that most clients wait for.
 pub(crate) struct Contended;
@@ -24,7 +27,10 @@ impl Command<Locks> for Contended {
         let options = Options::parse(&mut args, &[Word::Count])?;
 
         let count = options.count.unwrap_or(DEFAULT_COUNT);
-        let locks = module.engine.waits.contended(ctx.db(), count);
+        let mut locks = module.engine.waits.contended(ctx.db(), count);
+        if ctx.db() == DB && module.node.waiters() > 0 {
+            add_those_of_quorum(&mut locks, module, count);
+        }
         Ok(Reply::Array(
             locks
                 .into_iter()
@@ -34,4 +40,17 @@ impl Command<Locks> for Contended {
                 .collect(),
         ))
     }
+}
+
+/// Keeps the `count` longest queues of both kinds.
+fn add_those_of_quorum(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
+    let of_quorum = module.node.contended().take(count);
+    locks.extend(of_quorum.map(|(key, waiters)| (Rc::clone(key), waiters)));
+    // A key that is used in both ways is one line.
+    for (key, waiters) in locks.iter_mut() {
+        *waiters = waiting_for(module, Lock { db: DB, key });
+    }
+    locks.sort_by(|one, other| (other.1, &one.0).cmp(&(one.1, &other.0)));
+    locks.dedup();
+    locks.truncate(count);
 }

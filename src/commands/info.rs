@@ -1,5 +1,6 @@
 //! `LOCK.INFO key [COUNT count]`
 
+use super::node::waiting_for;
 use crate::clock::wall_clock;
 use crate::error::Error;
 use crate::keys::{Holders, holders};
@@ -38,7 +39,7 @@ impl Command<Locks> for Info {
             db: ctx.db(),
             key: key.bytes(),
         };
-        let waiters = module.engine.waits.waiting_for(lock);
+        let waiters = waiting_for(module, lock);
         let now = wall_clock().as_millis();
         let count = options.count.unwrap_or(SHOWN);
         let holders = holders(&mut OpenKey::new(ctx, key), now, count)?;

@@ -34,7 +34,7 @@ pub(crate) fn run(
     let decision = part.decide(Asker::of(owner), |node, found, _| node.end(found, &holder))?;
     let missed = match decision {
         PartEnded::By(token, attempt, remainder) => {
-            part.end(owner, Some(token), remainder);
+            part.release(owner, token, remainder);
             return Ok(Reply::Bulk(attempt.0.to_string().into_bytes()));
         }
         PartEnded::NotYours => Done::NotYours,

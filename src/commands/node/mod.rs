@@ -10,6 +10,7 @@ pub(crate) mod settle;
 mod status;
 pub(crate) mod unvote;
 pub(crate) mod vote;
+mod waiters;
 
 use crate::error::Error;
 use crate::locks::Locks;
@@ -17,6 +18,7 @@ use arguments::{Printable, required};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 pub(super) use part::note_released;
+pub(super) use waiters::waiting_for;
 
 /// The database that nodes keep the locks of a quorum in: that of a connection which selects none.
 pub(crate) const DB: i32 = 0;

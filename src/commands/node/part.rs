@@ -69,6 +69,8 @@ impl<'c, 'm> Part<'c, 'm> {
             now,
         };
         let decision = decide(node, &found, &mut engine.fence);
+        let peak = &mut engine.stats.waiters_peak;
+        *peak = (*peak).max(engine.waits.len() + node.waiters());
         self.module.publish_calls(self.ctx);
         Ok(decision)
     }
@@ -79,6 +81,13 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.stats.releases += 1;
         keys.notify(self.lock, LockEvent::Released);
         engine.end_hold(keys, self.lock, owner, token, remainder, self.now);
+    }
+
+    /// Ends a hold that its client releases. Unlike a vote that is undone, it counts for the times of holds.
+    pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: Remainder) {
+        let monitor = &mut self.module.engine.monitor;
+        monitor.released(self.lock, owner, token, self.now);
+        self.end(owner, Some(token), remainder);
     }
 
     /// Lets the lease of an owner end at another moment; `None`: it stays as it is.

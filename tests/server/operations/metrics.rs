@@ -10,7 +10,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without the buckets of histograms.
-const FIELDS: [&str; 41] = [
+const FIELDS: [&str; 42] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -22,6 +22,7 @@ const FIELDS: [&str; 41] = [
     "kept_places",
     "lost",
     "lost_leases",
+    "node_waiters",
     "oldest_wait_ms",
     "queue_full",
     "quiet_ms",
@@ -762,6 +763,14 @@ on_every_server! {
         count_expiries(&server, &mut client, &mut ledger);
         count_refused_waits(&server, &mut client, &mut ledger);
         count_renewals(&server, &mut client, &mut ledger);
+        for (command, expected) in [
+            ("LOCK.NODE VOTE queued o 50000 5 19", "votes 1"),
+            ("LOCK.NODE VOTE queued x 50000 5 20 PLACE 60000:5:c", "contended_keys 1, node_waiters 1, refused_votes 1, waiters 1"),
+            ("LOCK.NODE UNVOTE queued * 0 PLACE 0:5:c", "contended_keys -1, node_waiters -1, waiters -1"),
+        ] {
+            client.call(command);
+            ledger.counts(command, expected);
+        }
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // Their tests need a server that evicts, one that is promoted, and one that is short of memory.

@@ -52,13 +52,23 @@ on_every_server! {
         assert!(pairs.contains(&("lock_grants", 1)), "{pairs:?}");
     }
 
+    fn the_dashboard_lists_a_server_with_either_module(flavour) needs(own_config) {
+        let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
+        let query = dashboard["templating"]["list"][1]["query"]["query"].as_str().unwrap();
+        let keys: Vec<&str> = query.split('"').nth(1).unwrap().split('|').collect();
+        for builder in [Server::build(flavour).without_coordinator(), Server::build(flavour).coordinator_only()] {
+            let exported = builder.start().call(("EVAL", read("prometheus/redis-lock.lua"), 0));
+            assert!(exported.items().iter().any(|name| keys.contains(&name.as_text())), "{exported:?}");
+        }
+    }
+
     /// Each figure is in the dashboard, and all that is in the dashboard is a figure.
     fn the_dashboard_shows_every_figure(flavour) {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)
             .into_iter()
             .flat_map(|text| text.split("{key=").skip(1))
-            .map(|rest| rest.split('"').nth(1).unwrap().to_owned())
+            .flat_map(|rest| rest.split('"').nth(1).unwrap().split('|').map(str::to_owned))
             .collect();
         let mut figures = figures(&Server::start(flavour));
         figures.retain(|name| !is_deprecated(name));

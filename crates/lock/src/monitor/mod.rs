@@ -35,7 +35,7 @@ pub struct Monitor {
 impl Monitor {
     /// Records that an owner released its last hold. The token tells when that began, so nothing is kept for a lock
     /// while it is held.
-    pub(crate) fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
+    pub fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
         let held_ms = age_ms(token, now);
         if !self.long_held.matches(lock.key) {
             self.hold_times.record(held_ms);

@@ -62,7 +62,8 @@ impl Memory {
         match waiter {
             Some(waiter) if waiter.keep_ms == 0 => self.queue.leave(&waiter.place),
             Some(waiter) if ended.is_some() => {
-                self.queue.join(waiter, found.state.is_shared(), true, now);
+                self.queue
+                    .join(waiter, owner, found.state.is_shared(), true, now);
             }
             _ => {}
         }

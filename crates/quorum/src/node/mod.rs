@@ -15,6 +15,7 @@
 //! A re-entry keeps the attempt. Every message about the hold then applies to all of its re-entries, and undoing a vote
 //! ends them all.
 
+mod contention;
 mod ended;
 mod hold;
 mod promises;
@@ -22,10 +23,11 @@ mod queue;
 mod vote;
 
 pub use hold::{Extended, Holder, PartEnded};
-pub use queue::{CHANNEL, Place, Waiter};
+pub use queue::{CHANNEL, Place, Queued, Waiter};
 pub use vote::{Ballot, Voted, Window};
 
 use crate::attempt::Attempt;
+use contention::Contention;
 use ended::EndedAttempts;
 use lock::fence::{Fence, Token};
 use lock::lease::Ttl;
@@ -116,6 +118,7 @@ pub struct Node {
     /// When to look whether a request has to be called.
     due: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
     calls: Vec<Call>,
+    contention: Contention,
 }
 
 /// Tells a coordinator that a lock may be free for one of its clients.
@@ -228,6 +231,7 @@ impl Node {
         self.locks = BTreeMap::new();
         self.ends = BTreeSet::new();
         self.due = BTreeSet::new();
+        self.contention = Contention::default();
     }
 
     /// When to call [`run_timers`](Self::run_timers).
@@ -276,14 +280,16 @@ impl Node {
         true
     }
 
-    /// Changes what the node remembers about a lock, and keeps the timers in step.
+    /// Changes what the node remembers about a lock, and keeps the timers and the figures in step.
     fn change<R>(&mut self, key: &[u8], change: impl FnOnce(&mut Memory) -> R) -> R {
         let (key, mut memory) = self
             .locks
             .remove_entry(key)
             .unwrap_or_else(|| (key.into(), Memory::default()));
         let before = (memory.promises.until(), memory.queue.due());
+        let extent = memory.queue.extent();
         let result = change(&mut memory);
+        self.contention.update(&key, extent, memory.queue.extent());
         let calls = memory.take_calls().into_iter().map(|place| Call {
             key: Rc::clone(&key),
             place,

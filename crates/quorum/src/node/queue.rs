@@ -12,6 +12,7 @@
 //! asks again, so that nobody waits for longer for a client that is gone.
 
 use lock::fence::Token;
+use lock::record::{Owner, OwnerBuf};
 use lock::rules::LockState;
 use lock::time::SteadyMillis;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,12 +40,30 @@ pub struct Waiter {
     pub keep_ms: u64,
 }
 
+/// A request in a queue, for operators.
+#[derive(Clone, Copy, Debug)]
+pub struct Queued<'a> {
+    pub owner: Owner<'a>,
+    /// The time at which it came.
+    pub since: Token,
+    pub is_shared: bool,
+}
+
+/// A queue that is not empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Extent {
+    pub(super) len: usize,
+    /// When its first request came.
+    pub(super) since: Token,
+}
+
 /// A node remembers a request for so many time-outs if it does not ask again while others have the lock.
 const UNHEARD: u64 = 10;
 
 /// What the node knows about a request that waits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Waiting {
+    owner: OwnerBuf,
     is_shared: bool,
     keep_ms: u64,
     /// When it asked last.
@@ -109,6 +128,7 @@ impl Queue {
     pub(super) fn join(
         &mut self,
         waiter: &Waiter,
+        owner: Owner<'_>,
         is_shared: bool,
         knows: bool,
         now: SteadyMillis,
@@ -118,6 +138,7 @@ impl Queue {
             self.writers.insert(place.clone());
         }
         let waiting = Waiting {
+            owner: owner.into(),
             is_shared,
             keep_ms: waiter.keep_ms,
             asked: now,
@@ -177,6 +198,24 @@ impl Queue {
         let (_, first) = self.places.first_key_value()?;
         let dropped = SteadyMillis(first.until().0.saturating_add(1));
         Some(self.free_at.map_or(dropped, |free_at| dropped.min(free_at)))
+    }
+
+    /// `None` if nobody waits.
+    pub(super) fn extent(&self) -> Option<Extent> {
+        let (first, _) = self.places.first_key_value()?;
+        Some(Extent {
+            len: self.places.len(),
+            since: first.since,
+        })
+    }
+
+    /// All requests, the first one first.
+    pub(super) fn requests(&self) -> impl Iterator<Item = Queued<'_>> {
+        self.places.iter().map(|(place, waiting)| Queued {
+            owner: waiting.owner.as_owner(),
+            since: place.since,
+            is_shared: waiting.is_shared,
+        })
     }
 
     /// The requests to call since the last time.

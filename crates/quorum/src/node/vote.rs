@@ -175,7 +175,8 @@ impl Memory {
     fn refuse(&mut self, found: &Found<'_>, ballot: &Ballot<'_>, waiter: Option<&Waiter>) {
         let now = found.now.steady.as_millis();
         if let Some(waiter) = waiter {
-            self.queue.join(waiter, ballot.is_shared, false, now);
+            self.queue
+                .join(waiter, ballot.owner, ballot.is_shared, false, now);
         }
         self.call_next(found);
     }
