@@ -1,7 +1,8 @@
 //! `redis-lock show`
 
-use crate::connect::{Connection, Target, cluster};
-use crate::failure::{Result, status};
+use crate::connect::{Address, Connection, Target, cluster};
+use crate::failure::{Result, report, status};
+use crate::inspect::quorum::{self, Part, UNCOUNTED};
 use crate::inspect::slowlog::SlowLog;
 use crate::inspect::{Lock, table, waiters_of};
 use crate::key;
@@ -34,13 +35,17 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let (mut server, key) = key::connect(target, &options.key, options.quorum)?;
     let key = key.as_slice();
     if options.quorum {
-        return show_quorum(&mut server, key, options);
+        return show_quorum(server, key, options);
     }
-    let arguments = (key, "COUNT", options.count);
-    let info = cluster::route(&mut server, cmd("LOCK.INFO").arg(arguments))?;
-    let queue = cluster::route(&mut server, cmd("LOCK.QUEUE").arg(arguments))?;
-    let lock = Lock::new(&server.node, key, &info, waiters_of(&queue), Vec::new());
-    let slowlog = SlowLog::read(&mut server, Some(key))?;
+    let part = Part::read(&mut server)?;
+    if part == Part::OnlyCoordinator {
+        return show_quorum(server, key, options);
+    }
+    let (mut lock, slowlog) = read(&mut server, key, options)?;
+    if part == Part::OldNode {
+        lock.doubt_waiters();
+        report(format!("{}: {UNCOUNTED}", server.node));
+    }
     if options.json {
         let mut fields = json!(lock);
         if let Some(fields) = fields.as_object_mut() {
@@ -55,6 +60,14 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         print(slowlog.lines())?;
     }
     Ok(status::OK)
+}
+
+fn read(server: &mut Connection, key: &[u8], options: &Options) -> Result<(Lock, SlowLog)> {
+    let arguments = (key, "COUNT", options.count);
+    let info = cluster::route(server, cmd("LOCK.INFO").arg(arguments))?;
+    let queue = cluster::route(server, cmd("LOCK.QUEUE").arg(arguments))?;
+    let lock = Lock::new(&server.node, key, &info, waiters_of(&queue), Vec::new());
+    Ok((lock, SlowLog::read(server, Some(key))?))
 }
 
 /// What one node of a quorum says of a lock, or what the majority says.
@@ -94,14 +107,36 @@ impl Vote {
     }
 }
 
-fn show_quorum(server: &mut Connection, key: &[u8], options: &Options) -> Result<u8> {
+/// The nodes that take part in grants, and so have a queue.
+fn voters(info: &Value) -> Vec<Address> {
+    let nodes = list_field(info, "nodes").iter();
+    let is_well = |node: &&Value| {
+        text_field(node, "error")
+            .or(text_field(node, "vote-error"))
+            .is_none()
+    };
+    let address = |node| text_field(node, "node")?.parse().ok();
+    nodes.filter(is_well).filter_map(address).collect()
+}
+
+fn show_quorum(mut server: Connection, key: &[u8], options: &Options) -> Result<u8> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
+    // The coordinator's reply is worth showing to a user who may not ask the nodes.
+    let (lock, slowlog) = quorum::connect_to_node(server, &voters(&info))
+        .and_then(|mut node| read(&mut node, key, options))
+        .inspect_err(|failure| report(format!("cannot tell who waits: {failure}")))
+        .ok()
+        .unzip();
+    let waiters = lock.as_ref().and_then(|lock| lock.waiters);
     let key = escape(key);
     let state = text_field(&info, "state").unwrap_or_default();
     let majority = Vote::new(&info);
     let nodes: Vec<Vote> = list_field(&info, "nodes").iter().map(Vote::new).collect();
     if options.json {
-        print_json(&json!({ "key": key, "state": state, "majority": majority, "nodes": nodes }))?;
+        print_json(&json!({
+            "key": key, "state": state, "majority": majority, "nodes": nodes,
+            "waiters": waiters, "queue": lock.map(|lock| lock.queue), "slowlog": slowlog,
+        }))?;
     } else {
         print([
             format!("key    {key}"),
@@ -110,6 +145,12 @@ fn show_quorum(server: &mut Connection, key: &[u8], options: &Options) -> Result
         ])?;
         let rows = std::iter::once(&majority).chain(&nodes).map(Vote::row);
         print(columns(["NODE", "TOKEN", "TTL", "HOLDERS", "ERROR"], rows))?;
+        print([String::new(), format!("waiters  {}", table::count(waiters))])?;
+        print(lock.iter().flat_map(table::queue))?;
+        if let Some(slowlog) = slowlog {
+            print([""])?;
+            print(slowlog.lines())?;
+        }
     }
     Ok(if state == "unknown" {
         status::UNREACHABLE

@@ -1,5 +1,6 @@
 //! Collects the locks of all nodes, and follows failovers.
 
+use super::quorum::{self, Part};
 use super::scanner::{Scanner, Search};
 use super::snapshot::Snapshot;
 use crate::connect::{Connection, Mode, Node, Target, cluster, in_parallel};
@@ -12,6 +13,8 @@ pub(crate) struct Collector {
     search: Search,
     /// The server that is asked for the others.
     entry: Option<Connection>,
+    /// Whether that server is only a coordinator, so that the locks are on its nodes.
+    is_coordinator: bool,
     /// By address.
     scanners: BTreeMap<String, Scanner>,
 }
@@ -22,6 +25,7 @@ impl Collector {
             target,
             search,
             entry: None,
+            is_coordinator: false,
             scanners: BTreeMap::new(),
         }
     }
@@ -65,7 +69,14 @@ impl Collector {
     fn find_nodes(&mut self, failures: &mut Vec<Failure>) -> Result<Vec<Node>> {
         // Only the Sentinels know whether their primary still is one.
         let kept = self.entry.take().filter(|_| self.target.service.is_none());
-        let mut entry = kept.map_or_else(|| self.target.connect(), Ok)?;
+        let mut entry = kept.map_or_else(|| self.connect(), Ok)?;
+        if self.is_coordinator {
+            let node = quorum::first_voter(&entry.node).unwrap_or_else(|failure| {
+                failures.push(failure.context("a quorum's locks are on its nodes"));
+                entry.node.clone()
+            });
+            return Ok(vec![node]);
+        }
         let nodes = match cluster::members(&mut entry) {
             Ok(members) => {
                 let members = members.into_iter().filter(|member| member.has_locks);
@@ -82,6 +93,13 @@ impl Collector {
         }
         self.entry = Some(entry);
         Ok(nodes)
+    }
+
+    fn connect(&mut self) -> Result<Connection> {
+        let mut entry = self.target.connect()?;
+        self.is_coordinator =
+            entry.is_coordinator && Part::read(&mut entry)? == Part::OnlyCoordinator;
+        Ok(entry)
     }
 
     /// Lets the view outlive the node that the user named.

@@ -21,7 +21,8 @@ pub(crate) struct Lock {
     pub(crate) holder_count: i64,
     /// The first of them.
     pub(crate) holders: Vec<Holder>,
-    pub(crate) waiters: i64,
+    /// Nothing if the server cannot tell.
+    pub(crate) waiters: Option<i64>,
     /// The first of them.
     pub(crate) queue: Vec<Waiter>,
     pub(crate) watches: Vec<Watch>,
@@ -44,7 +45,8 @@ pub(crate) struct Holder {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Waiter {
     pub(crate) owner: String,
-    pub(crate) client_id: i64,
+    /// Nothing for one that waits at a quorum's coordinator.
+    pub(crate) client_id: Option<i64>,
     pub(crate) waited: i64,
     pub(crate) mode: String,
 }
@@ -88,12 +90,21 @@ impl Lock {
             mode: text_of("mode"),
             layout: text_of("layout"),
             holders,
-            waiters: number_of("waiters").unwrap_or_default(),
+            waiters: number_of("waiters"),
             queue,
             watches,
             ttl: number_of("ttl").unwrap_or(-2),
             age: number_of("age"),
         }
+    }
+
+    pub(crate) fn is_contended(&self) -> bool {
+        self.waiters > Some(0)
+    }
+
+    /// For a node that counts only its own clients, whose 0 says nothing of the quorum's.
+    pub(crate) fn doubt_waiters(&mut self) {
+        self.waiters = self.waiters.filter(|count| *count > 0);
     }
 }
 
@@ -105,7 +116,7 @@ pub(crate) fn waiters_of(queue: &Value) -> Vec<Waiter> {
         .iter()
         .map(|waiter| Waiter {
             owner: text_of(waiter, "owner"),
-            client_id: number_of(waiter, "client-id"),
+            client_id: field(waiter, "client-id").and_then(number),
             waited: number_of(waiter, "waited"),
             mode: text_of(waiter, "mode"),
         })

@@ -2,6 +2,7 @@
 
 mod collector;
 mod lock;
+pub(crate) mod quorum;
 mod scanner;
 pub(crate) mod slowlog;
 mod snapshot;

@@ -1,6 +1,7 @@
 //! Finds the locks of one server.
 
 use super::lock::{Lock, Watch, waiters_of, watches_of};
+use super::quorum::Part;
 use super::slowlog::SlowLog;
 use super::snapshot::Snapshot;
 use crate::connect::{Connection, Node};
@@ -79,6 +80,8 @@ impl Scanner {
         if search.with_activity {
             known.extend(pass.read_activity()?);
             pass.snapshot.rates = self.rates(&pass.snapshot.figures);
+        } else {
+            pass.snapshot.part = Part::read(&mut pass.server)?;
         }
         pass.read_locks(known.iter().map(Vec::as_slice))?;
         self.scan(&mut pass)?;
@@ -95,6 +98,9 @@ impl Scanner {
         snapshot.scan.is_complete = self.is_complete;
         snapshot.nodes.push(self.node.to_string());
         snapshot.locks = pass.locks.into_values().collect();
+        if snapshot.part == Part::OldNode {
+            snapshot.doubt_waiters();
+        }
         for (command, refusal) in pass.refusals {
             let problem = format!("{}: {command} failed: {refusal}", self.node);
             match command {
@@ -169,7 +175,8 @@ impl Pass<'_> {
         let info = self.send("INFO", ("server", "lock"))?;
         self.snapshot.server = server_of(&info);
         self.snapshot.figures = figures_of(&info);
-        self.snapshot.scan.keys = number(&self.send("DBSIZE", None::<&str>)?).unwrap_or_default();
+        self.snapshot.part = Part::of(&info);
+        self.snapshot.scan.keys = number(&self.send("DBSIZE", None::<&str>)?);
         self.snapshot.slowlog = SlowLog::read(&mut self.server, None)?;
         let contended = self.send("LOCK.CONTENDED", ("COUNT", self.most_shown()))?;
         let contended = items(&contended)
@@ -202,7 +209,7 @@ impl Pass<'_> {
                 let lock = Lock::new(&self.server.node, key, &info, queue, watches);
                 let is_module = lock.layout.as_deref() == Some("module");
                 let is_wanted = !lock.holders.is_empty() && (self.search.foreign || is_module);
-                if is_wanted || lock.waiters > 0 || !lock.watches.is_empty() {
+                if is_wanted || lock.is_contended() || !lock.watches.is_empty() {
                     self.locks.insert(key.to_vec(), lock);
                 }
             }

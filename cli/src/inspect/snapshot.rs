@@ -1,6 +1,7 @@
 //! What is to be seen at one moment.
 
 use super::lock::Lock;
+use super::quorum::{Part, UNCOUNTED};
 use super::slowlog::SlowLog;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ pub(crate) struct Snapshot {
     /// The servers that replied.
     pub(crate) nodes: Vec<String>,
     pub(crate) slowlog: SlowLog,
+    #[serde(skip)]
+    pub(crate) part: Part,
 }
 
 /// How far the search for held locks has come. A server has no index of them, so keys are looked at
@@ -34,8 +37,8 @@ pub(crate) struct Scan {
     pub(crate) is_complete: bool,
     /// Whether a missing right or a missing server may hide locks.
     pub(crate) has_gaps: bool,
-    /// The number of keys of the database.
-    pub(crate) keys: i64,
+    /// The number of keys of the database, if the server tells it.
+    pub(crate) keys: Option<i64>,
 }
 
 impl Snapshot {
@@ -43,7 +46,8 @@ impl Snapshot {
     pub(super) fn merge(mut self, other: Self) -> Self {
         self.scan.is_complete &= other.scan.is_complete;
         self.scan.has_gaps |= other.scan.has_gaps;
-        self.scan.keys += other.scan.keys;
+        let keys = self.scan.keys.zip(other.scan.keys);
+        self.scan.keys = keys.map(|(one, other)| one + other);
         for (name, figure) in other.figures {
             let combine = if is_additive(&name) {
                 u64::saturating_add
@@ -68,6 +72,25 @@ impl Snapshot {
         self.scan.is_complete = false;
         self.scan.has_gaps = true;
         self.problems.push(problem);
+    }
+
+    /// Drops each 0 that leaves out the waiters of a quorum.
+    pub(super) fn doubt_waiters(&mut self) {
+        let of_waiters = [
+            "waiters",
+            "waiters_peak",
+            "contended_keys",
+            "oldest_wait_ms",
+        ];
+        self.figures
+            .retain(|name, figure| *figure > 0 || !of_waiters.contains(&name.as_str()));
+        self.locks.iter_mut().for_each(Lock::doubt_waiters);
+    }
+
+    /// Why there are question marks in place of waiters. The locks are all there, so it is none of the `problems`.
+    pub(crate) fn remark(&self) -> Option<String> {
+        let node = self.nodes.first().filter(|_| self.part == Part::OldNode)?;
+        Some(format!("{node}: {UNCOUNTED}"))
     }
 
     /// A line of `INFO lock`.

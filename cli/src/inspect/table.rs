@@ -1,9 +1,11 @@
 //! Locks as text: a row for each, or one in full.
 
 use super::lock::{Holder, Lock};
+use super::quorum::Part;
 use super::snapshot::Snapshot;
 use crate::output::columns;
 use crate::text::duration;
+use std::fmt::Display;
 
 pub(crate) const HEADINGS: [&str; 7] = [
     "KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED",
@@ -11,6 +13,14 @@ pub(crate) const HEADINGS: [&str; 7] = [
 
 /// How many names stand in a column.
 const NAMES: usize = 3;
+
+/// Stands for a number that a server does not tell.
+const UNKNOWN: &str = "?";
+
+/// A number, or a question mark.
+pub(crate) fn count(count: Option<impl Display>) -> String {
+    count.map_or_else(|| UNKNOWN.to_owned(), |count| count.to_string())
+}
 
 /// The line of a lock, a text for each of [`HEADINGS`].
 pub(crate) fn line(lock: &Lock) -> [String; 7] {
@@ -23,15 +33,15 @@ pub(crate) fn line(lock: &Lock) -> [String; 7] {
         lock.holders.iter().map(holder),
         holding.max(lock.holders.len()),
     );
-    let waiting = usize::try_from(lock.waiters).unwrap_or_default();
     let queue = lock.queue.iter().map(|waiter| waiter.owner.clone());
     [
         lock.key.clone(),
         mode(lock).to_owned(),
         holders,
-        match waiting {
-            0 => String::new(),
-            _ => format!("{waiting}: {}", names(queue, waiting)),
+        match lock.waiters.and_then(|count| usize::try_from(count).ok()) {
+            None => UNKNOWN.to_owned(),
+            Some(0) => String::new(),
+            Some(waiting) => format!("{waiting}: {}", names(queue, waiting)),
         },
         ttl(lock.ttl),
         lock.age.map(duration).unwrap_or_default(),
@@ -76,13 +86,14 @@ pub(crate) fn summary(snapshot: &Snapshot) -> String {
         .filter(|lock| !lock.holders.is_empty())
         .count()
     {
-        0 if snapshot.scan.has_gaps => "?".to_owned(),
+        0 if snapshot.scan.has_gaps => UNKNOWN.to_owned(),
         count if snapshot.scan.is_complete => count.to_string(),
         count => format!("{count}+"),
     };
-    let nodes = match snapshot.nodes.len() {
-        ..=1 => String::new(),
-        count => format!("  nodes {count}"),
+    let nodes = match snapshot.nodes.as_slice() {
+        [node] if snapshot.part != Part::None => format!("  quorum node {node}"),
+        [] | [_] => String::new(),
+        nodes => format!("  nodes {}", nodes.len()),
     };
     let quiet = match snapshot.figure("quiet_ms") {
         None | Some(0) => String::new(),
@@ -91,11 +102,7 @@ pub(crate) fn summary(snapshot: &Snapshot) -> String {
             duration(i64::try_from(ms).unwrap_or(i64::MAX))
         ),
     };
-    let figure = |name| {
-        snapshot
-            .figure(name)
-            .map_or("?".to_owned(), |figure| figure.to_string())
-    };
+    let figure = |name| count(snapshot.figure(name));
     format!(
         "{}{nodes}{quiet}  held {held}  contended {}  watched {}  waiters {}  kept {}  keys {}",
         snapshot.server,
@@ -103,7 +110,7 @@ pub(crate) fn summary(snapshot: &Snapshot) -> String {
         figure("watchdogs"),
         figure("waiters"),
         figure("kept_places"),
-        snapshot.scan.keys,
+        count(snapshot.scan.keys),
     )
 }
 
@@ -128,7 +135,7 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
         format!("node     {}", lock.node),
         format!("mode     {}", mode(lock)),
         format!("holders  {}", lock.holder_count),
-        format!("waiters  {}", lock.waiters),
+        format!("waiters  {}", count(lock.waiters)),
     ];
     lines.extend(lock.age.map(|age| format!("held     {}", duration(age))));
     if !lock.holders.is_empty() {
@@ -147,18 +154,25 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
         lines.push(String::new());
         lines.extend(columns(["TOKEN", "TTL", "HOLDS", "HOLDER"], rows));
     }
-    if !lock.queue.is_empty() {
-        let rows = lock.queue.iter().map(|waiter| {
-            let client = waiter.client_id.to_string();
-            [
-                duration(waiter.waited),
-                waiter.mode.clone(),
-                client,
-                waiter.owner.clone(),
-            ]
-        });
-        lines.push(String::new());
-        lines.extend(columns(["WAITED", "MODE", "CLIENT", "WAITER"], rows));
+    lines.extend(queue(lock));
+    lines
+}
+
+/// An empty line and a table of the waiters, or nothing if there are none.
+pub(crate) fn queue(lock: &Lock) -> Vec<String> {
+    if lock.queue.is_empty() {
+        return Vec::new();
     }
+    let rows = lock.queue.iter().map(|waiter| {
+        let client = waiter.client_id.map(|id| id.to_string());
+        [
+            duration(waiter.waited),
+            waiter.mode.clone(),
+            client.unwrap_or_else(|| "quorum".to_owned()),
+            waiter.owner.clone(),
+        ]
+    });
+    let mut lines = vec![String::new()];
+    lines.extend(columns(["WAITED", "MODE", "CLIENT", "WAITER"], rows));
     lines
 }

@@ -74,7 +74,7 @@ pub(crate) fn run(target: Target, options: &Options) -> Result<u8> {
     } else {
         let snapshot = collector.collect()?;
         print([table::summary(&snapshot)])?;
-        print(&snapshot.problems)?;
+        print(snapshot.problems.iter().chain(&snapshot.remark()))?;
         print(if options.slowlog {
             snapshot.slowlog.lines()
         } else {

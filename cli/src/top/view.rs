@@ -2,6 +2,7 @@
 
 use super::fit::{column_widths, shorten, wrap};
 use crate::failure::Result;
+use crate::inspect::quorum::Part;
 use crate::inspect::table::{HEADINGS, details, line, summary};
 use crate::inspect::{Lock, Snapshot, slowlog};
 use ratatui::Frame;
@@ -27,6 +28,9 @@ const RATES: [&str; 9] = [
     "lost",
 ];
 
+/// Those that a quorum's locks raise on a node. Its stale releases include the locks that only a majority had.
+const RATES_OF_NODE: [&str; 4] = ["votes", "refused_votes", "releases", "renewals"];
+
 /// Which locks are shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Filter {
@@ -39,7 +43,7 @@ impl Filter {
     fn accepts(self, lock: &Lock) -> bool {
         match self {
             Self::All => true,
-            Self::Contended => lock.waiters > 0,
+            Self::Contended => lock.is_contended(),
             Self::Watched => !lock.watches.is_empty(),
         }
     }
@@ -204,7 +208,11 @@ impl View {
         let rows: Vec<_> = self.locks().map(cells).collect();
         let widths = column_widths(&headings, &rows, area.width);
         let rows = rows.iter().zip(self.locks()).map(|(row, lock)| {
-            let style = if lock.waiters > 0 { BOLD } else { Style::new() };
+            let style = if lock.is_contended() {
+                BOLD
+            } else {
+                Style::new()
+            };
             let cells = row.iter().zip(&widths);
             Row::new(cells.map(|(text, &width)| shorten(text, width))).style(style)
         });
@@ -218,7 +226,7 @@ impl View {
     fn rates(&self) -> String {
         let mut text = "per second".to_owned();
         let rates = self.snapshot.as_ref().map(|snapshot| &snapshot.rates);
-        for name in RATES {
+        for name in self.snapshot.as_ref().map_or(RATES.to_vec(), counters) {
             match rates.and_then(|rates| rates.get(name)) {
                 Some(rate) => write!(text, "  {name} {rate:.1}"),
                 None => write!(text, "  {name} -"),
@@ -232,7 +240,8 @@ impl View {
     /// The last line: what is wrong, or which keys there are.
     fn help(&self) -> String {
         let problems = self.snapshot.iter().flat_map(|snapshot| &snapshot.problems);
-        match self.failure.iter().chain(problems).next() {
+        let remark = self.snapshot.as_ref().and_then(Snapshot::remark);
+        match self.failure.iter().chain(problems).chain(&remark).next() {
             Some(problem) => problem.clone(),
             None => {
                 "q quit  a all  c contended  w watched  s slow log  up/down select  enter details"
@@ -240,6 +249,17 @@ impl View {
             }
         }
     }
+}
+
+/// The counters that say something of this server. A node shows those of its own locks only if it has granted one.
+fn counters(snapshot: &Snapshot) -> Vec<&'static str> {
+    if snapshot.part == Part::None {
+        return RATES.to_vec();
+    }
+    let has_own_locks = snapshot.figure("grants") > Some(0);
+    let own = RATES.into_iter();
+    let own = own.filter(|name| has_own_locks && !RATES_OF_NODE.contains(name));
+    RATES_OF_NODE.into_iter().chain(own).collect()
 }
 
 /// A lock in full, and its recent entries in the slow log.
