@@ -31,8 +31,8 @@ spec:
   # The same number as in REDIS_LOCK_NODES. Never scale it: see "Change the nodes" in docs/quorum.md.
   replicas: 3
   podManagementPolicy: Parallel
-  # One lock.quorum-max-ttl: renewals give a pod the locks that it missed before an update takes the next.
-  minReadySeconds: 60
+  # Twice lock.quorum-max-ttl and a margin must pass before the next pod stops: see "Quorum" in docs/runbooks.md.
+  minReadySeconds: 123
   selector: &selector
     matchLabels: &labels {app.kubernetes.io/name: locks}
   template:
@@ -67,6 +67,9 @@ spec:
           readinessProbe:
             exec:
               command: [redis-lock, ready]
+            # The same wait again: a drain ignores minReadySeconds, and so do the updates of many versions
+            # of Kubernetes when the policy is Parallel. Clients reach a pod that is not ready.
+            initialDelaySeconds: 123
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -12,6 +12,7 @@ from testkit import deployments, wait_until
 
 HOLDERS = 100
 WORKERS = 3
+BUSY = "{k}hot"
 
 
 def connect(deployment, proxy):
@@ -29,29 +30,35 @@ def connect(deployment, proxy):
 
 
 class Load:
-    def __init__(self, client):
+    def __init__(self, client, holders=HOLDERS, ttl=None):
         self.client = client
-        self.held = {key: Lock(client, key) for key in map("{{k}}{}".format, range(HOLDERS))}
-        for lock in self.held.values():
-            lock.acquire()
+        self.lease = {"ttl": ttl} if ttl else {}
+        self.held = {}
+        for _ in range(holders):
+            self.hold_another()
         self.tokens = [0]
         self.inside = threading.Lock()
         self.is_over = False
         self.threads = ThreadPoolExecutor(WORKERS)
         self.workers = [self.threads.submit(self.compete) for _ in range(WORKERS)]
 
+    def hold_another(self):
+        key = f"{{k}}{len(self.held)}"
+        self.held[key] = Lock(self.client, key, **self.lease)
+        self.held[key].acquire()
+
     def compete(self):
+        lease = {"ttl": 10, **self.lease}
         while not self.is_over:
             # A release whose reply was lost finds no lock when it is repeated.
-            with contextlib.suppress(LockLost), Lock(self.client, "{k}hot", ttl=10) as lock:
+            with contextlib.suppress(LockLost), Lock(self.client, BUSY, **lease) as lock:
                 assert self.inside.acquire(blocking=False), "two holders"
                 assert lock.token > self.tokens[-1], "a token fell"
                 self.tokens.append(lock.token)
                 time.sleep(0.05)
                 self.inside.release()
 
-    def check(self, server):
-        """The workers get on, and the server has the lock of each holder."""
+    def wait_for_grants(self):
         wanted = len(self.tokens) + 2 * WORKERS
 
         def has_got_on():
@@ -61,6 +68,10 @@ class Load:
             return len(self.tokens) >= wanted
 
         wait_until("the workers are granted the lock", has_got_on)
+
+    def check(self, server):
+        """The workers get on, and the server has the lock of each holder."""
+        self.wait_for_grants()
         for key, lock in self.held.items():
             lock.check()
             assert server.lock(key)["token"] == lock.token, key

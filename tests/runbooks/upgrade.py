@@ -1,15 +1,15 @@
 """Executes docs/runbooks.md under load: an upgrade, two restarts, and a rollback."""
 
 import contextlib
-import threading
 import time
 from functools import partial
 
+import rolling
 from load import Load, connect
 from support import deployed, is_plain, is_primary, redis_lock
 
-from testkit import MODULE, Proxy, ReplyError, runbook, wait_until
-from testkit.deployments import Installed, Quorum, Sharded
+from testkit import MODULE, Proxy, runbook, wait_until
+from testkit.deployments import DURABLE, Installed, Quorum, Sharded
 
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
 PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
@@ -24,9 +24,6 @@ GATHER = "Gather the cluster's replicas"
 def rounds(deployment, before):
     """Yields the release to install, the page's steps, and how many proofs that takes."""
     present = MODULE.parent
-    if isinstance(deployment, Quorum):
-        yield from ((release, ["Quorum"], 0) for release in (present, present, before))
-        return
     first = ["1. Restart the replicas", *runbook.waiting_steps(deployment)]
     last = ["3. Move the clients"] if is_plain(deployment) else []
     last += [GATHER] if isinstance(deployment, Sharded) else []
@@ -44,15 +41,11 @@ def rounds(deployment, before):
     yield before, *between_releases
 
 
-def serving(deployment):
-    return deployment.servers[0] if isinstance(deployment, Quorum) else deployment.primary()
-
-
 def maintain(deployment, options, before):
     """Returns the headings of the blocks that it ran."""
     executed, expected_proofs = set(), 0
     with contextlib.ExitStack() as stack:
-        proxy = Proxy(serving(deployment))
+        proxy = Proxy(deployment.primary())
         stack.callback(proxy.stop)
         load = Load(connect(deployment, proxy))
         stack.callback(load.close)
@@ -65,13 +58,13 @@ def maintain(deployment, options, before):
                 move_clients=partial(setattr, proxy, "server"),
             )
             executed.update(steps)
-            load.check(serving(deployment))
+            load.check(deployment.primary())
             for server in deployment.servers:
                 assert ("lock_version" in server.info("lock")) == (release != before)
             expected_proofs += proofs
             logs = "".join(server.log() for server in deployment.servers)
             assert logs.count("accepted the old primary's proof") == expected_proofs
-        load.finish(serving(deployment))
+        load.finish(deployment.primary())
     return executed
 
 
@@ -88,6 +81,10 @@ def examine_mixed_releases(deployment, options):
 def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
     """With passwords, and the documented users on servers and Sentinels."""
     module = options.releases / release / MODULE.name
+    if layout is Quorum:
+        lines = (*DURABLE, rolling.MAX_TTL)
+        with deployed(layout, flavour, module, is_secured=True, lines=lines) as quorum:
+            return rolling.restart_nodes(options, quorum, [MODULE.parent, module.parent])
     with deployed(layout, flavour, module, is_secured=True, **PATIENT) as deployment:
         if is_plain(deployment):
             examine_mixed_releases(deployment, options)
@@ -122,34 +119,5 @@ def stray_replica(options, flavour):
 
 
 def restart_nodes_without_persistence(options, flavour):
-    ttl = 6000
-    with deployed(Quorum, flavour, lines=('save ""', f"lock.quorum-max-ttl {ttl}")) as quorum:
-        nodes = quorum.servers
-        token, _ = nodes[0].call("LOCK.QACQUIRE", "leader", "one", ttl)
-        is_over = threading.Event()
-
-        def renew():
-            while not is_over.wait(ttl / 3000):
-                for node in nodes:
-                    with contextlib.suppress(OSError, ReplyError):
-                        node.call("LOCK.QRENEW", "leader", "one", ttl, "TOKEN", token)
-                        break
-
-        def check():
-            assert [node.call("EXISTS", "leader") for node in nodes] == [1, 1, 1]
-
-        def restart(node):
-            # The third vote may still be on its way before the first restart.
-            if node is not nodes[0]:
-                check()
-            node.shut_down(save=False)
-            node.start_again()
-
-        holder = threading.Thread(target=renew)
-        holder.start()
-        try:
-            runbook.run(quorum, ["Quorum"], options.program, restart=restart)
-            check()
-        finally:
-            is_over.set()
-            holder.join()
+    with deployed(Quorum, flavour, lines=('save ""', rolling.MAX_TTL)) as quorum:
+        return rolling.restart_nodes(options, quorum, [MODULE.parent])

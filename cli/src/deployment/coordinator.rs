@@ -3,7 +3,7 @@
 use super::server::Server;
 use crate::connect::Address;
 use crate::failure::Result;
-use crate::reply::{info_field, list_field, text_field};
+use crate::reply::{info_field, list_field, number_field, text_field};
 use redis::Value;
 
 /// Any key will do, since `LOCK.QINFO` changes nothing.
@@ -14,6 +14,8 @@ pub(crate) struct Listed {
     pub(crate) address: Address,
     /// Why the coordinator gets no vote from it.
     pub(crate) fault: Option<String>,
+    /// What its last slow vote took, while the coordinator counts it as slow.
+    pub(crate) slow_vote_ms: Option<i64>,
 }
 
 impl Listed {
@@ -39,6 +41,7 @@ pub(crate) fn nodes(coordinator: &mut Server) -> Result<Vec<Listed>> {
                 .into_iter()
                 .filter_map(|name| text_field(node, name))
                 .find(|error| !error.contains("NOPERM")),
+            slow_vote_ms: number_field(node, "slow-vote-ms"),
         })
     };
     let nodes = list_field(&reply, "nodes").iter();

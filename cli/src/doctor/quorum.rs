@@ -1,10 +1,11 @@
 //! The nodes of a quorum, as one of its coordinators names them.
 
 use super::compare;
-use super::cost::{Cost, Pause, verdict};
+use super::cost::{Cost, Pause, time, verdict};
 use super::member::{Found, Member};
 use crate::connect::{Address, in_parallel};
 use crate::deployment::coordinator::{self, Listed};
+use crate::text::duration;
 use std::collections::BTreeSet;
 
 const NODES: &str = "quorum.nodes";
@@ -36,8 +37,11 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
         has_fault |= !check_node(node, coordinator);
     }
 
+    let waits: Vec<u64> = nodes.iter_mut().filter_map(note_recent_start).collect();
+    check_speed(coordinator, &listed);
+
     let mut voters: Vec<&Member> = Vec::new();
-    for (node, Listed { address, fault }) in nodes.iter().zip(&listed) {
+    for (node, Listed { address, fault, .. }) in nodes.iter().zip(&listed) {
         let problem = if let Some(fault) = fault {
             no_vote(address, fault)
         } else if let Some(twin) = voters.iter().find(|voter| voter.is_same_server(node)) {
@@ -49,7 +53,7 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
         };
         coordinator.report.problems.push(problem);
     }
-    let pause = pause(voters.len(), nodes.len());
+    let pause = pause(voters.len(), nodes.len(), waits.into_iter().max());
     let is_complete = nodes.iter().all(|node| node.info.is_some());
     let cost = Cost::new("a node", &nodes, verdict(has_fault, is_complete), &pause);
     Some((nodes, cost))
@@ -61,12 +65,56 @@ fn no_vote(address: &Address, fault: &str) -> String {
 
 /// A node that is a coordinator too has its own login and its own way to the others.
 fn check_as_coordinator(node: &mut Member, known: &[Listed]) {
-    for Listed { address, fault } in list(node) {
+    let listed = list(node);
+    check_speed(node, &listed);
+    for Listed { address, fault, .. } in listed {
         let is_known = |other: &Listed| other.address == address && other.fault.is_some();
         if let Some(fault) = fault.filter(|_| !known.iter().any(is_known)) {
             node.report.problems.push(no_vote(&address, &fault));
         }
     }
+}
+
+/// A coordinator times the votes for its own clients, so each may know of other slow nodes.
+fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
+    let is_quick = |node: &&Listed| node.fault.is_none() && node.slow_vote_ms.is_none();
+    let report = &mut coordinator.report;
+    let (lines, effect) = if listed.iter().filter(is_quick).count() > listed.len() / 2 {
+        (
+            &mut report.warnings,
+            "The others still make a quick majority",
+        )
+    } else {
+        (
+            &mut report.problems,
+            "Locks are slow, since no majority is quick",
+        )
+    };
+    lines.extend(listed.iter().filter_map(|node| {
+        Some(format!(
+            "This coordinator gets slow votes from {}: one took {}, which is more than quorum.node-timeout. {effect}. \
+             Look at that host's disk and network.",
+            node.address,
+            duration(node.slow_vote_ms?)
+        ))
+    }));
+}
+
+/// Returns the milliseconds until another node may be stopped, if that is not yet.
+///
+/// What a node has reloaded, or may have forgotten, has expired after one longest lease. Within a second one, every
+/// holder renews and so gives it the lock. The margin is that of the runbook.
+fn note_recent_start(node: &mut Member) -> Option<u64> {
+    let wait_s = node.number(MAX_TTL)?.saturating_mul(2) / 990 + 2;
+    let uptime_s: u64 = node.field("uptime_in_seconds").parse().ok()?;
+    let left_s = wait_s.checked_sub(uptime_s).filter(|left| *left > 0)?;
+    let left_ms = left_s.saturating_mul(1_000);
+    node.report.warnings.push(format!(
+        "Stop no other node for {} more: this one started less than twice {MAX_TTL} ago. It may still have holds that \
+         were released while it was down, and lack those that were granted.",
+        time(left_ms)
+    ));
+    Some(left_ms)
 }
 
 /// Empty for a server that is no coordinator.
@@ -84,6 +132,7 @@ fn list(coordinator: &mut Member) -> Vec<Listed> {
             let listed = |address| Listed {
                 address,
                 fault: None,
+                slow_vote_ms: None,
             };
             addresses.map(listed).collect()
         }
@@ -115,12 +164,19 @@ fn check_node(node: &mut Member, coordinator: &Member) -> bool {
     false
 }
 
-fn pause(voters: usize, all: usize) -> Pause {
+/// `wait_ms` is the time until all nodes have caught up after their starts.
+fn pause(voters: usize, all: usize, wait_ms: Option<u64>) -> Pause {
+    let exception = wait_ms.map_or_else(String::new, |ms| {
+        let time = time(ms);
+        format!(". But for {time} more, a lock that changed hands during a restart can be lost or blocked")
+    });
     let count = format!("{voters} of {all} nodes vote");
     match voters.checked_sub(all / 2 + 1) {
         Some(spare @ 1..) => Pause {
             ms: Some(0),
-            words: format!("Grants go on without a pause: {count}, and {spare} may fail"),
+            words: format!(
+                "Grants go on without a pause: {count}, and {spare} may fail{exception}"
+            ),
         },
         _ => Pause {
             ms: None,
