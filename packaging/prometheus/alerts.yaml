@@ -74,16 +74,33 @@ groups:
         annotations:
           summary: "The quorum of {{ $labels.instance }} cannot lose another node: see LOCK.QINFO"
 
+      # One slow vote raises the gauge for a minute at most.
+      - alert: LockQuorumSlow
+        expr: avg_over_time((redis_script_values{key="quorum_slow_nodes"} > bool 0)[5m:15s]) > 0.5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes keep taking longer than quorum.node-timeout to vote for {{ $labels.instance }}"
+          description: "redis-lock doctor names them. Look at their disks and their network."
+
       - alert: LockLeaseLost
-        expr: increase(redis_script_values{key="lock_lost_leases"}[10m]) > 0
+        expr: increase(redis_script_values{key=~"lock_lost_leases|quorum_lost_leases"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "A client of {{ $labels.instance }} lost its lock while it worked"
 
+      # A node of a quorum also gets the releases of locks that only the other nodes had, so its coordinators count.
       - alert: LockLeaseTooShort
         expr: |
-          rate(redis_script_values{key="lock_stale_releases"}[10m])
-            > ignoring (key) 0.01 * rate(redis_script_values{key="lock_releases"}[10m])
+          (
+            rate(redis_script_values{key="lock_stale_releases"}[10m])
+              > ignoring (key) 0.01 * rate(redis_script_values{key="lock_releases"}[10m])
+            unless ignoring (key)
+              rate(redis_script_values{key="lock_votes"}[10m]) > 0
+          ) or (
+            rate(redis_script_values{key="quorum_stale"}[10m])
+              > ignoring (key) 0.01 * rate(redis_script_values{key="quorum_releases"}[10m])
+          )
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -44,6 +44,33 @@ tests:
     promql_expr_test:
       - {expr: ALERTS, eval_time: 1h, exp_samples: []}
 
+  - name: A quorum with a busy lock, a node that often misses a grant, and one slow vote
+    interval: 1m
+    input_series:
+      - {series: 'redis_script_values{instance="a", key="lock_releases"}', values: "0+600x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_stale_releases"}', values: "0+60x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_votes"}', values: "0+600x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_releases"}', values: "0+600x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_lost_leases"}', values: "3x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_slow_nodes"}', values: "0x56 3 0 0 0"}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 1h, exp_samples: []}
+
+  - name: A separate coordinator whose nodes are slow, and whose clients lose their locks
+    interval: 1m
+    input_series:
+      - {series: 'redis_script_values{instance="a", key="quorum_releases"}', values: "0+600x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_stale"}', values: "0+7x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_lost_leases"}', values: "0+7x60"}
+      - {series: 'redis_script_values{instance="a", key="quorum_slow_nodes"}', values: "0x50 2 2 2 0 1 2 2 0 2 2"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertname="LockQuorumSlow"}', value: 1}
+          - {labels: '{alertname="LockLeaseLost"}', value: 1}
+          - {labels: '{alertname="LockLeaseTooShort"}', value: 1}
+
   - name: One where everything goes wrong
     interval: 1m
     input_series:

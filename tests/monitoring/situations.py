@@ -1,8 +1,9 @@
 """Healthy and unhealthy servers. Each generator does a second's traffic between two yields."""
 
+import contextlib
 import time
 
-from testkit import ReplyError, wait_until
+from testkit import Proxy, ReplyError, wait_until
 
 HOUR_MS = 3_600_000
 
@@ -102,6 +103,36 @@ def quorum_of_one(server):
         yield
 
 
+def stuck_and_lost_on_a_quorum(server):
+    server.call("CONFIG", "SET", "quorum.node-timeout", 10_000, "lock.quorum-max-ttl", HOUR_MS)
+    next(quorum_of_one(server))
+    late, _ = server.call("LOCK.QACQUIRE", "report", "late", 500, "BLOCK", 0)
+    server.call("LOCK.QACQUIRE", "stuck", "holder", HOUR_MS)
+    waiter = server.connect()
+    waiter.send(["LOCK.QACQUIRE stuck bob 1000 BLOCK 0"])
+    # Among so many releases, one lost lease does not show that leases are too short.
+    for _ in range(200):
+        assert server.call("LOCK.QACQUIRE", "other", "alice", 60_000)
+        assert server.call("LOCK.QRELEASE", "other", "alice") == 1
+    yield
+    assert server.call("LOCK.QRELEASE", "report", "late", "TOKEN", late) == -1
+    while True:
+        yield
+
+
+def slow_votes(server):
+    server.call("LOCK.QUIET", "END")
+    with contextlib.ExitStack() as stack:
+        far = Proxy(server)
+        stack.callback(far.stop)
+        server.call("CONFIG", "SET", "quorum.nodes", f"127.0.0.1:{far.port}")
+        assert server.call("LOCK.QACQUIRE", "order", "alice", 60_000, "BLOCK", 0)
+        far.delay = 0.1
+        while True:
+            assert server.call("LOCK.QRENEW", "order", "alice", 60_000) > 0
+            yield
+
+
 def module_unloaded(server):
     server.call("MODULE", "UNLOAD", "lock")
     while True:
@@ -125,4 +156,10 @@ ALERTS = {
     crashed: ["LockServerDown"],
     module_unloaded: ["LockModuleMissing"],
     quorum_of_one: ["LockQuorumNoSpare"],
+    stuck_and_lost_on_a_quorum: [
+        "LockQuorumNoSpare",
+        "LockQueueStuck",
+        "LockLeaseLost",
+    ],
+    slow_votes: ["LockQuorumNoSpare", "LockQuorumSlow"],
 }
