@@ -1,0 +1,20 @@
+//! The ACL rules that the operating guide recommends, so that tests use the very same.
+
+use std::fs;
+
+use crate::root;
+
+/// A list of the table "Access". `on` is the column: server, coordinator or Sentinel.
+pub fn documented_rules(role: &str, on: &str) -> String {
+    let page = fs::read_to_string(root().join("docs/operations.md")).expect("the guide");
+    let (_, section) = page.split_once("\n## Access\n").expect("the section");
+    let row = |name: &str| {
+        let start = format!("| {name} |");
+        let line = section.lines().find(|line| line.starts_with(&start));
+        line.expect("the role").split(" |").map(str::trim)
+    };
+    let mut cells = row("role").zip(row(role));
+    let cell = cells.find(|(column, _)| *column == format!("on a {on}"));
+    let (_, rules) = cell.expect("the column");
+    rules.trim_matches('`').replace("\\|", "|")
+}
