@@ -4,18 +4,26 @@
 #
 # `redis-lock` is the image that packaging/docker/Dockerfile builds: name it as your registry does. It is
 # there to copy the library out of; the server is that of the chart.
-master: &server
+
+# The chart's default adds replicas, which lack the settings that keep a lock from having two holders.
+architecture: standalone
+
+master:
   initContainers:
     - name: redis-lock
       image: redis-lock
       command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /modules]
       volumeMounts: &modules
         - {name: modules, mountPath: /modules}
-      securityContext: {runAsUser: 1001, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1001
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
+        seccompProfile: {type: RuntimeDefault}
   extraVolumes:
     - {name: modules, emptyDir: {}}
   extraVolumeMounts: *modules
-replica: *server
 
 # With a volume that has only a snapshot, first send CONFIG SET appendonly yes to the old server, or this one starts empty.
 commonConfiguration: |-

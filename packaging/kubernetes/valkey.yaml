@@ -10,7 +10,12 @@ extraInitContainers:
     command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /modules]
     volumeMounts: &modules
       - {name: modules, mountPath: /modules}
-    securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+    securityContext:
+      runAsNonRoot: true
+      runAsUser: 1000
+      allowPrivilegeEscalation: false
+      capabilities: {drop: [ALL]}
+      seccompProfile: {type: RuntimeDefault}
 extraVolumes:
   - {name: modules, emptyDir: {}}
 extraVolumeMounts: *modules
