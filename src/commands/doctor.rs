@@ -1,6 +1,6 @@
 //! `LOCK.DOCTOR [SETTINGS]`
 
-use crate::doctor::{examine, settings};
+use crate::doctor::{examine, next_start, settings};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Printable, end};
@@ -31,7 +31,9 @@ impl Command<Locks> for Doctor {
             return Err(arguments::Error::UnknownOption(Printable::new(option.bytes())).into());
         }
         end(&mut args)?;
-        let pairs = settings(ctx, module).into_iter();
+        let pairs = settings(ctx, module)
+            .into_iter()
+            .chain(next_start(ctx, module));
         let pairs = pairs.map(|(name, value)| (Reply::Word(name), bulk(value)));
         Ok(Reply::Map(pairs.collect()))
     }

@@ -48,8 +48,9 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     ));
     // A cluster keeps the roles in a file of its own.
     if facts.is_replicated() && !ctx.is_in_cluster() {
-        lines.extend(restart::after_failover(&startup));
+        lines.extend(restart::fixed_role(&startup));
     }
+    lines.extend(restart::repetitions(&startup));
 
     let (notes, mut problems): (Vec<_>, Vec<_>) =
         lines.into_iter().partition(|line| line.starts_with(NOTE));
@@ -68,6 +69,13 @@ pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, St
     let names = COMPARED.into_iter();
     settings.extend(names.filter_map(|name| Some((name, ctx.try_setting(name)?))));
     settings
+}
+
+/// An entry of `LOCK.DOCTOR SETTINGS`. The absence of a note would not tell this module from one that does not look.
+pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
+    let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
+    let answer = if starts { "yes" } else { "no" };
+    Some(("starts-after-rewrite", answer.to_owned()))
 }
 
 fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {

@@ -82,31 +82,29 @@ fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
         })
 }
 
-/// A failover ends with `CONFIG REWRITE`, which changes only the main file.
-pub(super) fn after_failover(startup: &Startup) -> Vec<String> {
-    let (main, others): (Vec<_>, Vec<_>) = startup
-        .directives
-        .iter()
-        .partition(|line| line.origin == Origin::MainFile);
-    let mut lines = Vec::new();
-    for line in others {
-        let place = if line.origin == Origin::CommandLine {
-            "on the command line"
-        } else {
-            "in an included file"
-        };
-        if line.name == "replicaof" {
-            lines.push(format!(
+/// A failover saves the new roles with `CONFIG REWRITE`, which changes only the main file.
+pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
+    let lines = elsewhere(startup).filter(|(line, _)| line.name == "replicaof");
+    lines
+        .map(|(_, place)| {
+            format!(
                 "{NOTE}replicaof is set {place}, so a restart after a failover would bring back the old role. \
                  Move it into the main configuration file."
-            ));
-        }
+            )
+        })
+        .collect()
+}
+
+/// The directives that the server would find twice after `CONFIG REWRITE`, or does already.
+pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (line, place) in elsewhere(startup) {
         let Some(what) = allowed_once(line).filter(|_| startup.has_file) else {
             continue;
         };
-        let is_twice = main
-            .iter()
-            .any(|own| allowed_once(own) == allowed_once(line));
+        let mut directives = startup.directives.iter();
+        let is_twice = directives
+            .any(|own| own.origin == Origin::MainFile && allowed_once(own) == allowed_once(line));
         lines.push(if is_twice {
             format!(
                 "{NOTE}{what} is in the main configuration file, and also {place}. The server does not start \
@@ -120,6 +118,26 @@ pub(super) fn after_failover(startup: &Startup) -> Vec<String> {
         });
     }
     lines
+}
+
+/// Whether the server would start again with its data after `CONFIG REWRITE`, if the module can tell.
+pub(super) fn starts_after_rewrite(startup: &Startup, append_only: AppendOnly) -> Option<bool> {
+    if append_only == AppendOnly::Beginning || !repetitions(startup).is_empty() {
+        return Some(false);
+    }
+    (startup.has_file && startup.unreadable.is_empty()).then_some(true)
+}
+
+/// The directives outside the main file, each with its place in words.
+fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static str)> {
+    startup
+        .directives
+        .iter()
+        .filter_map(|line| match line.origin {
+            Origin::MainFile => None,
+            Origin::IncludedFile => Some((line, "in an included file")),
+            Origin::CommandLine => Some((line, "on the command line")),
+        })
 }
 
 /// Names a directive that `CONFIG REWRITE` always writes, and that stops a start when it is repeated.

@@ -177,7 +177,7 @@ on_every_server! {
         let server = build().config("lock.max-ttl", "60000").start();
         server.call("LOCK.QUIET END");
         assert_eq!(advice(&server), [HEALTHY]);
-        assert_eq!(server.call("LOCK.DOCTOR SETTINGS").items().len(), 4);
+        assert_eq!(server.call("LOCK.DOCTOR SETTINGS").items().len(), 6);
     }
 
     fn without_config_the_quiet_time_still_covers_the_lag(flavour) needs(own_config) {
@@ -192,6 +192,30 @@ on_every_server! {
             // Without a replica it does not count down.
             let ms = (1 + assumed_s + 2) * 1_000;
             assert_eq!(server.info_number("lock", "lock_quiet_ms"), ms + ms / 100 + 2);
+        }
+    }
+
+    fn the_next_start_is_foretold_on_one_server_and_in_a_cluster(flavour) needs(own_config) {
+        for is_cluster in ["no", "yes"] {
+            let build = Server::build(flavour).without_follower().config("cluster-enabled", is_cluster);
+            let server = build.config("cluster-port", &testkit::free_port().to_string()).start();
+            let forecast = || server.call("LOCK.DOCTOR SETTINGS").field("starts-after-rewrite").as_text().to_owned();
+            assert_eq!(forecast(), "yes");
+
+            let users = server.dir().join("users.conf");
+            fs::write(&users, "user app on nopass\n").unwrap();
+            append_to_file(&server, &format!("\ninclude {}\n", users.display()));
+            assert!(says(&server, "CONFIG REWRITE would keep this server from starting: it would add the user app"));
+            assert_eq!(forecast(), "no");
+
+            fs::remove_file(&users).unwrap();
+            assert!(!format!("{:?}", server.call("LOCK.DOCTOR SETTINGS")).contains("starts-after-rewrite"));
+            fs::write(&users, "").unwrap();
+            assert_eq!(forecast(), "yes");
+
+            // The server sees that the file is complete only between two requests.
+            let replies = server.raw().pipeline(["CONFIG SET appendonly yes", "LOCK.DOCTOR SETTINGS"]);
+            assert_eq!(*replies[1].field("starts-after-rewrite"), "no");
         }
     }
 
