@@ -26,7 +26,7 @@ class Exporter(Process):
 
     def __init__(self, home, server):
         home.mkdir()
-        rules = documented_rules("redis_exporter")
+        rules = documented_rules("exporter")
         server.call("ACL", "SETUSER", "exporter", "on", ">test", *rules)
         self.address = f"127.0.0.1:{free_port()}"
         command = [

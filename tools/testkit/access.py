@@ -1,13 +1,15 @@
 """The ACL rules that the operating guide recommends, so that tests use the very same."""
 
-import re
-
 from .paths import ROOT
 
 
-def documented_rules(*roles: str) -> list[str]:
-    """The rules of these rows of the table "Access", as arguments of ACL SETUSER."""
+def documented_rules(role: str, on: str = "server") -> list[str]:
+    """A list of the table "Access", as arguments of ACL SETUSER.
+
+    `on` is the column: server, coordinator or Sentinel.
+    """
     page = (ROOT / "docs/operations.md").read_text()
     section = page.split("\n## Access\n")[1].split("\n## ")[0]
-    rows = dict(re.findall(r"^\| (.+?) \| `(.+?)`", section, re.MULTILINE))
-    return [rule for role in roles for rule in rows[role].replace("\\|", "|").split()]
+    head, *rows = (line[2:-2].split(" | ") for line in section.splitlines() if line[:2] == "| ")
+    (row,) = (row for row in rows if row[0] == role)
+    return row[head.index(f"on a {on}")].strip("`").replace("\\|", "|").split()

@@ -1,6 +1,7 @@
 """Servers as an operator runs them: from configuration files, with modules that can be replaced."""
 
 import contextlib
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -16,12 +17,11 @@ DURABLE = ("appendonly yes", "appendfsync always")
 # The passwords of the default users in a secured deployment. Any other user's is its name.
 PASSWORD = "of-the-servers"
 SENTINEL_PASSWORD = "of-the-sentinels"
-MAINTAINER = "maintainer, for [the runbooks](runbooks.md)"
 
 
-def user_line(name: str, *roles: str) -> str:
-    """A user with the rules that the operating guide gives to these roles."""
-    return f"user {name} on >{name} {' '.join(documented_rules(*roles))}"
+def user_line(name: str, role: str, on: str = "server") -> str:
+    """A user with the rules that the operating guide gives to this role."""
+    return f"user {name} on >{name} {' '.join(documented_rules(role, on))}"
 
 
 class Installed(Server):
@@ -37,7 +37,7 @@ class Installed(Server):
         super()._choose_ports()
         for name, _, value in (str(line).partition(" ") for line in self.settings):
             if name == "requirepass":
-                self.password = value
+                (self.password,) = shlex.split(value)
         lines = [f"port {self.port}", "bind 127.0.0.1"]
         lines += [f'loadmodule "{self.home / module.name}"' for module in self.modules]
         lines += map(str, self.settings)
@@ -135,7 +135,7 @@ class Deployment:
     def _security(self, maintainer_rules: str = "") -> list[str]:
         lines = [
             f"requirepass {PASSWORD}",
-            f"{user_line('maintainer', MAINTAINER)} {maintainer_rules}",
+            f"{user_line('maintainer', 'maintainer')} {maintainer_rules}",
             user_line("sentinel", "Sentinel"),
             user_line("replica", "replica"),
             "masteruser replica",
@@ -224,7 +224,7 @@ class Monitored(Replicated):
     def _sentinel_security(self) -> list[str]:
         lines = [
             f"requirepass {SENTINEL_PASSWORD}",
-            user_line("keeper", "maintainer, on a Sentinel"),
+            user_line("keeper", "maintainer", on="Sentinel"),
             "sentinel auth-user main sentinel",
             "sentinel auth-pass main sentinel",
         ]
@@ -240,7 +240,8 @@ class Sharded(Replicated):
             "cluster-allow-replica-migration no",
             f"cluster-node-timeout {self.timeout_s * 1000}",
         )
-        self.servers = [self._start_protected(*lines, needs_replicas=True) for _ in range(3)]
+        count = self.replicas + 1
+        self.servers = [self._start_protected(*lines, needs_replicas=True) for _ in range(count)]
         primary, *replicas = self.servers
         primary.call("CLUSTER", "ADDSLOTSRANGE", 2, 16383)
         for slot in range(2):
@@ -253,7 +254,7 @@ class Sharded(Replicated):
         self._wait_until_all_list(name, times=1)
         for replica in replicas:
             replica.call("CLUSTER", "REPLICATE", name.decode())
-        self._wait_until_all_list(name, times=3)
+        self._wait_until_all_list(name, times=count)
 
     def _wait_until_all_list(self, name: bytes, times: int) -> None:
         def lists(node: Installed) -> bool:
@@ -271,7 +272,7 @@ class Quorum(Deployment):
     def _set_up(self) -> None:
         coordinator = self.module.with_name(self.module.name.replace("redis_lock", "redis_quorum"))
         lines = [*self.lines * self.is_protected, f"quorum.node-timeout {self.timeout_s * 100}"]
-        lines += self._security("+lock.qinfo %R~any")
+        lines += self._security(" ".join(documented_rules("maintainer", on="coordinator")))
         lines += [f"quorum.password {PASSWORD}"] * self.is_secured
         self.servers = [self._start(*lines, modules=[self.module, coordinator]) for _ in range(3)]
         for node in self.servers:

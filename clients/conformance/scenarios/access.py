@@ -9,9 +9,9 @@ from .registry import Reach, scenario
 from .steps import ANY_KEEP, FOR_EVER_MS, hold, pass_on_in_order, queue_up, subscribers
 
 
-def restrict(servers, *roles):
-    """Leaves the drivers' user with these rules. The runner goes on as an administrator."""
-    rules = documented_rules(*roles)
+def restrict(servers, on="server"):
+    """Leaves the drivers' user an application's rules. The runner goes on as an administrator."""
+    rules = documented_rules("application", on)
     for server in servers:
         server.call("ACL", "SETUSER", "admin", "on", "nopass", "~*", "&*", "+@all")
         server.call("AUTH", "admin", "any")
@@ -39,7 +39,7 @@ def use_a_lock(driver, home, servers):
 @scenario(reach=Reach.PACKAGES)
 def documented_acl_on_one_server(trial):
     server = trial.server(*ANY_KEEP)
-    restrict([server], "application", "with guarded writes")
+    restrict([server])
     server.call("ACL", "SETUSER", "default", "+incrby")
     driver = trial.driver(server)
     assert hold(driver, "order:2").guard("INCRBY", ["order:2:sold"], "5").field("reply") == 5
@@ -49,7 +49,7 @@ def documented_acl_on_one_server(trial):
 @scenario(needs="cluster")
 def documented_acl_in_a_cluster(trial):
     cluster = trial.start(Cluster, *ANY_KEEP)
-    restrict(cluster.nodes, "application", "in a cluster")
+    restrict(cluster.nodes)
     driver = trial.driver(cluster)
     assert hold(driver, "order:1").release()
     cluster.move("order:1")
@@ -66,14 +66,15 @@ def documented_acl_with_sentinel(trial):
     primary.call("ACL", "SETUSER", "sentinel", "on", "nopass", "&*", "+@all")
     sentinel.call("SENTINEL", "SET", "main", "auth-user", "sentinel", "auth-pass", "any")
     primary.call("CLIENT", "KILL", "USER", "default")
-    restrict([primary], "application", "with Sentinel")
+    restrict([primary])
+    restrict([sentinel], on="Sentinel")
     use_a_lock(trial.driver(sentinel), primary, [primary])
 
 
 @scenario(reach=Reach.PACKAGES)
 def documented_acl_with_a_quorum(trial):
     quorum = Quorum(trial)
-    restrict(quorum.coordinators, "application, on a coordinator")
+    restrict(quorum.coordinators, on="coordinator")
     driver = trial.driver(quorum)
     lock = hold(driver, "order:1")
     waiter = driver.acquire("order:1")

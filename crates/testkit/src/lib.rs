@@ -35,6 +35,7 @@
     reason = "only tests use this crate"
 )]
 
+pub mod access;
 pub mod cli;
 pub mod commands;
 pub mod guarding;

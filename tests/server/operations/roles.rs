@@ -3,28 +3,24 @@
 
 use std::fs;
 
+use testkit::access::documented_rules;
 use testkit::waiting::waiter;
 use testkit::{Raw, Server, on_every_server, root};
 
-/// A connection that has only the rules in these rows of the table "Access".
-fn login(server: &Server, roles: &[&str]) -> Raw {
-    let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();
-    let user = roles.concat().replace(' ', "-");
-    for role in roles {
-        let (_, row) = page.split_once(&format!("\n| {role} | `")).unwrap();
-        let rules = row.split('`').next().unwrap().replace("\\|", "|");
-        assert_eq!(
-            server.call(format!("ACL SETUSER {user} on nopass {rules}")),
-            "OK"
-        );
-    }
+/// A connection that has only the rules of this role.
+fn login(server: &Server, user: &str) -> Raw {
+    let rules = documented_rules(user, "server");
+    assert_eq!(
+        server.call(format!("ACL SETUSER {user} on nopass {rules}")),
+        "OK"
+    );
     let mut client = server.raw();
     assert_eq!(client.call(format!("AUTH {user} any")), "OK");
     client
 }
 
 on_every_server! {
-    fn an_observer_can_look_and_an_operator_can_free_a_lock(flavour) {
+    fn a_viewer_can_look_and_an_operator_can_free_a_lock(flavour) {
         let server = Server::start(flavour);
         server.call("CONFIG SET lock.slowlog-wait-time 0");
         let mut alice = server.raw();
@@ -32,14 +28,14 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k carol 600000 BLOCK 1");
         let mut bob = waiter(&server, "LOCK.ACQUIRE k bob 600000 BLOCK 0");
 
-        let mut observer = login(&server, &["observer"]);
+        let mut viewer = login(&server, "viewer");
         for command in ["INFO k", "CONTENDED", "WATCHED", "SLOWLOG", "DOCTOR"] {
-            assert!(!observer.call(format!("LOCK.{command}")).items().is_empty(), "{command}");
+            assert!(!viewer.call(format!("LOCK.{command}")).items().is_empty(), "{command}");
         }
-        assert!(observer.call("INFO lock").as_text().contains("lock_waiters:1"));
-        assert_eq!(observer.call("LOCK.RELEASE k alice").error_code(), Some("NOPERM"));
+        assert!(viewer.call("INFO lock").as_text().contains("lock_waiters:1"));
+        assert_eq!(viewer.call("LOCK.RELEASE k alice").error_code(), Some("NOPERM"));
 
-        let mut operator = login(&server, &["observer", "who frees stuck locks"]);
+        let mut operator = login(&server, "operator");
         let id = operator.call("LOCK.QUEUE k").items()[0].field("client-id").as_int();
         assert!(operator.call(("CLIENT", "LIST", "ID", id)).as_text().contains("flags=b"));
         assert_eq!(operator.call(("CLIENT", "UNBLOCK", id)), 1);
@@ -47,10 +43,19 @@ on_every_server! {
         assert_eq!(operator.call("LOCK.RELEASE k alice"), 1);
     }
 
+    fn an_application_can_lock_and_not_meddle(flavour) {
+        let server = Server::start(flavour);
+        let mut application = login(&server, "application");
+        assert!(application.call("LOCK.ACQUIRE order:1 alice 600000").as_int() > 0);
+        for command in ["DEL order:1", "CLIENT PAUSE 1", "CLIENT UNBLOCK 1", "CLIENT KILL ID 1", "PUBLISH redis-lock:a b"] {
+            assert_eq!(application.call(command).error_code(), Some("NOPERM"), "{command}");
+        }
+    }
+
     fn the_exporter_gets_its_metrics_during_an_outage(flavour) {
         let server = Server::build(flavour).without_follower().start();
         let script = fs::read_to_string(root().join("packaging/prometheus/redis-lock.lua")).unwrap();
-        let mut exporter = login(&server, &["redis_exporter"]);
+        let mut exporter = login(&server, "exporter");
         assert_eq!(server.call("CONFIG SET min-replicas-to-write 1 maxmemory 1"), "OK");
         assert_eq!(server.call("CLIENT PAUSE 600000 WRITE"), "OK");
         assert_eq!(exporter.call(("EVAL", script, 0)).items()[0], "lock_grants");
