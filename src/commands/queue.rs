@@ -1,5 +1,6 @@
 //! `LOCK.QUEUE key [COUNT count]`
 
+use super::node::queue_lines;
 use crate::clock::steady_clock;
 use crate::error::Error;
 use crate::locks::Locks;
@@ -37,15 +38,12 @@ impl Command<Locks> for Queue {
         let options = Options::parse(&mut args, &[Word::Count])?;
 
         let now = steady_clock().as_millis();
-        Ok(Reply::Array(
-            module
-                .engine
-                .waits
-                .queue_of(lock)
-                .take(options.count.unwrap_or(DEFAULT_COUNT))
-                .map(|waiter| describe(waiter, now))
-                .collect(),
-        ))
+        let own = module.engine.waits.queue_of(lock);
+        let own = own.map(|waiter| describe(waiter, now));
+        // A node gives no vote while its own clients wait.
+        let lines = own.chain(queue_lines(module, lock));
+        let count = options.count.unwrap_or(DEFAULT_COUNT);
+        Ok(Reply::Array(lines.take(count).collect()))
     }
 }
 

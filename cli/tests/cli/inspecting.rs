@@ -1,9 +1,9 @@
-//! `list`, `show`, `release` and `doctor` on one server.
+//! `list`, `show`, `release` and `doctor` on one server, and what they and `top` see of a quorum.
 
 use crate::support::{EVIL, EVIL_SHOWN, Expect, add_documented_user, has_line, login, redis_lock};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use testkit::{Server, address, on_servers};
+use testkit::{Quorum, Server, address, on_servers, wait_until};
 
 on_servers! {
     [redis_7_0, redis_8_8]
@@ -36,6 +36,40 @@ on_servers! {
         assert_eq!(json["locks"].as_array().unwrap().len(), 1);
         assert!(has_line(&redis_lock(&server, "show none").succeeds(), &["mode", "free"]));
         redis_lock(&server, "release --token 1").arg(OsStr::from_bytes(EVIL)).fails(1, EVIL_SHOWN);
+    }
+
+    fn a_quorums_waiters_show_on_a_node_and_through_a_separate_coordinator(flavour) needs(own_config) {
+        let mut quorum = Quorum::start(flavour, 3);
+        let separate = Server::build(flavour).coordinator_only();
+        let separate = separate.config("quorum.nodes", &quorum.addresses()).config("quorum.node-timeout", "4000").start();
+        separate.call("LOCK.QACQUIRE order:17 alice 600000 BLOCK 0");
+        let mut waiter = separate.raw();
+        waiter.send(("LOCK.QACQUIRE", "order:17", EVIL, 600_000, "BLOCK", 0));
+        wait_until("the waiter", || quorum.iter().all(|node| node.info_number("lock", "lock_waiters") == 1));
+        quorum.kill_last();
+
+        for server in [&quorum[1], &separate] {
+            let text = redis_lock(server, "top --once").succeeds();
+            assert!(has_line(&text, &["quorum node", "held 1 ", "contended 1 ", "waiters 1 "]), "{text}");
+            assert!(has_line(&text, &["order:17", "alice", EVIL_SHOWN]), "{text}");
+            assert_eq!(redis_lock(server, "list --json").json(0)["locks"][0]["waiters"], 1);
+            for show in ["show order:17", "show --quorum order:17"] {
+                let text = redis_lock(server, show).succeeds();
+                assert!(has_line(&text, &["waiters  1"]) && has_line(&text, &["exclusive", "quorum", EVIL_SHOWN]), "{text}");
+                let json = redis_lock(server, show).arg("--json").json(0);
+                assert_eq!(json["queue"][0]["owner"], EVIL_SHOWN);
+                assert!(json["queue"][0]["client-id"].is_null());
+            }
+        }
+
+        // This user exists only on the coordinator.
+        separate.call("ACL SETUSER local on >secret ~* +@all");
+        let (text, error) = redis_lock(&separate, "show --quorum order:17").envs(login("local")).exits(0);
+        assert!(text.contains("alice") && text.contains("waiters  ?"), "{text}");
+        assert!(error.contains("cannot tell who waits") && error.contains("authentication"), "{error}");
+        separate.call("ACL SETUSER local -lock.qinfo");
+        let text = redis_lock(&separate, "top --once").envs(login("local")).succeeds();
+        assert!(has_line(&text, &["held ?", "waiters ?"]) && has_line(&text, &["on its nodes", "NOPERM"]), "{text}");
     }
 
     fn release_frees_one_grant_and_no_other(flavour) {
@@ -96,7 +130,8 @@ on_servers! {
             server.call("ACL DELUSER viewer");
         }
         add_documented_user(&server, "viewer");
-        server.call("ACL SETUSER viewer -lock.slowlog");
+        server.call("ACL SETUSER viewer -lock.slowlog -dbsize");
+        assert!(redis_lock(&server, "top --once").envs(login("viewer")).succeeds().contains("keys ?"));
         let text = redis_lock(&server, "show order:17").envs(login("viewer")).succeeds();
         assert!(has_line(&text, &["slow log", "NOPERM"]), "{text}");
         redis_lock(&server, "list --user viewer").fails(77, "authentication");

@@ -6,6 +6,7 @@
 use super::coordinator::{Done, Finished, Job, Note, Number};
 use super::error::Error;
 use super::link::Host;
+use super::losses::Losses;
 use super::network::Network;
 use super::places::Places;
 use lock::time::{SteadyMicros, UnixMicros};
@@ -36,6 +37,7 @@ pub(crate) struct Clients {
     /// Whether something may have to be sent before the server sleeps.
     needs_flush: bool,
     pub(crate) stats: Stats,
+    pub(crate) losses: Losses,
 }
 
 /// An answer on its way to a client.
@@ -137,6 +139,7 @@ impl Clients {
         self.next_number += 1;
         self.numbers.insert(blocked.handle(), number);
         self.blocked.insert(number, blocked);
+        self.losses.asked(number, &job);
         if let Some(user) = patient {
             self.patient.take(number, user);
         }
@@ -282,6 +285,7 @@ impl Clients {
         );
         for done in all {
             self.stats.count(&done.result);
+            self.losses.ended(done.number, Some(&done.result));
             self.patient.leave(done.number);
             let Some(client) = self.blocked.remove(&done.number) else {
                 continue;
@@ -324,6 +328,7 @@ impl Clients {
             return;
         };
         self.release(number);
+        self.losses.ended(number, None);
         self.patient.leave(number);
         if let Some(client) = self.blocked.remove(&number) {
             client.release();

@@ -6,6 +6,7 @@
 //! * `network.rs`, `link/`, `transport.rs`: the connections to the nodes.
 //! * `clients.rs`: the clients that wait, and the server's event loop.
 //! * `places.rs`: how many clients may wait.
+//! * `losses.rs`: how many holders found their lock gone.
 
 #![forbid(unsafe_code)]
 
@@ -16,6 +17,7 @@ mod config;
 mod coordinator;
 mod error;
 mod link;
+mod losses;
 mod module;
 mod network;
 mod places;

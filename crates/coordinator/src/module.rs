@@ -99,6 +99,7 @@ impl Module for Clients {
             (c"renewals", stats.renewals),
             (c"releases", stats.releases),
             (c"stale", stats.stale),
+            (c"lost_leases", self.losses.count),
             (c"unavailable", stats.unavailable),
             (c"queue_full", stats.queue_full),
             (c"waiting", self.len() as u64),

@@ -18,7 +18,7 @@ use arguments::{Printable, required};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 pub(super) use part::note_released;
-pub(super) use waiters::waiting_for;
+pub(super) use waiters::{queue_lines, waiting_for};
 
 /// The database that nodes keep the locks of a quorum in: that of a connection which selects none.
 pub(crate) const DB: i32 = 0;

@@ -1,11 +1,37 @@
 //! What operators see of the requests that wait here for a lock of a quorum.
 
 use super::DB;
+use crate::clock::wall_clock;
 use crate::locks::Locks;
 use lock::name::Lock;
+use module_api::Reply;
 
 /// How many requests wait for a lock, be it of this server or of a quorum.
 pub(in crate::commands) fn waiting_for(module: &Locks, lock: Lock<'_>) -> usize {
     let of_quorum = (lock.db == DB).then(|| module.node.waiting_for(lock.key));
     module.engine.waits.waiting_for(lock) + of_quorum.unwrap_or(0)
+}
+
+/// Their lines in `LOCK.QUEUE`. Their connections are at the coordinators, so they have no client id here.
+pub(in crate::commands) fn queue_lines<'m>(
+    module: &'m Locks,
+    lock: Lock<'m>,
+) -> impl Iterator<Item = Reply> + 'm {
+    let now = wall_clock().as_millis();
+    let queue = (lock.db == DB).then(|| module.node.queue_of(lock.key));
+    queue.into_iter().flatten().map(move |request| {
+        let mode = if request.is_shared {
+            "shared"
+        } else {
+            "exclusive"
+        };
+        Reply::fields([
+            ("owner", Reply::Bulk(request.owner.bytes().to_vec())),
+            ("client-id", Reply::Nil),
+            ("waited", Reply::Integer(request.since.age(now))),
+            ("mode", Reply::Word(mode)),
+            ("limit", Reply::Nil),
+            ("waits-by", Reply::Word("quorum")),
+        ])
+    })
 }

@@ -13,3 +13,4 @@ mod settings;
 mod setup;
 mod sidecar;
 mod ties;
+mod watching;
