@@ -5,7 +5,7 @@ use crate::clock::clocks;
 use crate::locks::Locks;
 use lock::failover::{NewPrimary, OldPrimary, Position, Proof, Rejection, ReplicationId};
 use lock::time::SteadyMillis;
-use module_api::Context;
+use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
 
 /// For how many milliseconds a node repeats its proof. The bus has no replies, and the new primary may still be waiting
@@ -28,6 +28,7 @@ impl Locks {
 
     /// To be called before the engine forgets its quiet time.
     pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
+        SyncRequests::flush(self);
         self.quiet.send_proof_until = None;
         self.quiet.failover.demoted(OldPrimary {
             end: position(ctx),

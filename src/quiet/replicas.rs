@@ -6,12 +6,13 @@ use super::state::Replicas;
 use crate::clock::clocks;
 use crate::locks::Locks;
 use lock::failover::{Position, Replication, ReplicationId};
-use module_api::Context;
+use module_api::{Context, SyncRequests};
 use std::ffi::CString;
 
 impl Locks {
     /// Looks whether this primary may have been replaced. Returns whether it has to hear from its replicas.
     pub(super) fn review_replicas(&mut self, ctx: Context<'_>) -> bool {
+        SyncRequests::flush(self);
         let seen = self.replication(ctx);
         let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
         let doubt = if let Some(seen) = &seen {

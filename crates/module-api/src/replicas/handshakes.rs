@@ -1,0 +1,239 @@
+//! Tells which `PSYNC` makes a replica of its connection.
+//!
+//! A command filter sees a command before the server has looked at it. The command's statistics say afterwards whether
+//! it was refused. A request is left out only on such evidence: one too many costs a pause, and one too few a second
+//! holder.
+
+use std::collections::BTreeSet;
+
+/// How many connections are remembered that want only a snapshot. Those of `redis-cli --rdb` never send `PSYNC`.
+const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
+
+/// The commands by which a replica introduces itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Command {
+    Psync,
+    Replconf,
+}
+
+/// How often the server has accepted and refused a command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Calls {
+    accepted: u64,
+    refused: u64,
+}
+
+impl Calls {
+    /// Reads a line of `INFO commandstats`. A failed call is among the `calls`, and a rejected one is not.
+    pub(super) fn parse(line: &str) -> Option<Self> {
+        let number = |name| -> Option<u64> {
+            let mut fields = line.split(',');
+            fields.find_map(|field| field.strip_prefix(name)?.parse().ok())
+        };
+        let failed = number("failed_calls=")?;
+        Some(Self {
+            accepted: number("calls=")?.checked_sub(failed)?,
+            refused: number("rejected_calls=")?.checked_add(failed)?,
+        })
+    }
+
+    fn is_one_refusal_after(self, before: Self) -> bool {
+        self.accepted == before.accepted && self.refused.checked_sub(before.refused) == Some(1)
+    }
+
+    fn is_one_success_after(self, before: Self) -> bool {
+        self.refused == before.refused && self.accepted.checked_sub(before.accepted) == Some(1)
+    }
+}
+
+/// The arguments of a `PSYNC`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Request {
+    pub(super) id: Vec<u8>,
+    pub(super) offset: Vec<u8>,
+}
+
+/// A command whose outcome is not known yet.
+#[derive(Debug)]
+enum Pending {
+    Sync(Request),
+    SnapshotOnly { client: u64 },
+}
+
+/// See the [module](self). `calls` is always a way to read the present statistics.
+#[derive(Debug)]
+pub(super) struct Handshakes {
+    /// With the statistics from before it.
+    pending: Option<(Pending, Calls)>,
+    /// The server closes these connections after the snapshot. Redis 8 opens one for each full resync.
+    snapshot_clients: BTreeSet<u64>,
+}
+
+impl Handshakes {
+    pub(super) const NONE: Self = Self {
+        pending: None,
+        snapshot_clients: BTreeSet::new(),
+    };
+
+    /// The server is about to look at a command. Returns what [`settle`](Self::settle) says of the one before.
+    pub(super) fn note(
+        &mut self,
+        command: Command,
+        arguments: &[&[u8]],
+        client: Option<u64>,
+        calls: impl Fn(Command) -> Calls,
+    ) -> Option<Request> {
+        let earlier = self.settle(&calls);
+        let pending = match command {
+            Command::Psync => self.psync(arguments, client),
+            Command::Replconf => client.and_then(|client| self.replconf(arguments, client)),
+        };
+        self.pending = pending.map(|pending| (pending, calls(command)));
+        earlier
+    }
+
+    fn psync(&self, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
+        if client.is_some_and(|client| self.snapshot_clients.contains(&client)) {
+            return None;
+        }
+        let argument = |index: usize| arguments.get(index).copied().unwrap_or_default().to_vec();
+        Some(Pending::Sync(Request {
+            id: argument(0),
+            offset: argument(1),
+        }))
+    }
+
+    fn replconf(&mut self, arguments: &[&[u8]], client: u64) -> Option<Pending> {
+        let mut options = arguments.chunks_exact(2);
+        let value = options.rfind(|option| {
+            (option.first()).is_some_and(|name| name.eq_ignore_ascii_case(b"rdb-only"))
+        })?;
+        self.snapshot_clients.remove(&client);
+        (*value.last()? == b"1").then_some(Pending::SnapshotOnly { client })
+    }
+
+    /// Returns the last command if it is a `PSYNC` that may have made a replica, once.
+    pub(super) fn settle(&mut self, calls: impl Fn(Command) -> Calls) -> Option<Request> {
+        match self.pending.take()? {
+            (Pending::Sync(request), before) => {
+                (!calls(Command::Psync).is_one_refusal_after(before)).then_some(request)
+            }
+            (Pending::SnapshotOnly { client }, before) => {
+                if calls(Command::Replconf).is_one_success_after(before) {
+                    self.snapshot_clients.insert(client);
+                }
+                if self.snapshot_clients.len() > MAX_SNAPSHOT_CLIENTS {
+                    self.snapshot_clients.pop_first();
+                }
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Copy)]
+    enum Outcome {
+        Accepted,
+        Refused,
+        /// The command waits for the end of a pause, or `CONFIG RESETSTAT` has cleared its trace.
+        Unknown,
+    }
+    use Outcome::{Accepted, Refused, Unknown};
+
+    const SECOND_CONNECTION: &str =
+        "REPLCONF capa eof rdb-only 1 rdb-channel 1 main-ch-client-id 1 listening-port 6379";
+
+    /// The replication ids of the requests that count.
+    fn counted(commands: &[(Option<u64>, &str, Outcome)]) -> Vec<String> {
+        let mut handshakes = Handshakes::NONE;
+        let mut calls = [Calls::default(); 2];
+        let mut requests = Vec::new();
+        for (client, line, outcome) in commands {
+            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let (name, arguments) = words.split_first().expect("a name");
+            let command = match *name {
+                b"PSYNC" => Command::Psync,
+                _ => Command::Replconf,
+            };
+            requests.extend(handshakes.note(command, arguments, *client, |of| calls[of as usize]));
+            match outcome {
+                Accepted => calls[command as usize].accepted += 1,
+                Refused => calls[command as usize].refused += 1,
+                Unknown => {}
+            }
+        }
+        requests.extend(handshakes.settle(|of| calls[of as usize]));
+        assert_eq!(handshakes.settle(|of| calls[of as usize]), None);
+        let id = |request: Request| String::from_utf8(request.id).expect("text");
+        requests.into_iter().map(id).collect()
+    }
+
+    #[test]
+    fn only_a_request_that_is_known_to_be_refused_is_left_out() {
+        for client in [Some(1), None] {
+            let commands = [
+                (client, "PSYNC a 1", Accepted),
+                (client, "PSYNC b 1", Refused),
+                (client, "PSYNC c 1", Unknown),
+                (client, "PSYNC", Refused),
+                (client, "PSYNC d 1", Accepted),
+            ];
+            assert_eq!(counted(&commands), ["a", "c", "d"]);
+        }
+    }
+
+    #[test]
+    fn the_connection_for_a_snapshot_is_left_out_and_no_other() {
+        let commands = [
+            (Some(1), "REPLCONF capa rdb-channel-repl", Accepted),
+            (Some(1), "PSYNC a 1", Accepted),
+            (Some(2), SECOND_CONNECTION, Accepted),
+            (Some(3), "PSYNC b 1", Accepted),
+            (Some(2), "PSYNC ? -1", Accepted),
+        ];
+        assert_eq!(counted(&commands), ["a", "b"]);
+    }
+
+    #[test]
+    fn a_connection_counts_unless_the_server_has_agreed_to_send_only_a_snapshot() {
+        for (client, line, outcome) in [
+            (Some(1), SECOND_CONNECTION, Refused),
+            (Some(1), SECOND_CONNECTION, Unknown),
+            (None, SECOND_CONNECTION, Accepted),
+            (Some(1), "REPLCONF rdb-only 1 RDB-ONLY 0", Accepted),
+            (Some(1), "REPLCONF capa rdb-only listening-port 1", Accepted),
+        ] {
+            let commands = [(client, line, outcome), (client, "PSYNC a 1", Accepted)];
+            assert_eq!(counted(&commands), ["a"], "{line}");
+        }
+        let commands = [
+            (Some(1), "REPLCONF rdb-only 1", Accepted),
+            (Some(1), "REPLCONF rdb-only 0", Accepted),
+            (Some(1), "PSYNC a 1", Accepted),
+        ];
+        assert_eq!(counted(&commands), ["a"]);
+    }
+
+    #[test]
+    fn the_oldest_connections_are_forgotten() {
+        let clients = 0..=MAX_SNAPSHOT_CLIENTS as u64;
+        let mut commands: Vec<_> = clients
+            .map(|client| (Some(client), SECOND_CONNECTION, Accepted))
+            .collect();
+        commands.push((Some(0), "PSYNC a 1", Accepted));
+        commands.push((Some(1), "PSYNC b 1", Accepted));
+        assert_eq!(counted(&commands), ["a"]);
+    }
+
+    #[test]
+    fn failed_and_rejected_calls_are_refusals() {
+        let line = "calls=7,usec=90,usec_per_call=12.86,rejected_calls=3,failed_calls=2";
+        let calls = Calls::parse(line).expect("statistics");
+        assert_eq!((calls.accepted, calls.refused), (5, 5));
+        assert_eq!(Calls::parse("calls=7,usec=90"), None);
+    }
+}
