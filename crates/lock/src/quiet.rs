@@ -65,6 +65,15 @@ impl Quiet {
         self.doubt == Some(Doubt::Unconfirmed) || self.stood_still(now)
     }
 
+    /// How many milliseconds ago the server last woke up from standing still.
+    pub fn awake_for(self, now: Now) -> Option<u64> {
+        if self.stood_still(now) {
+            return Some(0);
+        }
+        let woke_at = self.looks_around_until?.0.saturating_sub(LOOK_AROUND_MS);
+        Some(now.steady.as_millis().0.saturating_sub(woke_at))
+    }
+
     fn stood_still(self, now: Now) -> bool {
         self.worked_at
             .is_some_and(|worked_at| now.wall.0.saturating_sub(worked_at.0) > STOOD_STILL_US)

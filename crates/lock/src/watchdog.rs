@@ -40,6 +40,8 @@ pub struct Watch {
     user: Rc<User>,
     /// The next renewal.
     due: SteadyMillis,
+    /// Whether that makes up for one that the server refused.
+    is_retry: bool,
 }
 
 impl Watch {
@@ -52,12 +54,13 @@ impl Watch {
             user,
             until: SteadyMillis(0),
             due: SteadyMillis(0),
+            is_retry: false,
         }
     }
 
     /// Whether its renewal is so late that the lease may have expired for that reason.
     pub fn is_overdue(&self, now: SteadyMillis) -> bool {
-        now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
+        self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
 
     /// The deadline to write, given the state of the lock as read for the owner. `Err`: the watched
@@ -277,7 +280,18 @@ impl WatchTable {
     /// third of that, if not earlier.
     pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: SteadyMillis) {
         let soon = SteadyMillis(now.0.saturating_add((left_ms / 3).max(1)));
+        self.renew_by(lock, token, soon, false);
+    }
+
+    /// The server has refused to renew a hold. Its watches try again in so many milliseconds, if not earlier.
+    pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: SteadyMillis) {
+        let soon = SteadyMillis(now.0.saturating_add(in_ms.max(1)));
+        self.renew_by(lock, token, soon, true);
+    }
+
+    fn renew_by(&mut self, lock: Lock<'_>, token: Token, soon: SteadyMillis, is_retry: bool) {
         for (key, watch) in self.watches.range_mut(all_of(lock, token)) {
+            watch.is_retry |= is_retry;
             if soon < watch.due {
                 self.due.remove(&(watch.due, key.clone()));
                 watch.due = soon;
@@ -403,6 +417,7 @@ impl WatchTable {
         watch.ttl = ttl;
         let as_due = watch.clone();
         watch.due = next_due(watch.ttl, now);
+        watch.is_retry = false;
         self.due.insert((watch.due, key.clone()));
         Some((key.0, as_due, Due::Renewal))
     }

@@ -11,6 +11,13 @@ use std::iter;
 
 const WRITES_REFUSED: &str = "the server refuses writes";
 
+/// For how many milliseconds after a freeze the watchdog waits for the replicas to confirm this primary. Those that keep
+/// up need two turns of the server's cron.
+const CONFIRMATION_MS: u64 = 500;
+
+/// How often it tries meanwhile, and how much of the lease has to be left if it waits in vain.
+const RETRY_MS: u64 = 100;
+
 impl<C: Client> Engine<C> {
     /// Renews the leases that are due. A hold that is gone is not taken back: its watch ends.
     pub(super) fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
@@ -34,8 +41,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Renews one lease, or finds that it is lost. While the server refuses writes the lease runs on, and the
-    /// next attempt comes after a third of what is left of it. The last third of the ttl is the holder's, to stop in.
+    /// Renews one lease, or finds that it is lost.
     fn renew_one(&mut self, keys: &mut impl Keyspace, name: &LockName, watch: &Watch, now: Now) {
         let lock = name.as_lock();
         let owner = watch.owner.as_owner();
@@ -53,8 +59,10 @@ impl<C: Client> Engine<C> {
             Ok(None) => {}
             Ok(Some(_)) if !accepts_writes => {
                 let left = deadline.map_or(0, |end| end.left(wall).unsigned_abs());
-                if left > watch.ttl.millis() / 3 {
-                    self.lease_changed(keys, lock, Some(watch.token), deadline, now);
+                if let Some(ms) = self.next_attempt(watch, left, now) {
+                    let steady = now.steady.as_millis();
+                    self.watches.retry(lock, watch.token, ms, steady);
+                    self.lease_changed(keys, lock, None, deadline, now);
                     return;
                 }
                 self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
@@ -78,6 +86,20 @@ impl<C: Client> Engine<C> {
         }
     }
 
+    /// In how many milliseconds to repeat a refused renewal, of a lease that has `left_ms`. `None`: the holder has to
+    /// be warned now.
+    ///
+    /// The last third of the ttl is the holder's, to stop in. A freeze can have used up part of it, and then a short
+    /// wait saves the lock.
+    fn next_attempt(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
+        if left_ms > watch.ttl.millis() / 3 {
+            return Some(left_ms / 3);
+        }
+        let wait_ms = CONFIRMATION_MS.saturating_sub(self.quiet.awake_for(now)?);
+        let may_wait = self.quiet.is_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
+        (may_wait && wait_ms > 0).then_some(wait_ms.min(RETRY_MS))
+    }
+
     fn lose(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, watch: &Watch) {
         self.stats.lost += 1;
         keys.watch_ended(lock, watch.owner.as_owner(), LockEvent::Lost);
@@ -95,5 +117,95 @@ impl<C: Client> Engine<C> {
             keys.disconnect(client, reason);
             self.watches.client_gone(client, 0);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delivery::Answer;
+    use crate::fence::Token;
+    use crate::lease::{Deadline, Ttl};
+    use crate::memory::Memory;
+    use crate::quiet::Doubt;
+    use crate::record::Owner;
+    use crate::rules::Write;
+    use crate::time::{SteadyMillis, UnixMicros};
+    use crate::watchdog::ClientId;
+
+    const TTL: u64 = 6_000;
+    const LOCK: Lock<'static> = Lock { db: 0, key: b"k" };
+
+    #[derive(Debug)]
+    enum Nobody {}
+
+    impl Client for Nobody {
+        type Handle = ();
+
+        fn handle(&self) {}
+
+        fn answer(self, _answer: Answer) {}
+    }
+
+    #[derive(Debug, PartialEq)]
+    enum Fate {
+        RenewedAt(u64),
+        ClosedAt(u64),
+    }
+    use Fate::{ClosedAt, RenewedAt};
+
+    /// What becomes of a lease that began at 0, on a primary that runs in these milliseconds and is in doubt until then.
+    fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
+        let at = |ms| Now {
+            wall: UnixMicros(ms * 1_000),
+            steady: SteadyMillis(ms).as_micros(),
+        };
+        let (mut engine, mut keys) = (Engine::<Nobody>::default(), Memory::default());
+        let owner = Owner::new(b"o").expect("in range");
+        let (ttl, deadline) = (Ttl::clamped(TTL), Deadline(TTL.cast_signed()));
+        keys.grant(LOCK, owner, None, Token::MIN, &Write::Share(deadline));
+        let watch = Watch::new(owner.into(), Token::MIN, ttl, engine.users.named(b"u"));
+        engine.watches.limits.max_hold_ms = u64::MAX;
+        (engine.watches).watch(LOCK.into(), ClientId(1), watch, SteadyMillis(0));
+        engine.quiet.heartbeat(true, at(0));
+        runs.into_iter().find_map(|ms| {
+            // The module's timer can go off before the server's cron.
+            engine.renew_watched(&mut keys, at(ms));
+            engine.quiet.heartbeat(true, at(ms));
+            engine.set_doubt((ms < confirmed_at).then_some(Doubt::Unconfirmed));
+            let renewed = (engine.stats.watchdog_renewals > 0).then_some(RenewedAt(ms));
+            renewed.or(keys.disconnected.first().map(|_| ClosedAt(ms)))
+        })
+    }
+
+    #[test]
+    fn after_a_freeze_the_watchdog_waits_briefly_if_the_lease_has_room() {
+        for (wakes_at, confirmed_at, expected) in [
+            (5_000, 5_150, RenewedAt(5_200)),
+            (5_000, 5_499, RenewedAt(5_500)),
+            (5_000, 5_500, ClosedAt(5_500)),
+            (5_400, 5_850, RenewedAt(5_900)),
+            (5_400, u64::MAX, ClosedAt(5_900)),
+            (5_401, 5_402, ClosedAt(5_401)),
+            (7_000, 7_001, ClosedAt(7_000)),
+            // With more than a third of the ttl left, it tries again after a third of the rest.
+            (3_000, 3_900, RenewedAt(4_000)),
+            (3_000, u64::MAX, ClosedAt(4_000)),
+        ] {
+            let seen = fate(wakes_at..2 * TTL, confirmed_at);
+            assert_eq!(seen, Some(expected), "{wakes_at}, {confirmed_at}");
+        }
+    }
+
+    #[test]
+    fn without_a_freeze_the_last_third_of_the_lease_is_the_holders() {
+        assert_eq!(fate(0..TTL, u64::MAX), Some(ClosedAt(4_222)));
+    }
+
+    /// The second stall is too short to count as a freeze.
+    #[test]
+    fn a_holder_is_told_of_a_lease_that_expired_during_the_wait() {
+        let runs = (5_000..5_090).chain(6_100..2 * TTL);
+        assert_eq!(fate(runs, 5_050), Some(ClosedAt(6_100)));
     }
 }
