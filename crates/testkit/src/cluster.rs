@@ -31,6 +31,7 @@ impl Cluster {
                 let builder = Server::build(flavour)
                     .config("cluster-enabled", "yes")
                     .config("cluster-port", &bus)
+                    .config("cluster-allow-replica-migration", "no")
                     .config("cluster-require-full-coverage", "no")
                     // A busy machine is no fault. Masters vote for the next replica of another
                     // only when twice this time has passed.

@@ -8,6 +8,10 @@
 //! - `quiet`: what is answered meanwhile.
 //! - `proof`: which failovers end it early. `make test-failover` repeats those that must not.
 //! - `returns`: a primary that loses its replicas and gets one back.
+//! - `costs`: the table of what ordinary events cost.
+//! - `freeze`: a `WATCHDOG` on a primary that wakes up.
+//! - `migration`: a replica that a cluster moves to another shard.
+//! - `settings`: what the rigs set beyond the pages.
 //! - `files`: which append-only files a start trusts.
 //! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
 //!
@@ -15,11 +19,16 @@
 //! own, and not tried here.
 
 mod cluster;
+mod costs;
 mod cut;
 mod failures;
 mod files;
+mod freeze;
 mod inherited;
+mod migration;
 mod proof;
 mod quiet;
 mod returns;
+mod settings;
+mod shards;
 mod site;

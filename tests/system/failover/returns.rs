@@ -1,6 +1,5 @@
 //! A primary loses its replicas and gets one back. It pauses if that one may have followed another primary.
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use testkit::waiters::LONG;
@@ -12,7 +11,7 @@ use super::site::ask;
 
 const MAY_BE_REPLACED: u64 = 5;
 
-fn build(flavour: Flavour, max_ttl: i64) -> ServerBuilder {
+pub(super) fn build(flavour: Flavour, max_ttl: i64) -> ServerBuilder {
     Server::build(flavour)
         .without_follower()
         .config("lock.max-ttl", &max_ttl.to_string())
@@ -21,14 +20,14 @@ fn build(flavour: Flavour, max_ttl: i64) -> ServerBuilder {
 }
 
 /// A primary that grants, and replicas that reach it through the network.
-struct Servers<const REPLICAS: usize> {
-    network: Proxy,
-    old: Server,
-    replicas: [Server; REPLICAS],
+pub(super) struct Servers<const REPLICAS: usize> {
+    pub(super) network: Proxy,
+    pub(super) old: Server,
+    pub(super) replicas: [Server; REPLICAS],
 }
 
 impl<const REPLICAS: usize> Servers<REPLICAS> {
-    fn start(build: impl Fn() -> ServerBuilder) -> Self {
+    pub(super) fn start(build: impl Fn() -> ServerBuilder) -> Self {
         let (network, old) = (Proxy::start(), build().start().into_new_node());
         network.lead_to(old.port());
         let address = format!("127.0.0.1 {}", network.port());
@@ -51,8 +50,15 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
                 Reply::Int(_)
             )
         });
+        self.wait_for_acknowledgements();
+    }
+
+    fn wait_for_acknowledgements(&self) {
+        let mut connection = self.old.raw();
         let all = i64::try_from(REPLICAS).unwrap();
-        wait_until("the replicas to have it", || {
+        // `WAIT` is for what came before this connection's last write.
+        connection.call("PUBLISH nobody nothing");
+        wait_until("the replicas to have all", || {
             connection.call(("WAIT", all, 100)) == all
         });
         // The module looks at the acknowledgements with the next turn of the cron.
@@ -90,6 +96,17 @@ fn follow(replica: &Server, primary: &Server) {
     wait_until("a replica", || {
         replica.is_linked() && accepts_writes(primary)
     });
+}
+
+/// Sends `PSYNC` without the right to, and with an offset that is no number.
+fn ask_in_vain(primary: &Server) {
+    assert_eq!(primary.call("ACL SETUSER stray on nopass"), "OK");
+    let mut stray = primary.raw();
+    assert_eq!(stray.call("AUTH stray any"), "OK");
+    for _ in 0..3 {
+        assert_eq!(stray.call("PSYNC ? -1").error_code(), Some("NOPERM"));
+        assert_eq!(primary.call("PSYNC ? none").error_code(), Some("ERR"));
+    }
 }
 
 fn assert_pauses(server: &Server) {
@@ -195,32 +212,28 @@ on_every_server! {
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 
-    fn breaks_of_the_links_and_rolling_restarts_cost_no_pause(flavour) needs(replicaof, plaintext) {
+    /// Each refusal would be a stranger. `costs` has the other events that cost nothing.
+    fn requests_that_the_server_refuses_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
-        assert_eq!(servers.old.call("CLIENT KILL TYPE replica"), 2);
-        assert_grants(&servers.old, "closed");
-        servers.cut();
-        servers.network.heal();
-        assert_grants(&servers.old, "silent");
         servers.cut();
         servers.old.call("CLIENT KILL TYPE replica");
+        ask_in_vain(&servers.old);
         servers.network.heal();
-        assert_grants(&servers.old, "silent, then closed");
-        let _replicas = servers.replicas.map(|replica| {
-            let replica = replica.kill().start();
-            wait_until("both replicas", || servers.old.call("WAIT 2 100") == 2 && replica.is_linked());
-            replica
-        });
-        assert_grants(&servers.old, "restarted");
+        assert_grants(&servers.old, "k");
     }
 
-    fn the_only_replica_can_restart_without_a_pause(flavour) needs(replicaof, plaintext) {
-        let Servers { network: _network, old, replicas: [replica] } = Servers::start(|| build(flavour, LONG));
-        let stopped = replica.kill();
-        wait_until("the primary to refuse writes", || !accepts_writes(&old));
-        let _ = fs::remove_file(stopped.dir().join("dump.rdb"));
-        let _replica = stopped.start();
-        assert_grants(&old, "k");
-        assert_eq!(old.info_number("stats", "sync_full"), 2);
+    /// They have one address, and on Redis 8 each of them has two connections.
+    fn two_strangers_among_refused_requests_are_both_counted(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, LONG).config("replica-announce-port", "6379"));
+        servers.cut();
+        servers.replace();
+        servers.old.call("CLIENT KILL TYPE replica");
+        for replica in servers.replicas.iter().rev() {
+            ask_in_vain(&servers.old);
+            follow(replica, &servers.old);
+        }
+        ask_in_vain(&servers.old);
+        servers.wait_for_acknowledgements();
+        assert_pauses(&servers.old);
     }
 }

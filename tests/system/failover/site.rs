@@ -3,8 +3,12 @@
 
 use std::array;
 use std::thread;
+use std::time::Duration;
 
-use testkit::{Flavour, Proxy, Reply, Sentinels, Server, wait_for};
+use testkit::{Flavour, Proxy, Reply, Sentinels, Server, ToWords, wait_at_most, wait_for};
+
+/// How long an election, a full resync or a lease may take, with the servers' own timing.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server, and the network between it and the others.
 pub(super) struct Member {
@@ -80,4 +84,30 @@ pub(super) fn ask(server: &Server, request: &str) -> Reply {
         let reply = server.raw().call(request);
         (reply.error_code() != Some("NOREPLICAS")).then_some(reply)
     })
+}
+
+/// A field of `INFO`, or nothing, over a connection of its own.
+pub(super) fn field(server: &Server, name: &str) -> String {
+    let info = wait_for("an answer", || {
+        let mut connection = server.raw();
+        let request = "INFO replication persistence lock".to_words();
+        connection.try_send(&request).ok()?;
+        connection.try_read().ok()
+    });
+    let mut lines = info.as_text().lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap_or_default().to_owned()
+}
+
+/// Waits for something slow, and so looks seldom.
+pub(super) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
+    let look = || {
+        let is_done = done();
+        if !is_done {
+            thread::park_timeout(Duration::from_millis(50));
+        }
+        is_done.then_some(())
+    };
+    wait_at_most(PATIENCE, look)
+        .unwrap_or_else(|| panic!("waited {PATIENCE:?} in vain for {what}"));
 }

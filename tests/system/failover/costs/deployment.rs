@@ -1,0 +1,172 @@
+//! Servers with their own defaults, and the settings of `docs/failures.md`.
+
+use std::mem;
+
+use testkit::{Flavour, Proxy, Sentinels, Server, ServerBuilder};
+
+use crate::failover::shards;
+use crate::failover::site::{Site, eventually, field};
+
+pub(super) const MAX_TTL: i64 = 60_000;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Layout {
+    /// A primary with two replicas.
+    Plain,
+    /// The same with append-only files.
+    Durable,
+    /// A primary with one replica.
+    Pair,
+    Sentinel,
+    /// A shard of three servers, and two primaries that vote.
+    Cluster,
+}
+
+pub(super) struct Deployment {
+    pub(super) sentinels: Option<Sentinels>,
+    /// The primary, and then its replicas.
+    pub(super) servers: Vec<Server>,
+    /// Those that take no part in the event.
+    pub(super) others: Vec<Server>,
+    /// In front of each server, as far as there is one.
+    pub(super) networks: Vec<Proxy>,
+}
+
+fn settings() -> [(&'static str, String); 6] {
+    [
+        ("lock.max-ttl", MAX_TTL.to_string()),
+        ("min-replicas-to-write", "1".to_owned()),
+        ("min-replicas-max-lag", "2".to_owned()),
+        // The servers' defaults, which the test kit changes.
+        ("repl-diskless-sync-delay", "5".to_owned()),
+        ("save", "3600 1 300 100 60 10000".to_owned()),
+        ("shutdown-timeout", "10".to_owned()),
+    ]
+}
+
+pub(super) fn build(flavour: Flavour) -> ServerBuilder {
+    let builder = Server::build(flavour)
+        .without_follower()
+        .without_coordinator();
+    (settings().iter()).fold(builder, |builder, (name, value)| {
+        builder.config(name, value)
+    })
+}
+
+impl Deployment {
+    pub(super) fn start(flavour: Flavour, layout: Layout) -> Self {
+        let deployment = match layout {
+            Layout::Plain => Self::replicated(2, || build(flavour)),
+            Layout::Durable => Self::replicated(2, || {
+                (build(flavour).config("appendonly", "yes")).config("appendfsync", "always")
+            }),
+            Layout::Pair => Self::replicated(1, || build(flavour)),
+            Layout::Sentinel => Self::monitored(flavour),
+            Layout::Cluster => Self::sharded(flavour),
+        };
+        deployment.wait_for_replicas();
+        deployment
+    }
+
+    fn replicated(replicas: usize, build: impl Fn() -> ServerBuilder + Sync) -> Self {
+        let (network, primary) = (Proxy::start(), build().start().into_new_node());
+        network.lead_to(primary.port());
+        let address = format!("127.0.0.1 {}", network.port());
+        let mut servers = vec![primary];
+        servers.extend(side_by_side(0..replicas, |_| {
+            build().config("replicaof", &address).start()
+        }));
+        Self {
+            sentinels: None,
+            servers,
+            others: Vec::new(),
+            networks: vec![network],
+        }
+    }
+
+    fn monitored(flavour: Flavour) -> Self {
+        let site: Site = Site::start(flavour, &settings());
+        site.sentinels.find_down_after(5_000);
+        let members = [site.primary].into_iter().chain(site.replicas);
+        let (servers, networks) = members.map(|it| (it.server, it.network)).unzip();
+        Self {
+            sentinels: Some(site.sentinels),
+            servers,
+            others: Vec::new(),
+            networks,
+        }
+    }
+
+    fn sharded(flavour: Flavour) -> Self {
+        let [servers, second, third] = shards::start([3, 1, 1], || build(flavour));
+        Self {
+            sentinels: None,
+            servers,
+            others: second.into_iter().chain(third).collect(),
+            networks: Vec::new(),
+        }
+    }
+
+    pub(super) fn primary(&self) -> &Server {
+        &self.servers[0]
+    }
+
+    pub(super) fn replicas(&self) -> &[Server] {
+        &self.servers[1..]
+    }
+
+    /// Where the replicas reach the first primary.
+    pub(super) fn network(&self) -> &Proxy {
+        &self.networks[0]
+    }
+
+    /// The options by which `redis-lock` finds the primary.
+    pub(super) fn address(&self) -> Vec<String> {
+        let (ports, name) = match &self.sentinels {
+            Some(sentinels) => (sentinels.ports(), Some("--sentinel=locks".to_owned())),
+            None => (vec![self.primary().port()], None),
+        };
+        let urls: Vec<_> = (ports.iter().map(|port| format!("127.0.0.1:{port}"))).collect();
+        let url = format!("--url={}", urls.join(","));
+        [url].into_iter().chain(name).collect()
+    }
+
+    /// Waits until all replicas have acknowledged all writes, and the primary counts them.
+    pub(super) fn wait_for_replicas(&self) {
+        let (primary, count) = (self.primary(), self.replicas().len());
+        eventually("the replicas", || {
+            field(primary, "min_slaves_good_slaves") == count.to_string()
+        });
+        let written: u64 = field(primary, "master_repl_offset").parse().unwrap();
+        let has_all = |index| {
+            let line = field(primary, &format!("slave{index}"));
+            let offset = line.split(',').find_map(|it| it.strip_prefix("offset="));
+            offset.is_some_and(|offset| offset.parse::<u64>().unwrap() >= written)
+        };
+        eventually("their acknowledgements", || (0..count).all(has_all));
+    }
+
+    /// Waits until one of the servers is a primary, and puts it first.
+    pub(super) fn wait_for_successor(&mut self) {
+        let is_primary = |server: &Server| field(server, "role") == "master";
+        eventually("a new primary", || {
+            self.servers.iter().filter(|it| is_primary(it)).count() == 1
+        });
+        let (mut servers, replicas): (Vec<_>, Vec<_>) = mem::take(&mut self.servers)
+            .into_iter()
+            .partition(is_primary);
+        servers.extend(replicas);
+        self.servers = servers;
+    }
+}
+
+pub(super) fn side_by_side<T: Send, R: Send>(
+    items: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    std::thread::scope(|scope| {
+        let spawn = |item| scope.spawn(|| work(item));
+        let threads: Vec<_> = items.into_iter().map(spawn).collect();
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
+    })
+}

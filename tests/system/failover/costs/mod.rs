@@ -1,0 +1,165 @@
+//! Runs the rows of the table "What ordinary events cost" in `docs/failures.md`, which has the expected results.
+//!
+//! Each event runs on one of two servers. `REDIS_LOCK_EVENTS=all` runs it on both, and any other value selects the rows
+//! that have these words.
+
+mod clients;
+mod deployment;
+mod events;
+
+use std::{env, fs, thread};
+
+use testkit::{Flavour, on_servers, root};
+
+use clients::Clients;
+use deployment::{Deployment, Layout};
+
+/// How many deployments run side by side. They spend their time waiting.
+const AT_ONCE: usize = 14;
+
+/// Leases in milliseconds. The table is for the default of the packages, which an event needs if it stops all writes for a
+/// while. Other events get a shorter one, and begin just before its renewal.
+const DEFAULT: u64 = 30_000;
+const SHORT: u64 = 15_000;
+
+/// Where an event runs.
+#[derive(Clone, Copy, PartialEq)]
+enum On {
+    Redis,
+    Valkey,
+    /// Redis lacks the feature.
+    ValkeyOnly,
+}
+
+type Event = (On, Layout, u64, fn(&mut Deployment));
+
+/// The first cell of each row, and the ways in which the event is brought about.
+#[rustfmt::skip]
+const ROWS: &[(&str, &[Event])] = {
+    use Layout::{Cluster, Durable, Pair, Plain, Sentinel};
+    use On::{Redis, Valkey, ValkeyOnly};
+    &[
+        ("the replicas restart one at a time", &[
+            (Valkey, Plain, SHORT, events::replicas_restart_in_turn),
+        ]),
+        ("both restart at once, and load the snapshots that they saved at shutdown", &[
+            (Redis, Plain, DEFAULT, events::replicas_stop_and_start),
+        ]),
+        ("both restart at once after a crash, or from append-only files", &[
+            (Redis, Plain, DEFAULT, events::replicas_crash_and_start),
+            (Valkey, Durable, DEFAULT, events::replicas_stop_and_start),
+        ]),
+        ("the only replica restarts", &[
+            (Valkey, Pair, DEFAULT, events::replicas_crash_and_start),
+        ]),
+        ("one replica overflows its output buffer or the backlog", &[
+            (Redis, Plain, SHORT, events::one_overflows_its_buffer),
+            (Valkey, Plain, SHORT, events::one_overflows_the_backlog),
+        ]),
+        ("both do, and get a full resync", &[
+            (Valkey, Plain, DEFAULT, events::both_overflow_their_buffers),
+            (Redis, Plain, DEFAULT, events::both_overflow_the_backlog),
+        ]),
+        ("the replicas lag", &[
+            (Redis, Plain, SHORT, events::replicas_lag),
+        ]),
+        ("their links fall silent, or break and reconnect", &[
+            (Valkey, Plain, DEFAULT, events::links_fail),
+        ]),
+        ("they come back from another primary", &[
+            (Valkey, Plain, DEFAULT, events::replicas_return_from_another_primary),
+        ]),
+        ("a replica is added, or chained to another", &[
+            (Redis, Plain, SHORT, events::replicas_are_added),
+        ]),
+        ("a replica is refused, or `redis-cli --rdb` fetches a snapshot", &[
+            (Redis, Plain, DEFAULT, events::others_ask_while_the_links_are_down),
+        ]),
+        ("the replication password changes", &[
+            (Valkey, Plain, DEFAULT, events::password_changes),
+        ]),
+        ("a snapshot is slow", &[
+            (Valkey, Plain, SHORT, events::snapshot_is_slow),
+        ]),
+        ("the primary freezes, or runs a script, for 3 seconds", &[
+            (Redis, Plain, SHORT, events::primary_freezes),
+            (Valkey, Plain, SHORT, events::script_runs),
+        ]),
+        ("`redis-lock failover`", &[
+            (Redis, Cluster, DEFAULT, events::planned_failover),
+        ]),
+        ("the primary is stopped gracefully, and restarts or is replaced", &[
+            (Redis, Durable, DEFAULT, events::primary_stops_and_starts),
+            (Valkey, Sentinel, DEFAULT, events::primary_stops_and_is_replaced),
+        ]),
+        ("it is stopped after `SENTINEL FAILOVER`, as Helm charts and operators do it", &[
+            (Redis, Sentinel, DEFAULT, events::primary_stops_after_sentinel_failover),
+        ]),
+        ("it is stopped with Valkey's `shutdown-on-sigterm failover`, in a cluster", &[
+            (ValkeyOnly, Cluster, DEFAULT, events::primary_fails_over_on_sigterm),
+        ]),
+        ("all servers restart at once", &[
+            (Redis, Plain, DEFAULT, events::all_stop_and_start),
+        ]),
+    ]
+};
+
+/// The table's cells. What follows a comma in a result is a remark.
+fn table() -> Vec<(String, Vec<String>)> {
+    let page = fs::read_to_string(root().join("docs/failures.md")).unwrap();
+    let (_, section) = page.split_once("## What ordinary events cost").unwrap();
+    let lines = section.lines().skip_while(|line| !line.starts_with('|'));
+    let row = |line: &str| {
+        let mut cells = line.trim_matches('|').split('|').map(str::trim);
+        let event = cells.next().unwrap().to_owned();
+        let results = cells.map(|cell| cell.split(',').next().unwrap().replace('*', ""));
+        (event, results.collect())
+    };
+    let lines = lines.take_while(|line| line.starts_with('|'));
+    lines.skip(2).map(row).collect()
+}
+
+fn is_selected(row: &str, on: On, flavour: Flavour) -> bool {
+    let is_possible = on != On::ValkeyOnly || !flavour.is_redis();
+    match env::var("REDIS_LOCK_EVENTS") {
+        Ok(words) => is_possible && (words == "all" || row.contains(&words)),
+        Err(_) => (on == On::Redis) == flavour.is_redis(),
+    }
+}
+
+fn cost_of((_, layout, ttl, event): Event, flavour: Flavour) -> [&'static str; 4] {
+    let mut deployment = Deployment::start(flavour, layout);
+    let clients = Clients::start(&deployment, ttl);
+    if ttl == SHORT {
+        Clients::wait_until_renewals_are_near(deployment.primary(), ttl);
+    }
+    event(&mut deployment);
+    deployment.wait_for_replicas();
+    clients.outcome(deployment.primary())
+}
+
+#[test]
+fn each_row_of_the_table_has_its_events() {
+    let rows: Vec<String> = table().into_iter().map(|(event, _)| event).collect();
+    assert_eq!(rows, ROWS.iter().map(|(row, _)| *row).collect::<Vec<_>>());
+}
+
+on_servers! {
+    [redis_8_8, valkey_9_1]
+
+    fn events_cost_what_the_table_says(flavour) needs(replicaof, plaintext) {
+        let table = table();
+        let rows = table.iter().zip(ROWS);
+        let events = rows.flat_map(|(row, (_, events))| events.iter().map(move |event| (row, *event)));
+        let events: Vec<_> = events.filter(|((row, _), (on, ..))| is_selected(row, *on, flavour)).collect();
+        assert!(!events.is_empty(), "REDIS_LOCK_EVENTS selects no row");
+        for batch in events.chunks(AT_ONCE) {
+            thread::scope(|scope| {
+                for ((row, expected), event) in batch {
+                    let check = move || assert_eq!(cost_of(*event, flavour), **expected, "{row}");
+                    thread::Builder::new().name(row.clone()).spawn_scoped(scope, check).unwrap();
+                }
+            });
+        }
+    }
+}

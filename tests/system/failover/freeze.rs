@@ -1,0 +1,65 @@
+//! A primary freezes for 3 seconds, which leaves a `WATCHDOG` less than a third of its lease.
+
+use std::thread;
+use std::time::Duration;
+
+use testkit::waiters::LONG;
+use testkit::{Flavour, Raw, on_servers, unix_millis, wait_until};
+
+use super::returns::{Servers, build};
+
+const TTL: i64 = 4_400;
+
+/// Returns the holder's connection and the end of its lease, when the primary has woken up. It may `lag`: then
+/// its replicas get nothing, but go on sending acknowledgements.
+///
+/// A server counts its replicas once a second. If that is its first act after a freeze, it refuses all writes until the
+/// next count, which is longer than the watchdog waits. So the freeze is tried anew in that case.
+fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
+    let attempt = |_| {
+        let servers = Servers::<2>::start(|| build(flavour, LONG));
+        for replica in servers.replicas.iter().filter(|_| lags) {
+            servers.network.hold_back_from(replica.port());
+        }
+        let mut holder = servers.old.raw();
+        assert!(
+            holder
+                .call(("LOCK.ACQUIRE", "k", "a", TTL, "WATCHDOG"))
+                .as_int()
+                > 0
+        );
+        let lease_ends = servers.old.deadline("k");
+        let paused = servers.old.pause();
+        thread::sleep(Duration::from_millis(
+            (lease_ends - TTL + 3_000 - unix_millis()).unsigned_abs(),
+        ));
+        drop(paused);
+        let counted = servers
+            .old
+            .info_number("replication", "min_slaves_good_slaves");
+        (counted > 0).then_some((servers, holder, lease_ends))
+    };
+    (0..6)
+        .find_map(attempt)
+        .expect("a server that counts its replicas")
+}
+
+on_servers! {
+    [redis_7_0, redis_8_8, valkey_9_1]
+
+    fn the_watchdog_waits_for_replicas_that_keep_up(flavour) needs(replicaof, plaintext) {
+        let (servers, mut holder, lease_ends) = freeze(flavour, false);
+        wait_until("a renewal", || servers.old.deadline("k") > lease_ends || holder.has_reply());
+        assert!(!holder.has_reply(), "the connection is closed");
+    }
+
+    fn beside_replicas_that_lag_it_warns_its_holder_in_time(flavour) needs(replicaof, plaintext) {
+        let (servers, holder, lease_ends) = freeze(flavour, true);
+        holder.wait_until_closed();
+        assert_eq!(servers.old.deadline("k"), lease_ends);
+        let renew = || servers.old.call("LOCK.RENEW k a 1000");
+        assert_eq!(renew().error_code(), Some("NOREPLICAS"));
+        servers.network.heal();
+        wait_until("the replicas to catch up", || renew().error_code().is_none());
+    }
+}

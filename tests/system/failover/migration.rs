@@ -1,0 +1,88 @@
+//! Why a cluster needs `cluster-allow-replica-migration no`.
+//!
+//! A primary and one of its replicas lose power, and the other replica takes over. The two start again before their
+//! network is back. Only a replica from another shard lets both sides have what `min-replicas-to-write` demands.
+
+use std::thread;
+
+use testkit::{Flavour, Reply, Server, Stopped, on_servers, unix_millis};
+
+use super::shards;
+use super::site::{eventually, field};
+
+const TTL: &str = "8000";
+const LACKS_REPLICAS: &str = "3";
+
+/// A cluster in which the replica has taken over.
+struct Outage {
+    new: Server,
+    others: Vec<Server>,
+    stopped: [Stopped; 2],
+}
+
+impl Outage {
+    fn begin(flavour: Flavour, allows_migration: &str) -> Self {
+        // A primary without a replica would get the spare one first.
+        let [shard, spares, voters] = shards::start([3, 3, 2], || {
+            Server::build(flavour)
+                .without_coordinator()
+                .aof()
+                .config("lock.max-ttl", TTL)
+                .config("min-replicas-to-write", "1")
+                .config("min-replicas-max-lag", "2")
+        });
+        let others: Vec<Server> = spares.into_iter().chain(voters).collect();
+        for node in shard.iter().chain(&others) {
+            let set = ["CONFIG", "SET", "cluster-allow-replica-migration"];
+            assert_eq!(node.call([&set[..], &[allows_migration]].concat()), "OK");
+        }
+        let [old, new, replica] = shard.try_into().ok().unwrap();
+        eventually("a grant", || is_granted(&old, "first", "a"));
+        new.wait_in_sync_with(&old);
+        eventually("a file with all locks", || {
+            !(old.dir().join("appendonlydir/appendonly.aof.quiet-locks")).exists()
+        });
+        let stopped = [old.kill(), replica.kill()];
+        eventually("a failover", || field(&new, "role") == "master");
+        Self {
+            new,
+            others,
+            stopped,
+        }
+    }
+
+    /// Starts the two servers, which reach nobody else, and returns when the old primary granted the lock.
+    fn end_behind_partition(self) -> i64 {
+        let _paused: Vec<_> = (self.others.iter().chain([&self.new]))
+            .map(Server::pause)
+            .collect();
+        let [old, _replica] = self.stopped.map(Stopped::start);
+        eventually("the old primary to grant", || is_granted(&old, "k", "a"));
+        unix_millis()
+    }
+}
+
+fn is_granted(server: &Server, key: &str, owner: &str) -> bool {
+    matches!(
+        server.call(("LOCK.ACQUIRE", key, owner, TTL)),
+        Reply::Int(_)
+    )
+}
+
+on_servers! {
+    [redis_8_8]
+
+    fn only_a_migrated_replica_lets_both_primaries_grant(flavour) needs(replicaof, plaintext) {
+        let [default, documented] = thread::scope(|scope| {
+            let outages = ["yes", "no"].map(|allows| scope.spawn(move || Outage::begin(flavour, allows)));
+            outages.map(|outage| outage.join().unwrap())
+        });
+        eventually("the new primary to grant", || is_granted(&default.new, "k", "b"));
+        // The other cluster has had as long.
+        assert_eq!(field(&documented.new, "connected_slaves"), "0");
+        assert_eq!(field(&documented.new, "lock_quiet_reason"), LACKS_REPLICAS);
+        assert!(!is_granted(&documented.new, "k", "b"));
+        let lease_ends = default.new.deadline("k");
+        assert!(default.end_behind_partition() < lease_ends, "the lease of b was over");
+    }
+}
