@@ -145,3 +145,32 @@ def test_a_connection_that_opens_during_a_failover_is_not_kept(client, before):
     [lane] = lock._session().transport._own_lanes
     wait_until("both workers are done", lambda: not lane._busy)
     assert len(idle_connections(lock)) == 1
+
+
+@pytest.mark.parametrize("delay", [0, 0.06], ids=["quick", "slow"])
+def test_a_connection_that_is_lent_during_a_failover_is_not_kept(proxy, before, delay):
+    with Lock(redis.Redis("127.0.0.1", proxy.port), "k") as lock:
+        pass
+    proxy.delay = delay
+    has_sent = before(DirectSocket, "ask", lambda: fail_over(lock))
+    lock.acquire()
+    assert has_sent()
+    assert idle_connections(lock) == []
+
+
+def test_a_lent_connection_is_not_idle_and_a_second_caller_takes_a_worker(server, client, before):
+    def meanwhile():
+        assert idle_connections(lock) == []
+        # The first opens a connection, which the second finds idle.
+        has_sent = before(DirectSocket, "ask", lambda: None)
+        for _ in range(2):
+            assert not Lock(client, "taken").try_acquire()
+        seen.append(has_sent())
+
+    seen = []
+    server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
+    with Lock(client, "k") as lock:
+        pass
+    before(DirectSocket, "ask", meanwhile)
+    assert lock.try_acquire()
+    assert seen == [False]
