@@ -89,14 +89,10 @@ lint: ## Check format, code and types in every language, and the licences, with 
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo fmt --manifest-path tests/interop/rslock/Cargo.toml --check
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
-	rustfmt --edition 2024 --check tests/partitions/checker.rs
-	mkdir -p $(TARGET)/partitions
-	clippy-driver --edition 2024 -D warnings --emit metadata --out-dir $(TARGET)/partitions tests/partitions/checker.rs
 	scripts/fuzz --lint
 	python3 benches/run.py --check
 	scripts/repeated-sentences
 	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
-	shellcheck $$(grep -L "^#!.*python" scripts/*) .ci/run examples/redis-cli/* packaging/docker/entrypoint
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources
 
@@ -272,19 +268,20 @@ test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.2/$(LIBRARY)
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
 	  $(RELEASES) $(abspath $(TARGET))/debug/redis-lock --on $(ON)
 
-# These two need root. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
+# These two need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps
+AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
 test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-partitions gaps: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
 	scripts/install-deps --partitions
 	$(MAKE) --no-print-directory build
-	python3 tests/partitions/run.py $(if $(SEEDS),--seeds $(SEEDS)) $(if $(LAYOUTS),--layouts $(LAYOUTS))
+	$(AS_ROOT) python3 tests/partitions/run.py $(if $(SEEDS),--seeds $(SEEDS)) $(if $(LAYOUTS),--layouts $(LAYOUTS))
 
 gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a server, beside etcd, as root
 	scripts/install-deps --partitions --bench
 	$(MAKE) --no-print-directory build
-	python3 tests/partitions/gaps.py
+	$(AS_ROOT) python3 tests/partitions/gaps.py
 
 sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \

@@ -12,12 +12,26 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  list:
+    name: List the stages
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "stages=$(.ci/run --list | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+
   stages:
     name: ${{ matrix.stage }}
+    needs: list
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, modes, upgrade, fuzz, clients, benchmarks, package]
+        stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     permissions: {contents: read}

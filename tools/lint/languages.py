@@ -6,8 +6,9 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
-from .files import ROOT
+from .files import EXEMPT, EXEMPT_FROM_LATER_CHECKS, ROOT
 
 TOOLS = ROOT / ".tools"
 SETTINGS = ROOT / "tools/lint"
@@ -107,6 +108,16 @@ def java(paths: list[Path], fix: bool) -> Iterator[bool]:
     yield passes("java", "-jar", tool("google-java-format"), "--aosp", *mode, *paths)
 
 
+def pmd(paths: list[Path], _fix: bool) -> Iterator[bool]:
+    program = ["-cp", f"{tool('pmd')}/*", "net.sourceforge.pmd.cli.PmdCli"]
+    options = ["--no-cache", "--no-progress", f"--rulesets={SETTINGS / 'pmd.xml'}"]
+    yield passes("java", "-XX:TieredStopAtLevel=1", *program, "check", *options, *paths)
+
+
+def shell(paths: list[Path], _fix: bool) -> Iterator[bool]:
+    yield passes("shellcheck", *paths)
+
+
 def rustfmt(path: Path, fix: bool) -> bool:
     # Given a path instead of its input, rustfmt would also format the file's exempt modules.
     source = path.read_bytes()
@@ -119,27 +130,58 @@ def rustfmt(path: Path, fix: bool) -> bool:
     return True
 
 
+def source_folders(project: Path) -> set[Path]:
+    """The folders of a project's targets, with those of its workspace's members."""
+    metadata = ["cargo", "metadata", "--no-deps", "--format-version=1"]
+    packages = json.loads(subprocess.check_output(metadata, cwd=project))["packages"]
+    targets = (target for package in packages for target in package["targets"])
+    return {Path(target["src_path"]).parent for target in targets}
+
+
 def rust(paths: list[Path], fix: bool) -> Iterator[bool]:
+    folders = {project: source_folders(project) for project in projects(paths, "Cargo.toml")}
+    # `make lint` checks these two as wholes, without exemptions.
+    wholes = {*folders.get(ROOT, ()), ROOT / "fuzz"}
+    paths = [path for path in paths if wholes.isdisjoint(path.parents)]
     yield from (rustfmt(path, fix) for path in paths)
-    # Clippy takes whole crates, so warnings in exempt files are dropped afterwards.
-    clippy = ["cargo", "clippy", "--quiet", "--locked", "--all-targets", "--all-features"]
-    clippy += ["--message-format=json", f"--target-dir={ROOT / 'target/clients/rust-package'}"]
-    for project in projects(paths, "Cargo.toml"):
-        status, lines = output(*clippy, folder=project)
-        messages = [event["message"] for event in map(json.loads, lines) if "message" in event]
-        findings = [
-            message["rendered"]
-            for message in messages
-            if message["level"] == "error"
-            or any((project / span["file_name"]).resolve() in paths for span in message["spans"])
-        ]
-        yield report(findings) and status == 0
+    built = set().union(*folders.values())
+    yield from (clippy_alone(path) for path in paths if built.isdisjoint(path.parents))
+    yield from (clippy(project, paths) for project in set(projects(paths, "Cargo.toml")) - {ROOT})
 
 
-LANGUAGES: dict[str, Callable[[list[Path], bool], Iterator[bool]]] = {
-    "python": python,
-    "node": node,
-    "go": go,
-    "java": java,
-    "rust": rust,
+def clippy_alone(path: Path) -> bool:
+    """For a program that rustc builds without cargo."""
+    options = ["--edition=2024", "--deny=warnings", "--emit=metadata"]
+    return passes("clippy-driver", *options, f"--out-dir={ROOT / 'target/lint'}", path)
+
+
+def clippy(project: Path, paths: list[Path]) -> bool:
+    """Clippy takes whole crates, so warnings in exempt files are dropped afterwards."""
+    command = ["cargo", "clippy", "--quiet", "--locked", "--all-targets", "--all-features"]
+    command += ["--message-format=json", f"--target-dir={ROOT / 'target/clients/rust-package'}"]
+    status, lines = output(*command, folder=project)
+    messages = [event["message"] for event in map(json.loads, lines) if "message" in event]
+    findings = [
+        message["rendered"]
+        for message in messages
+        if message["level"] == "error"
+        or any((project / span["file_name"]).resolve() in paths for span in message["spans"])
+    ]
+    return report(findings) and status == 0
+
+
+class Check(NamedTuple):
+    language: str
+    run: Callable[[list[Path], bool], Iterator[bool]]
+    exempt: tuple[Path, ...]
+
+
+CHECKS = {
+    "python": Check("python", python, (EXEMPT,)),
+    "node": Check("node", node, (EXEMPT,)),
+    "go": Check("go", go, (EXEMPT,)),
+    "java": Check("java", java, (EXEMPT,)),
+    "pmd": Check("java", pmd, (EXEMPT_FROM_LATER_CHECKS,)),
+    "rust": Check("rust", rust, (EXEMPT, EXEMPT_FROM_LATER_CHECKS)),
+    "shell": Check("shell", shell, (EXEMPT_FROM_LATER_CHECKS,)),
 }
