@@ -98,11 +98,17 @@ fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<Str
 
 /// Returns the owner that has this token, and how often it has acquired the lock.
 fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<(Vec<u8>, i64)>> {
-    let mut read = |count: i64| cluster::route(server, cmd("LOCK.INFO").arg((key, "COUNT", count)));
-    let mut info = read(PORTABLE_COUNT)?;
-    if number_field(&info, "holders") > Some(PORTABLE_COUNT) {
-        info = read(u32::MAX.into())?;
-    }
+    let mut read = |option: &str, value: i64| {
+        cluster::route(server, cmd("LOCK.INFO").arg((key, option, value)))
+    };
+    // Modules before 0.1.4 refuse `TOKEN`. Any other failure happens again.
+    let info = read("TOKEN", token).or_else(|_| {
+        let some = read("COUNT", PORTABLE_COUNT)?;
+        if number_field(&some, "holders") > Some(PORTABLE_COUNT) {
+            return read("COUNT", u32::MAX.into());
+        }
+        Ok(some)
+    })?;
     let owners = field(&info, "owners").into_iter().flat_map(pairs);
     Ok(list_field(&info, "grants")
         .iter()

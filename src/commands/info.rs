@@ -1,9 +1,9 @@
-//! `LOCK.INFO key [COUNT count]`
+//! `LOCK.INFO key [COUNT count] [TOKEN token]`
 
 use super::node::waiting_for;
 use crate::clock::wall_clock;
 use crate::error::Error;
-use crate::keys::{Holders, holders};
+use crate::keys::{Holders, holders, holders_with_token};
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, required};
@@ -28,12 +28,13 @@ impl Command<Locks> for Info {
         args: &[
             ArgSpec::new(c"key", ArgKind::Key),
             ArgSpec::option(c"COUNT", c"count", ArgKind::Integer),
+            ArgSpec::option(c"TOKEN", c"token", ArgKind::Integer),
         ],
     };
 
     fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         let key = required(&mut args)?;
-        let options = Options::parse(&mut args, &[Word::Count])?;
+        let options = Options::parse(&mut args, &[Word::Count, Word::Token])?;
 
         let lock = Lock {
             db: ctx.db(),
@@ -42,7 +43,12 @@ impl Command<Locks> for Info {
         let waiters = waiting_for(module, lock);
         let now = wall_clock().as_millis();
         let count = options.count.unwrap_or(SHOWN);
-        let holders = holders(&mut OpenKey::new(ctx, key), now, count)?;
+        let mut key = OpenKey::new(ctx, key);
+        let holders = match options.token {
+            Some(token) => holders_with_token(&mut key, now, token)?,
+            None => holders(&mut key, now, count)?,
+        };
+        drop(key);
         if let Some(token) = holders.token {
             module.engine.fence.observe(token, now.as_micros());
         }
@@ -58,7 +64,7 @@ const SHOWN: usize = 100;
 /// the token and the age are those of the last grant, and the ttl that of the longest lease.
 fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
     let some = &holders.some;
-    let is_held = !some.is_empty();
+    let is_held = holders.is_held;
     let if_held = |reply| if is_held { reply } else { Reply::Nil };
     let mode = if holders.is_shared {
         "shared"

@@ -23,6 +23,7 @@ pub(crate) struct Holder {
 /// All that hold a lock.
 #[derive(Default)]
 pub(crate) struct Holders {
+    pub(crate) is_held: bool,
     pub(crate) number: usize,
     /// The longest lease.
     pub(crate) deadline: Option<Deadline>,
@@ -89,6 +90,7 @@ pub(crate) fn holders(
         deadline: hold.deadline,
     };
     Ok(Holders {
+        is_held: true,
         number: 1,
         deadline: holder.deadline,
         token: holder.token,
@@ -100,6 +102,21 @@ pub(crate) fn holders(
             Layout::Hash => "hash",
         },
     })
+}
+
+/// The same, with only the holder of a token by name.
+pub(crate) fn holders_with_token(
+    key: &mut OpenKey<'_>,
+    now: UnixMillis,
+    token: Token,
+) -> Result<Holders, Refusal> {
+    let mut holders = holders(key, now, 1)?;
+    if holders.is_shared {
+        holders.some = share_set::holders_of(key, token, now);
+    } else {
+        holders.some.retain(|holder| holder.token == Some(token));
+    }
+    Ok(holders)
 }
 
 /// Whether somebody holds a lock by a token; an error when it is no lock.

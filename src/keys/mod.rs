@@ -6,7 +6,7 @@ mod share_set;
 mod slot;
 mod writes;
 
-pub(crate) use key::{Holders, holders, is_own_lock};
+pub(crate) use key::{Holders, holders, holders_with_token, is_own_lock};
 pub(crate) use slot::{absent_neighbour, check_served};
 pub(crate) use writes::{is_out_of_memory, write_error};
 

@@ -145,10 +145,22 @@ pub(super) fn is_held_by(
 ) -> Result<bool, Refusal> {
     check_mark(set)?;
     drop_expired(set, now);
-    Ok(members(set, of_token(token))
-        .iter()
-        .filter_map(|member| share::owner_of_token(member))
-        .any(|owner| share_deadline(set, owner, now).is_some()))
+    Ok(!holders_of(set, token, now).is_empty())
+}
+
+/// Who shares the lock by a token now.
+pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
+    let holder = |member: &Member| {
+        let owner = share::owner_of_token(member)?;
+        Some(Holder {
+            owner: owner.bytes().to_vec(),
+            holds: 1,
+            token: Some(token),
+            deadline: Some(share_deadline(set, owner, now)?),
+        })
+    };
+    let members = members(set, of_token(token));
+    members.iter().filter_map(holder).collect()
 }
 
 /// How many share the lock now: O(log n), by the server's own `ZCOUNT`.
@@ -192,6 +204,7 @@ pub(super) fn holders(
         })
         .collect();
     Ok(Holders {
+        is_held: !some.is_empty(),
         number,
         deadline: deadline(set).filter(|_| number > 0),
         token: if some.len() < number {

@@ -82,7 +82,7 @@ on_servers! {
         assert_eq!(release("a", token).json(1)["released"], false);
         assert_eq!(server.dbsize(), 1);
 
-        // Earlier releases reject a COUNT above 1000, so that is only for locks that need it.
+        // It asks for one holder, however many there are.
         let shares = (1_000..2_001).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
         let tokens = server.raw().pipeline(shares);
         assert_eq!(release("b", tokens[1_000].as_int()).json(0)["owner"], "r2000");
@@ -91,9 +91,22 @@ on_servers! {
         assert_eq!(release("b", tokens[999].as_int()).json(0)["owner"], "r1999");
         let log = server.call("SLOWLOG GET 128");
         let requests = log.items().iter().map(|entry| entry.items()[3].to_words());
-        let counts: Vec<i64> = requests.filter(|words| words.text(0) == "LOCK.INFO").map(|words| words.int(3)).collect();
-        assert_eq!(counts, [1_000; 2]);
+        let reads: Vec<_> = requests.filter(|words| words.text(0) == "LOCK.INFO").collect();
+        assert_eq!(reads, [&*format!("LOCK.INFO b TOKEN {}", tokens[999].as_int()); 2]);
+        let shown = |token: i64| server.call(("LOCK.INFO", "b", "TOKEN", token));
+        assert_eq!(shown(tokens[5].as_int()).field("owners").items()[0], "r1005");
+        assert!(shown(tokens[999].as_int()).field("grants").items().is_empty());
+        assert_eq!(*shown(1).field("state"), "held");
         assert_eq!(*server.call("LOCK.INFO b").field("holders"), 999);
+    }
+
+    fn release_reads_all_holders_from_the_first_release(flavour) needs(first_release, plaintext) {
+        let module = std::env::var("REDIS_LOCK_MODULE_FIRST").unwrap();
+        let server = Server::build(flavour).without_module().config("loadmodule", &format!("\"{module}\"")).start();
+        server.call("LOCK.ACQUIRE b first 600000 SHARED");
+        let token = server.call("LOCK.ACQUIRE b second 600000 SHARED").as_int();
+        assert_eq!(redis_lock(&server, &format!("release b --token {token} --json")).json(0)["owner"], "second");
+        assert_eq!(server.call("LOCK.INFO b").field("owners").items()[0], "first");
     }
 
     fn a_key_works_as_it_is_and_as_list_prints_it(flavour) {

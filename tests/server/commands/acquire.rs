@@ -691,7 +691,7 @@ on_every_server! {
             "LOCK.GUARD key token command [arg [arg ...]]",
             "LOCK.NODE message key owner [arg [arg ...]]",
             "LOCK.QUIET END [PROOF proof] | PROOF",
-            "LOCK.INFO key [COUNT count]",
+            "LOCK.INFO key [COUNT count] [TOKEN token]",
             "LOCK.QUEUE key [COUNT count]",
             "LOCK.CONTENDED [COUNT count]",
             "LOCK.WATCHED [COUNT count]",

@@ -69,7 +69,7 @@ const COMMANDS: [Command; 19] = [
     },
     Command {
         words: "LOCK.INFO key",
-        options: &["COUNT 5"],
+        options: &["COUNT 5", "TOKEN 5"],
     },
     Command {
         words: "LOCK.QUEUE key",
