@@ -5,11 +5,14 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.lettuce.core.ClientOptions;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisCommandExecutionException;
 import io.lettuce.core.RedisURI;
+import io.lettuce.core.TimeoutOptions;
 import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.codec.StringCodec;
+import io.lettuce.core.event.command.CommandListener;
 import io.lettuce.core.support.ConnectionPoolSupport;
 
 import org.apache.commons.pool2.impl.GenericObjectPoolConfig;
@@ -100,6 +103,16 @@ class LettuceConnectorTest {
                 new RedisLocks(
                         new LettuceConnector(client.connect(strict), client::connectPubSub))) {
             assertThrows(IllegalArgumentException.class, refused.get("k")::lock);
+        }
+    }
+
+    @Test
+    void commandTimeoutsAndListenersWork() throws Exception {
+        client.setOptions(ClientOptions.builder().timeoutOptions(TimeoutOptions.enabled()).build());
+        client.addListener(new CommandListener() {});
+        try (RedisLocks timed =
+                new RedisLocks(new LettuceConnector(client.connect(), client::connectPubSub))) {
+            timed.get("k").run(() -> assertEquals(":1", server.call("EXISTS k")));
         }
     }
 

@@ -51,7 +51,8 @@ final class WatchedSockets implements JedisSocketFactory {
                 () -> SocketChannel.open(new InetSocketAddress(ServerProcess.HOST, port)).socket();
     }
 
-    void useTls(ServerProcess server, Path folder) throws Exception {
+    /** Returns the port. */
+    int useTls(ServerProcess server, Path folder) throws Exception {
         String request =
                 "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
                         + " -subj /CN=test -keyout key -out certificate";
@@ -81,6 +82,7 @@ final class WatchedSockets implements JedisSocketFactory {
         SSLContext tls = SSLContext.getInstance("TLS");
         tls.init(null, trust.getTrustManagers(), null);
         connect = () -> tls.getSocketFactory().createSocket(ServerProcess.HOST, tlsPort);
+        return tlsPort;
     }
 
     /** Lets two bytes of the caller's next reply through, and never the rest. */

@@ -30,7 +30,17 @@ final class QuorumProber {
     /** How many probes in a row must find no other holder to prove a blocked connection dead. */
     private static final int MAX_IDLE_PROBES = 3;
 
-    private record Watch(Attempt blocked, String owner, AtomicInteger idleProbes) {}
+    private record Watch(Attempt blocked, String owner, AtomicInteger idleProbes) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Watch that && blocked == that.blocked;
+        }
+
+        @Override
+        public int hashCode() {
+            return blocked.hashCode();
+        }
+    }
 
     private final QuorumSession quorum;
     private final Transport coordinator;
@@ -117,7 +127,7 @@ final class QuorumProber {
     }
 
     private void onFailure(Watch watch, Throwable failure) {
-        if (quorum.isUnanswered(failure)) {
+        if (!coordinator.isReply(failure)) {
             disconnect();
             failAll(failure);
         } else if (quorum.isTransient(failure)) {

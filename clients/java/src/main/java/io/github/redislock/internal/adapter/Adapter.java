@@ -103,6 +103,11 @@ public interface Adapter {
      */
     default void findPrimary() {}
 
+    /** Returns why the adapter's last connection has not opened, or null. */
+    default Throwable connectFailure() {
+        return null;
+    }
+
     /** Returns whether the client is holding requests back without saying why. */
     default boolean isReconnecting() {
         return false;

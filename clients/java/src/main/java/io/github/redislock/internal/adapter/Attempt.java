@@ -65,6 +65,7 @@ public final class Attempt {
     /** Returns whether a request that failed or was cancelled may have reached the server. */
     public boolean mayHaveRun(Throwable failure) {
         return !dropIfUnsent()
+                && !Errors.isFull(failure)
                 && Errors.causes(failure).noneMatch(ConnectException.class::isInstance);
     }
 

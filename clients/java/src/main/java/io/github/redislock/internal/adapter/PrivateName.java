@@ -29,6 +29,8 @@ public enum PrivateName {
             "connection"),
     /** What the wrappers of connections and writers pass on to. */
     LETTUCE_DELEGATE("java.lang.Object", Need.OPTIONAL, "delegate"),
+    /** The same for command timeouts, in the first releases of 6.1. */
+    LETTUCE_TIMED_WRITER("io.lettuce.core.protocol.CommandExpiryWriter", Need.OPTIONAL, "writer"),
     /** Older versions have no {@code getCodec()}. */
     LETTUCE_CODEC("java.lang.Object", Need.OPTIONAL, "codec"),
     LETTUCE_STATE("io.lettuce.core.StatefulRedisConnectionImpl", Need.REQUIRED, "state"),
@@ -71,7 +73,9 @@ public enum PrivateName {
     JEDIS_SLOTS("redis.clients.jedis.providers.ClusterConnectionProvider", Need.OPTIONAL, "cache"),
     JEDIS_PRIMARY_POOL(
             "redis.clients.jedis.providers.SentineledConnectionProvider", Need.OPTIONAL, "pool"),
-    /** Without this, every request is sent by a thread of the package. */
+    /**
+     * Without this, threads of the package send all requests, and closing empties Jedis's cache.
+     */
     JEDIS_INPUT("redis.clients.jedis.Connection", Need.OPTIONAL, "inputStream"),
     /** This and the next three copy the connection of a client that has only one. */
     JEDIS_EXECUTOR("redis.clients.jedis.UnifiedJedis", Need.REQUIRED, "executor"),

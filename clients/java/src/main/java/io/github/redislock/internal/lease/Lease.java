@@ -26,7 +26,7 @@ import java.util.function.Supplier;
 
 /** A held lock, until it is released, exported or lost. It belongs to no thread. */
 public final class Lease {
-    public final LossListeners listeners = new LossListeners();
+    public final LossListeners listeners;
     public final Session session;
     public final Grant grant;
 
@@ -49,7 +49,10 @@ public final class Lease {
     private final long failoverTimeout;
     private final BooleanSupplier isWanted;
     private volatile boolean isAbandoned;
-    private volatile String expiryCause = "no reply from the server";
+
+    /** Why renewals have failed since the last one that succeeded. */
+    private volatile Throwable renewalFailure;
+
     private Future<?> timer = CompletableFuture.completedFuture(null);
     private volatile Attempt renewal;
     private volatile Throwable releaseFailure;
@@ -62,6 +65,7 @@ public final class Lease {
     private Lease(Session session, Grant grant, long failoverTimeout, BooleanSupplier isWanted) {
         this.session = session;
         scheduler = session.scheduler();
+        listeners = new LossListeners(scheduler);
         this.grant = grant;
         this.failoverTimeout = failoverTimeout;
         this.isWanted = isWanted;
@@ -84,7 +88,7 @@ public final class Lease {
         if (!outcome.isDone() && term.isOver()) {
             lose(
                     term.needsRenewals()
-                            ? "its lease expired: " + expiryCause
+                            ? "its lease expired: " + expiryCause()
                             : "its fixed lease expired");
         }
         return !outcome.isDone() && !isEnding.get();
@@ -244,7 +248,9 @@ public final class Lease {
                                 // The lease stays as it is, and covers the hold.
                                 outcome.complete(true);
                             } else if (session.isTransient(failure)) {
-                                lose("its lease expired: " + Errors.describe(failure));
+                                lose(
+                                        "its lease expired: "
+                                                + Errors.describe(session.realCause(failure)));
                             } else {
                                 outcome.completeExceptionally(failure);
                             }
@@ -293,7 +299,7 @@ public final class Lease {
         // A fixed lease still has to be claimed, or it could outlast its time.
         if (!term.isFixed && wantsRenewal() && !isWanted.getAsBoolean()) {
             isAbandoned = true;
-            expiryCause = "its holder ended without releasing it";
+
             Log.warn(
                     grant.key().name(),
                     "is no longer renewed",
@@ -392,13 +398,22 @@ public final class Lease {
     }
 
     private void onRenewalFailure(Throwable failure, long length) {
-        expiryCause = Errors.describe(session.realCause(failure));
+        renewalFailure = Errors.after(renewalFailure, session.realCause(failure));
         if (!session.isQuorum() && session.isUnanswered(failure)) {
             term.capAt(length);
         }
     }
 
+    private String expiryCause() {
+        if (isAbandoned) {
+            return "its holder ended without releasing it";
+        }
+        Throwable failure = renewalFailure;
+        return failure == null ? "no reply from the server" : Errors.describe(failure);
+    }
+
     private void onRenewalReply(long sent, long validity, Confirmation confirmation) {
+        renewalFailure = null;
         if (validity == 0) {
             lose("the server no longer had it at its renewal");
         } else {

@@ -1,7 +1,6 @@
 package io.github.redislock.internal.lease;
 
 import io.github.redislock.internal.protocol.Protocol;
-import io.github.redislock.internal.runtime.Callbacks;
 import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 
@@ -11,10 +10,15 @@ import java.util.concurrent.CompletableFuture;
 
 /** The tasks that want to know of the loss of one lease. */
 public final class LossListeners {
+    private final Scheduler scheduler;
     private final List<Runnable> waiting = new ArrayList<>();
     private CompletableFuture<Void> finished = CompletableFuture.completedFuture(null);
     private boolean isLost;
     private volatile boolean isClosed;
+
+    LossListeners(Scheduler scheduler) {
+        this.scheduler = scheduler;
+    }
 
     public synchronized void add(Runnable listener) {
         if (isLost) {
@@ -58,7 +62,7 @@ public final class LossListeners {
         synchronized (this) {
             fired = finished;
         }
-        Scheduler.await(fired, Protocol.GRACE);
+        scheduler.within(fired, Protocol.GRACE).join();
     }
 
     /** Lets no listener start any more, without waiting for those that run. */
@@ -67,7 +71,7 @@ public final class LossListeners {
     }
 
     private void start(Runnable listener) {
-        finished = CompletableFuture.allOf(finished, Callbacks.run(() -> run(listener)));
+        finished = CompletableFuture.allOf(finished, scheduler.callBack(() -> run(listener)));
     }
 
     private void run(Runnable listener) {

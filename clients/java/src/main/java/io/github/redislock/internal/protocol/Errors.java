@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
@@ -46,6 +47,9 @@ public final class Errors {
         if (failure instanceof Error) {
             return new LockException("the Redis client failed: " + failure, failure);
         }
+        if (failure instanceof TimeoutException && failure.getCause() != null) {
+            return new LockException(describe(failure), failure);
+        }
         return switch (code(failure)) {
             case "DEADLOCK" -> new LockException.Deadlock(failure.getMessage(), failure);
             case "QUEUEFULL" -> new LockException.QueueFull(failure);
@@ -69,6 +73,26 @@ public final class Errors {
 
     public static boolean isTransientError(Throwable failure) {
         return isNotPrimary(failure) || hasCode(failure, TRY_LATER);
+    }
+
+    /** Returns whether the server has refused a connection because it has reached maxclients. */
+    public static boolean isFull(Throwable failure) {
+        return causes(failure)
+                .anyMatch(
+                        cause ->
+                                String.valueOf(cause.getMessage())
+                                        .startsWith("ERR max number of clients"));
+    }
+
+    /**
+     * Gives a timeout of the package's own the failure before it as its cause, if there is one. Any
+     * other failure is returned as it is.
+     */
+    public static Throwable after(Throwable earlier, Throwable failure) {
+        Throwable cause = earlier instanceof TimeoutException ? earlier.getCause() : earlier;
+        return failure instanceof TimeoutException && failure.getCause() == null && cause != null
+                ? new TimeoutException(failure.getMessage()).initCause(cause)
+                : failure;
     }
 
     /** Returns whether a subscription failed for a reason that a new connection does not change. */

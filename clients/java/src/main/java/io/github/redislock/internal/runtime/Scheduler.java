@@ -21,6 +21,11 @@ public interface Scheduler extends Executor {
     @Override
     void execute(Runnable task);
 
+    /** Runs code of the application's, which may block. */
+    default CompletableFuture<Void> callBack(Runnable task) {
+        return Callbacks.run(task);
+    }
+
     /** Runs a task, which must not block, after some nanoseconds. */
     Future<?> after(long delay, Runnable task);
 

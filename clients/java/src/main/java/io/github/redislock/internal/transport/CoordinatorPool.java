@@ -30,7 +30,17 @@ final class CoordinatorPool {
 
     private static final int MAX_OPENING = 16;
 
-    private record Idle(BlockingConnection connection, long since) {}
+    private record Idle(BlockingConnection connection, long since) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Idle that && connection == that.connection;
+        }
+
+        @Override
+        public int hashCode() {
+            return System.identityHashCode(connection);
+        }
+    }
 
     private final Transport coordinator;
     private final Scheduler scheduler;
@@ -175,7 +185,7 @@ final class CoordinatorPool {
         onWire.startTimeout();
         onWire.outcome.whenComplete(
                 (reply, failure) -> {
-                    giveBack(connection, failure == null || !coordinator.isUnanswered(failure));
+                    giveBack(connection, failure == null || coordinator.isReply(failure));
                     attempt.complete(reply, failure);
                     dispatch();
                 });

@@ -86,12 +86,16 @@ public final class QuorumSession extends Session {
         if (Errors.code(failure).equals("NOQUORUM")) {
             return !Errors.isTtlRefusal(failure);
         }
-        return isUnanswered(failure) || Errors.isTransientError(failure);
+        return isUnanswered(failure) || Errors.isTransientError(failure) || Errors.isFull(failure);
     }
 
     @Override
     public Throwable realCause(Throwable failure) {
-        return failure;
+        Throwable explained = failure;
+        for (Transport coordinator : coordinators) {
+            explained = Errors.after(coordinator.adapter.connectFailure(), explained);
+        }
+        return explained;
     }
 
     @Override

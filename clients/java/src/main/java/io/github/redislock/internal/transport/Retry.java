@@ -1,6 +1,7 @@
 package io.github.redislock.internal.transport;
 
 import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.runtime.Scheduler;
@@ -100,12 +101,12 @@ public final class Retry {
                     if (failure == null) {
                         result.complete(new Result(reply, attempt.sentAt(), mayBeRepeated));
                     } else if (session.isTransient(failure) && !scheduler.isPast(end)) {
-                        lastFailure = failure;
+                        lastFailure = Errors.after(lastFailure, failure);
                         onRetry.accept(failure);
                         mayBeRepeated |= attempt.mayHaveRun(failure);
                         scheduler.after(session.backoff(retries), () -> send(retries + 1));
                     } else {
-                        result.completeExceptionally(failure);
+                        result.completeExceptionally(Errors.after(lastFailure, failure));
                     }
                 });
     }

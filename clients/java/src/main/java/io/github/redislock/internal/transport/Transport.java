@@ -11,6 +11,7 @@ import io.github.redislock.internal.runtime.Scheduler;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
@@ -20,7 +21,23 @@ import java.util.concurrent.TimeoutException;
  * It blocks no thread but a {@link Caller}, and that only for a moment.
  */
 public final class Transport {
+    /**
+     * Java 17 keeps the class loader of the last record whose generated equals() it has linked. So
+     * the records that the package compares have their own.
+     */
     private record Route(Adapter.Server server, boolean isForRenewals) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Route that
+                    && server.equals(that.server)
+                    && isForRenewals == that.isForRenewals;
+        }
+
+        @Override
+        public int hashCode() {
+            return Objects.hash(server, isForRenewals);
+        }
+
         boolean allowsDirect(Request request) {
             return !isForRenewals && server.isPrompt() && request.isBrief();
         }
@@ -79,6 +96,13 @@ public final class Transport {
         return failure instanceof TimeoutException || adapter.isUnanswered(failure);
     }
 
+    /** Returns whether a failed request has had its reply, so that its connection owes none. */
+    public boolean isReply(Throwable failure) {
+        return !(failure instanceof TimeoutException
+                || failure instanceof Error
+                || adapter.isUnanswered(failure));
+    }
+
     public boolean isTransient(Throwable failure) {
         return isUnanswered(failure) || Errors.isTransientError(failure);
     }
@@ -88,7 +112,8 @@ public final class Transport {
      * known.
      */
     public Throwable realCause(Throwable failure) {
-        return failure instanceof TimeoutException ? lookup.failure().orElse(failure) : failure;
+        Throwable explained = Errors.after(adapter.connectFailure(), failure);
+        return failure instanceof TimeoutException ? lookup.failure().orElse(explained) : failure;
     }
 
     public synchronized void keepConnectedUntil(CompletableFuture<?> done) {

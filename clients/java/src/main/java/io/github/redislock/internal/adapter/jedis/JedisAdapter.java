@@ -2,6 +2,7 @@ package io.github.redislock.internal.adapter.jedis;
 
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
+import io.github.redislock.internal.adapter.Dialer;
 import io.github.redislock.internal.adapter.PrivateName;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.runtime.Scheduler;
@@ -30,6 +31,7 @@ public abstract class JedisAdapter implements Adapter {
     final JedisCommands commands;
 
     private final Map<Pool<?>, JedisNode> nodes = new ConcurrentHashMap<>();
+    private final Dialer dialer = new Dialer();
 
     JedisAdapter(JedisCommands commands) {
         this.commands = commands;
@@ -39,10 +41,7 @@ public abstract class JedisAdapter implements Adapter {
         JedisCommands commands = JedisCommands.withKeysOf(jedis);
         return PrivateName.read(jedis, ConnectionProvider.class, PrivateName.JEDIS_PROVIDER)
                 .flatMap(provider -> of(provider, commands))
-                .or(
-                        () ->
-                                JedisSingleConnection.poolLike(jedis)
-                                        .map(pool -> new JedisServerAdapter(() -> pool, commands)))
+                .or(() -> JedisSingleConnection.adapterFor(jedis, commands))
                 .orElseGet(() -> new JedisBorrowingAdapter(jedis, commands));
     }
 
@@ -66,6 +65,7 @@ public abstract class JedisAdapter implements Adapter {
 
     /** Completes an attempt with its element of a pipeline's replies. */
     void onReply(Attempt attempt, Object reply) {
+        dialer.onReached();
         attempt.complete(reply, reply instanceof Throwable error ? error : null);
     }
 
@@ -81,7 +81,7 @@ public abstract class JedisAdapter implements Adapter {
                         Scheduler.SYSTEM.execute(other::disconnect);
                     }
                 });
-        return nodes.computeIfAbsent(pool, JedisNode::new);
+        return nodes.computeIfAbsent(pool, added -> new JedisNode(added, dialer));
     }
 
     @Override
@@ -100,11 +100,26 @@ public abstract class JedisAdapter implements Adapter {
     }
 
     @Override
+    public Throwable connectFailure() {
+        return dialer.failure();
+    }
+
+    @Override
     public void disconnect() {
         nodes.values().forEach(JedisNode::disconnect);
     }
 
     private record Destination(JedisAdapter adapter, JedisNode node) implements Server {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Destination that && node == that.node;
+        }
+
+        @Override
+        public int hashCode() {
+            return node.hashCode();
+        }
+
         @Override
         public Style style() {
             return Style.BLOCKING_PIPELINE;

@@ -5,18 +5,23 @@ import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Key;
 
-import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.UnifiedJedis;
 
 import java.util.List;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Jedis with a connection provider that the package does not know. Each request borrows through the
  * client.
  */
-record JedisBorrowingAdapter(UnifiedJedis jedis, JedisCommands commands)
-        implements Adapter, Adapter.Server {
+final class JedisBorrowingAdapter implements Adapter, Adapter.Server {
+    private final UnifiedJedis jedis;
+    private final JedisCommands commands;
+
+    JedisBorrowingAdapter(UnifiedJedis jedis, JedisCommands commands) {
+        this.jedis = jedis;
+        this.commands = commands;
+    }
+
     @Override
     public Key encode(String name) {
         return commands.encode(name);
@@ -52,19 +57,12 @@ record JedisBorrowingAdapter(UnifiedJedis jedis, JedisCommands commands)
 
     @Override
     public void subscribe(Subscription subscription) {
-        JedisPubSub listener = JedisCommands.listener(subscription);
-        AtomicBoolean isReturned = new AtomicBoolean();
-        Runnable unsubscribe =
-                () -> {
-                    if (listener.isSubscribed() && !isReturned.get()) {
-                        listener.unsubscribe();
-                    }
-                };
-        subscription.attach(unsubscribe, () -> true);
+        JedisListener listener = new JedisListener(subscription);
+        subscription.attach(listener::end, () -> true);
         try {
             jedis.subscribe(listener, subscription.channel);
         } finally {
-            isReturned.set(true);
+            listener.detach();
         }
     }
 }

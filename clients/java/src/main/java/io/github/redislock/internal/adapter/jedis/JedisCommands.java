@@ -1,11 +1,10 @@
 package io.github.redislock.internal.adapter.jedis;
 
-import io.github.redislock.internal.adapter.Subscription;
+import io.github.redislock.internal.adapter.Dialer;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Request;
 
 import redis.clients.jedis.CommandArguments;
-import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.UnifiedJedis;
 import redis.clients.jedis.args.Rawable;
 import redis.clients.jedis.commands.ProtocolCommand;
@@ -33,25 +32,21 @@ public record JedisCommands(Function<String, byte[]> keyEncoder) {
                 || failure instanceof JedisClusterOperationException;
     }
 
-    static JedisPubSub listener(Subscription subscription) {
-        return new JedisPubSub() {
-            @Override
-            public void onSubscribe(String channel, int count) {
-                // Jedis reopens a connection that was closed just before it subscribed.
-                if (subscription.isClosed()) {
-                    unsubscribe();
-                } else if (subscription.isConfirmed()) {
-                    subscription.heard();
-                } else {
-                    subscription.confirm();
-                }
-            }
-
-            @Override
-            public void onMessage(String channel, String message) {
-                subscription.onMessage.accept(message);
-            }
-        };
+    /** Adds what Jedis leaves out when it cannot connect. */
+    public static RuntimeException explainConnectFailure(Exception failure) {
+        if (!(failure instanceof JedisConnectionException broken)) {
+            return failure instanceof RuntimeException unchecked
+                    ? unchecked
+                    : new JedisConnectionException(failure);
+        }
+        Throwable[] reasons = broken.getSuppressed();
+        if (broken.getCause() == null && reasons.length > 0) {
+            // Jedis keeps "connection refused" out of the chain of causes.
+            return new JedisConnectionException(broken.getMessage(), reasons[0]);
+        }
+        return JedisLink.isTimeout(broken)
+                ? new JedisConnectionException(Dialer.STALLED, broken.getCause())
+                : broken;
     }
 
     public Key encode(String name) {

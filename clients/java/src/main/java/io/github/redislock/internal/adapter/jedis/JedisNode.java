@@ -1,15 +1,18 @@
 package io.github.redislock.internal.adapter.jedis;
 
+import io.github.redislock.internal.adapter.Dialer;
+import io.github.redislock.internal.adapter.PrivateName;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Protocol;
 
 import redis.clients.jedis.CommandArguments;
 import redis.clients.jedis.Connection;
-import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.exceptions.JedisConnectionException;
 import redis.clients.jedis.exceptions.JedisException;
 import redis.clients.jedis.util.Pool;
 
+import java.io.IOException;
+import java.io.InputStream;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
@@ -31,6 +34,7 @@ final class JedisNode {
     private static final int PROMPT_MILLIS = 10;
 
     private final Pool<?> pool;
+    private final Dialer dialer;
     private final Deque<JedisLink> idle = new ArrayDeque<>();
 
     /** Rises at each disconnect, so that connections in use at that time are not kept either. */
@@ -39,8 +43,9 @@ final class JedisNode {
     private volatile boolean hasFailed;
     private volatile boolean isPrompt;
 
-    JedisNode(Pool<?> pool) {
+    JedisNode(Pool<?> pool, Dialer dialer) {
         this.pool = pool;
+        this.dialer = dialer;
     }
 
     /** Returns whether the client was closed, or has stopped using this server. */
@@ -115,7 +120,7 @@ final class JedisNode {
     /** Blocks for as long as the subscription lasts. */
     void subscribe(Subscription subscription) {
         Connection connection = open();
-        JedisPubSub listener = JedisCommands.listener(subscription);
+        JedisListener listener = new JedisListener(subscription);
         Runnable close =
                 () -> {
                     synchronized (listener) {
@@ -155,7 +160,10 @@ final class JedisNode {
     }
 
     private <T> T useNew(Function<Connection, T> call) {
-        JedisLink link = new JedisLink(open(), generation);
+        // Read first: a connection that was being opened at a disconnect may lead to the old
+        // primary.
+        int before = generation;
+        JedisLink link = new JedisLink(open(), before);
         link.startClock();
         return use(link, TIMEOUT_MILLIS, () -> call.apply(link.connection));
     }
@@ -204,28 +212,42 @@ final class JedisNode {
     }
 
     Connection open() {
+        return dialer.open(this::connect);
+    }
+
+    private Connection connect() {
         try {
             return (Connection) pool.getFactory().makeObject().getObject();
         } catch (Exception failure) {
             hasFailed = true;
-            Throwable[] reasons = failure.getSuppressed();
-            if (failure instanceof JedisConnectionException
-                    && failure.getCause() == null
-                    && reasons.length > 0) {
-                // Jedis keeps "connection refused" out of the chain of causes.
-                throw new JedisConnectionException(failure.getMessage(), reasons[0]);
-            }
-            throw failure instanceof RuntimeException unchecked
-                    ? unchecked
-                    : new JedisConnectionException(failure);
+            throw JedisCommands.explainConnectFailure(failure);
         }
     }
 
     static void close(Connection connection) {
         try {
-            connection.close();
-        } catch (JedisException unflushed) {
-            // Jedis has closed the socket all the same.
+            if (!closeBehindCache(connection)) {
+                connection.close();
+            }
+        } catch (JedisException | IOException unflushed) {
+            // The socket is closed all the same.
         }
+    }
+
+    /**
+     * Jedis empties the application's client-side cache whenever it closes a connection that could
+     * have filled it. These fill nothing, so their socket is closed through its stream.
+     */
+    private static boolean closeBehindCache(Connection connection) throws IOException {
+        // Jedis 5.0 lacks the class.
+        if (!connection.getClass().getName().equals("redis.clients.jedis.csc.CacheConnection")) {
+            return false;
+        }
+        Optional<InputStream> input =
+                PrivateName.read(connection, InputStream.class, PrivateName.JEDIS_INPUT);
+        if (input.isPresent()) {
+            input.get().close();
+        }
+        return !connection.isConnected();
     }
 }

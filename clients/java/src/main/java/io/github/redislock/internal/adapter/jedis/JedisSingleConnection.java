@@ -1,8 +1,10 @@
 package io.github.redislock.internal.adapter.jedis;
 
-import io.github.redislock.LockException;
+import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.PrivateName;
+import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Replies;
+import io.github.redislock.internal.runtime.Log;
 
 import org.apache.commons.pool2.impl.GenericObjectPoolConfig;
 
@@ -13,35 +15,53 @@ import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.JedisClientConfig;
 import redis.clients.jedis.JedisSocketFactory;
 import redis.clients.jedis.UnifiedJedis;
+import redis.clients.jedis.exceptions.JedisDataException;
 import redis.clients.jedis.exceptions.JedisException;
 import redis.clients.jedis.util.Pool;
 
 import java.util.Optional;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
  * A Jedis client over one connection, which no second thread may use: it would take the
- * application's replies. Locks open copies of that connection instead.
+ * application's replies. Locks open copies of that connection, and borrow it only if they cannot.
  */
 final class JedisSingleConnection {
     private static final Pattern DATABASE = Pattern.compile(" db=(\\d+)");
+    private static final Pattern USER = Pattern.compile(" user=(\\S*)");
 
     private JedisSingleConnection() {}
 
     /** Returns nothing for any other client. Uses the connection once, on the caller's thread. */
-    static Optional<Pool<?>> poolLike(UnifiedJedis jedis) {
+    static Optional<Adapter> adapterFor(UnifiedJedis jedis, JedisCommands commands) {
         return PrivateName.read(
                         jedis,
                         Connection.class,
                         PrivateName.JEDIS_EXECUTOR,
                         PrivateName.JEDIS_ONLY_CONNECTION)
-                .map(JedisSingleConnection::poolLike);
+                .map(connection -> adapterFor(connection, commands));
+    }
+
+    private static Adapter adapterFor(Connection connection, JedisCommands commands) {
+        try {
+            Pool<?> pool = poolLike(connection);
+            return new JedisServerAdapter(() -> pool, commands);
+        } catch (JedisException failure) {
+            if (connection.isBroken()) {
+                throw failure;
+            }
+            Log.warn(
+                    "locks borrow the only connection of this Jedis client, so nothing else may use"
+                            + " it. Pass a client with a pool instead",
+                    "it cannot be copied: " + Errors.describe(failure));
+            return new JedisOnlyConnectionAdapter(connection, commands);
+        }
     }
 
     private static Pool<?> poolLike(Connection connection) {
+        String original = describe(connection);
         DefaultJedisClientConfig.Builder config =
-                DefaultJedisClientConfig.builder().database(database(connection));
+                DefaultJedisClientConfig.builder().database(database(original));
         PrivateName.read(connection, JedisClientConfig.class, PrivateName.JEDIS_CONFIG)
                 .map(JedisClientConfig::getCredentialsProvider)
                 .ifPresent(config::credentialsProvider);
@@ -54,26 +74,44 @@ final class JedisSingleConnection {
         ConnectionPool pool =
                 new ConnectionPool(new ConnectionFactory(sockets, config.build()), unregistered);
         try (Connection copy = pool.getResource()) {
-            database(copy);
-        } catch (JedisException refused) {
-            throw new IllegalArgumentException(
-                    "locks cannot share the only connection of this Jedis client, nor open another"
-                            + " like it: pass a client with a pool",
-                    refused);
+            if (!field(USER, describe(copy)).equals(field(USER, original))) {
+                requireRightToLock(copy);
+            }
         } finally {
             pool.clear();
         }
         return pool;
     }
 
-    /** Only the server knows, since the application may have sent {@code SELECT} in any way. */
-    private static int database(Connection connection) {
-        Object info = connection.executeCommand(JedisCommands.named("CLIENT").add("INFO"));
-        Matcher database = DATABASE.matcher(Replies.text(info));
-        if (!database.find()) {
-            throw new LockException(
-                    "CLIENT INFO does not name the database of the connection", null);
+    /** Only the server knows, since the application may have sent SELECT or AUTH in any way. */
+    private static String describe(Connection connection) {
+        // Another connector may have borrowed the connection.
+        synchronized (connection) {
+            return Replies.text(
+                    connection.executeCommand(JedisCommands.named("CLIENT").addObjects("INFO")));
         }
-        return Integer.parseInt(database.group(1));
+    }
+
+    /** The server checks rights before it refuses the empty owner. The keys are not known yet. */
+    private static void requireRightToLock(Connection copy) {
+        try {
+            copy.executeCommand(
+                    JedisCommands.named("LOCK.ACQUIRE").addObjects("redis-lock:probe", "", "0"));
+        } catch (JedisDataException refusal) {
+            if (Errors.code(refusal).equals("NOPERM") && refusal.getMessage().contains("to run")) {
+                throw refusal;
+            }
+        }
+    }
+
+    private static int database(String description) {
+        return field(DATABASE, description)
+                .map(Integer::parseInt)
+                .orElseThrow(
+                        () -> new JedisDataException("CLIENT INFO does not name the database"));
+    }
+
+    private static Optional<String> field(Pattern name, String description) {
+        return name.matcher(description).results().findFirst().map(match -> match.group(1));
     }
 }

@@ -16,9 +16,10 @@ import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
@@ -61,11 +62,13 @@ final class LettuceClusterAdapter extends LettuceAdapter {
         List<RedisClusterNode> nodes = new ArrayList<>(cluster.getPartitions());
         Collections.shuffle(nodes);
         for (RedisClusterNode node : nodes.subList(0, Math.min(NODES_ASKED, nodes.size()))) {
-            cluster.getConnectionAsync(node.getNodeId())
-                    .thenCompose(connection -> connection.async().clusterNodes())
-                    .orTimeout(Protocol.ATTEMPT_TIMEOUT, TimeUnit.NANOSECONDS)
-                    .thenAcceptAsync(
-                            text -> learn(ClusterPartitionParser.parse(text)), Scheduler.SYSTEM);
+            CompletableFuture<String> view =
+                    cluster.getConnectionAsync(node.getNodeId())
+                            .thenCompose(connection -> connection.async().clusterNodes());
+            // Not orTimeout(), whose thread never ends and keeps its creator's class loader.
+            Scheduler.SYSTEM.unlessDone(view, Protocol.ATTEMPT_TIMEOUT, () -> view.cancel(false));
+            view.thenAcceptAsync(
+                    text -> learn(ClusterPartitionParser.parse(text)), Scheduler.SYSTEM);
         }
     }
 
@@ -123,6 +126,19 @@ final class LettuceClusterAdapter extends LettuceAdapter {
 
     private record Node(LettuceClusterAdapter adapter, String id, boolean isDirect)
             implements Server {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Node that
+                    && adapter == that.adapter
+                    && id.equals(that.id)
+                    && isDirect == that.isDirect;
+        }
+
+        @Override
+        public int hashCode() {
+            return Objects.hash(id, isDirect);
+        }
+
         @Override
         public Style style() {
             return Style.NON_BLOCKING;

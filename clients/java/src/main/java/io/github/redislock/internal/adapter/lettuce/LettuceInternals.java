@@ -119,6 +119,10 @@ final class LettuceInternals {
 
     private static Object innermost(Object decorator) {
         return PrivateName.read(decorator, Object.class, PrivateName.LETTUCE_DELEGATE)
+                .or(
+                        () ->
+                                PrivateName.read(
+                                        decorator, Object.class, PrivateName.LETTUCE_TIMED_WRITER))
                 .map(LettuceInternals::innermost)
                 .orElse(decorator);
     }

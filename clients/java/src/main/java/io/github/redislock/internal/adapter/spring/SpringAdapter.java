@@ -4,6 +4,7 @@ import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
+import io.github.redislock.internal.adapter.Dialer;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Key;
 
@@ -32,6 +33,7 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
 
     private final AtomicReference<Opened> opened = new AtomicReference<>();
     private final AtomicInteger disconnects = new AtomicInteger();
+    private final Dialer dialer = new Dialer();
     private final Supplier<Object> state;
 
     SpringAdapter(Supplier<Object> state) {
@@ -118,6 +120,12 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
     }
 
     @Override
+    public Throwable connectFailure() {
+        Opened current = opened.get();
+        return current == null ? dialer.failure() : current.adapter().connectFailure();
+    }
+
+    @Override
     public boolean isReconnecting() {
         Opened current = opened.get();
         return current != null && current.adapter().isReconnecting();
@@ -151,7 +159,7 @@ public abstract class SpringAdapter implements Adapter, Adapter.Server, Blocking
             return current.adapter();
         }
         int disconnectsBefore = disconnects.get();
-        Opened fresh = open();
+        Opened fresh = dialer.open(this::open);
         Opened winner = opened.compareAndExchange(null, fresh);
         if (winner != null) {
             fresh.close();

@@ -70,7 +70,7 @@ final class SpringJedisAdapter extends SpringAdapter {
             probe.setBroken();
         } catch (RuntimeException failure) {
             provider.close();
-            throw failure;
+            throw JedisCommands.explainConnectFailure(failure);
         }
         return opened(provider, provider::close);
     }
