@@ -100,7 +100,8 @@ public final class RedisLock implements Lock {
     /**
      * Waits until this thread holds the lock.
      *
-     * @throws LockException.Lost if this thread held the lock already, but has lost it
+     * @throws LockException.Lost if this thread held the lock already, but has lost it. The next
+     *     call locks anew
      * @throws LockException.Deadlock if the holder waits for a lock of this thread, or if this
      *     thread shares the lock and asks for it with a lower {@linkplain LockOptions#limit()
      *     limit}
@@ -158,6 +159,9 @@ public final class RedisLock implements Lock {
      */
     @Override
     public void unlock() {
+        if (getHoldCount() == 0 && thread().pay(entry())) {
+            throw new LockException.Lost(key);
+        }
         ThreadHolds.Hold hold = hold();
         hold.entries().remove(Integer.valueOf(options.limit()));
         if (!hold.entries().isEmpty()) {
@@ -218,7 +222,10 @@ public final class RedisLock implements Lock {
         hold().lease().listeners.add(Objects.requireNonNull(task, "task"));
     }
 
-    /** Returns how many times this thread has yet to unlock the lock, even if it was lost. */
+    /**
+     * Returns how many times this thread has yet to unlock the lock. A lost lock counts until
+     * locking it again or {@link #isHeldByCurrentThread()} has reported the loss.
+     */
     public int getHoldCount() {
         ThreadHolds.Hold hold = thread().byKey.get(key);
         return hold == null ? 0 : Collections.frequency(hold.entries(), options.limit());
@@ -356,6 +363,8 @@ public final class RedisLock implements Lock {
         boolean wasHeld = hold.lease().isHeld();
         if (thread().byKey.get(key) == hold) {
             unlock();
+        } else if (hold.entries().isEmpty()) {
+            thread().pay(entry());
         }
         if (!wasHeld) {
             throw hold.lease().lost();
@@ -374,9 +383,16 @@ public final class RedisLock implements Lock {
         return locks.threads.get();
     }
 
+    private ThreadHolds.Entry entry() {
+        return ThreadHolds.Entry.ofOne(key, options.limit());
+    }
+
     private ThreadHolds.Hold hold() {
         ThreadHolds.Hold hold = thread().byKey.get(key);
         if (hold == null || !hold.entries().contains(options.limit())) {
+            if (thread().owes(entry())) {
+                throw new LockException.Lost(key);
+            }
             throw new IllegalMonitorStateException("this thread does not hold the lock " + key);
         }
         return hold;
@@ -415,7 +431,9 @@ public final class RedisLock implements Lock {
         if (hold == null) {
             return false;
         }
-        hold.lease().requireHeld();
+        if (thread().giveUpIfLost(key)) {
+            throw hold.lease().lost();
+        }
         if (options.limit() < hold.grantedLimit()) {
             throw new LockException.Deadlock(
                     "this thread would wait for its own share of " + key, null);

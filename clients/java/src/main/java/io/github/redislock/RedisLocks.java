@@ -3,7 +3,7 @@ package io.github.redislock;
 import io.github.redislock.internal.acquire.Acquirer;
 import io.github.redislock.internal.api.BuiltInConnector;
 import io.github.redislock.internal.api.Inspection;
-import io.github.redislock.internal.api.ThreadHolds;
+import io.github.redislock.internal.api.PerThread;
 import io.github.redislock.internal.lease.ExportedLock;
 import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Lease;
@@ -33,7 +33,7 @@ import java.util.Objects;
  */
 public final class RedisLocks implements AutoCloseable {
     final Acquirer acquirer;
-    final ThreadLocal<ThreadHolds> threads = ThreadLocal.withInitial(ThreadHolds::new);
+    final PerThread threads = new PerThread();
 
     private final Session session;
     private final List<RedisConnector> connectors;
@@ -45,7 +45,7 @@ public final class RedisLocks implements AutoCloseable {
                 List.of(redis));
     }
 
-    private RedisLocks(Session session, List<RedisConnector> connectors) {
+    RedisLocks(Session session, List<RedisConnector> connectors) {
         this.session = session;
         acquirer = new Acquirer(session);
         this.connectors = connectors;

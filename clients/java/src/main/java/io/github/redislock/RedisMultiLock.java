@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.api.HoldGroup;
+import io.github.redislock.internal.api.ThreadHolds;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Settings;
@@ -29,6 +30,7 @@ import java.util.concurrent.locks.Lock;
  * the thread holds already is re-entered, and the order does not protect it.
  */
 public final class RedisMultiLock implements Lock {
+
     private enum Outcome {
         HELD,
         BUSY,
@@ -83,7 +85,11 @@ public final class RedisMultiLock implements Lock {
         }
     }
 
-    /** As {@link RedisLock#tryLock(long, TimeUnit)}. The time covers all keys. */
+    /**
+     * As {@link RedisLock#tryLock(long, TimeUnit)}. The time covers all keys.
+     *
+     * @throws LockException.Lost if an earlier key is lost when no time is left to start over
+     */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         long wait = unit.toNanos(time);
@@ -105,6 +111,9 @@ public final class RedisMultiLock implements Lock {
      */
     @Override
     public void unlock() {
+        if (!groups().containsKey(keys) && thread().pay(ThreadHolds.Entry.ofSeveral(keys))) {
+            throw new LockException.Lost(keys.toString());
+        }
         HoldGroup group = group();
         groups().get(keys).pop();
         if (groups().get(keys).isEmpty()) {
@@ -114,8 +123,16 @@ public final class RedisMultiLock implements Lock {
     }
 
     /**
+     * Returns whether this thread has locked the keys and lost none. A thread that learns of a loss
+     * in this way gives up the other keys. It need not unlock, and can lock anew.
+     */
+    public boolean isHeldByCurrentThread() {
+        return !giveUpIfLost() && groups().containsKey(keys);
+    }
+
+    /**
      * Returns whether this thread has locked the keys and lost none. Unlike {@link
-     * RedisLock#isHeldByCurrentThread()}, this forgets nothing: {@link #unlock()} is still needed.
+     * #isHeldByCurrentThread()}, this gives up nothing: {@link #unlock()} is still needed.
      */
     public boolean isHeld() {
         return groups().containsKey(keys) && group().isHeld();
@@ -187,13 +204,45 @@ public final class RedisMultiLock implements Lock {
         return List.copyOf(sorted);
     }
 
+    private ThreadHolds thread() {
+        return locks.threads.get();
+    }
+
     private Map<List<String>, Deque<HoldGroup>> groups() {
-        return locks.threads.get().groups;
+        return thread().groups;
+    }
+
+    /** Releases the other keys if this thread has lost one, and returns whether it has. */
+    private boolean giveUpIfLost() {
+        if (!groups().containsKey(keys) || group().isHeld()) {
+            return false;
+        }
+        for (HoldGroup group : groups().remove(keys)) {
+            thread().owe(ThreadHolds.Entry.ofSeveral(keys));
+            group.undo(Protocol.CANCELLATION_GRACE);
+        }
+        return true;
+    }
+
+    /**
+     * Reports in one go all that this thread has lost of these keys, however it had locked them.
+     */
+    private void requireNoEarlierLoss() {
+        boolean hasLost = giveUpIfLost();
+        for (String key : keys) {
+            hasLost |= thread().giveUpIfLost(key);
+        }
+        if (hasLost) {
+            throw new LockException.Lost(keys.toString());
+        }
     }
 
     private HoldGroup group() {
         Deque<HoldGroup> nested = groups().get(keys);
         if (nested == null) {
+            if (thread().owes(ThreadHolds.Entry.ofSeveral(keys))) {
+                throw new LockException.Lost(keys.toString());
+            }
             throw new IllegalMonitorStateException("this thread does not hold the lock " + keys);
         }
         return nested.peek();
@@ -212,9 +261,10 @@ public final class RedisMultiLock implements Lock {
 
     private <E extends Exception> boolean enter(long wait, RedisLock.Waiting<E> waiting) throws E {
         long deadline = scheduler().now() + Math.max(0, Math.min(wait, Protocol.FOREVER));
+        requireNoEarlierLoss();
         Outcome outcome;
         do {
-            HoldGroup group = new HoldGroup(locks.acquirer.session, locks.threads.get());
+            HoldGroup group = new HoldGroup(locks.acquirer.session, thread());
             try {
                 outcome = enterEach(group, deadline, waiting);
             } catch (Exception | Error failure) {
@@ -228,6 +278,10 @@ public final class RedisMultiLock implements Lock {
             }
             group.undo(timeToUndo(deadline));
         } while (outcome == Outcome.LOST && !scheduler().isPast(deadline));
+        if (outcome == Outcome.LOST) {
+            // An outage ends leases too, and must not look like a busy lock.
+            throw new LockException.Lost(keys.toString());
+        }
         return false;
     }
 

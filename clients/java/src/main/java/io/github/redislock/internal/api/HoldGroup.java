@@ -87,9 +87,7 @@ public final class HoldGroup {
         }
     }
 
-    /**
-     * Releases keys that no work has used. After some nanoseconds this goes on in the background.
-     */
+    /** Releases keys that no work uses. After some nanoseconds this goes on in the background. */
     public void undo(long timeout) {
         List<Lease> leases = leave();
         Futures.await(
@@ -111,8 +109,11 @@ public final class HoldGroup {
         holds.forEach(
                 (key, hold) -> {
                     listeners.forEach(hold.lease().listeners::remove);
-                    hold.entries().remove(Integer.valueOf(1));
-                    if (hold.entries().isEmpty() && thread.byKey.remove(key, hold)) {
+                    if (!hold.entries().remove(Integer.valueOf(1))) {
+                        thread.pay(ThreadHolds.Entry.ofOne(key, 1));
+                    }
+                    if (hold.entries().isEmpty() && thread.byKey.get(key) == hold) {
+                        thread.byKey.remove(key);
                         hold.lease().listeners.close();
                         unused.add(hold.lease());
                     } else {

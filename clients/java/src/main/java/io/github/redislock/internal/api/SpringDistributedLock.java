@@ -24,6 +24,19 @@ public record SpringDistributedLock(Source registry, String key, Duration expire
     }
 
     @Override
+    public boolean equals(Object other) {
+        return other instanceof SpringDistributedLock that
+                && registry == that.registry
+                && key.equals(that.key)
+                && expireAfter.equals(that.expireAfter);
+    }
+
+    @Override
+    public int hashCode() {
+        return key.hashCode();
+    }
+
+    @Override
     public void lock() {
         lock(expireAfter);
     }

@@ -2,12 +2,14 @@ package io.github.redislock.internal.api;
 
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.transport.Caller;
 
 import java.lang.management.ManagementFactory;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 
 /**
  * What one thread holds, and the owner by which the server knows the thread and finds its
@@ -23,10 +25,34 @@ public final class ThreadHolds {
      */
     public record Hold(Lease lease, int grantedLimit, List<Integer> entries) {}
 
+    /** A way into a lock: by one key with a limit, or by several keys. */
+    public record Entry(List<String> keys, int limit) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Entry that && keys.equals(that.keys) && limit == that.limit;
+        }
+
+        @Override
+        public int hashCode() {
+            return Objects.hash(keys, limit);
+        }
+
+        public static Entry ofOne(String key, int limit) {
+            return new Entry(List.of(key), limit);
+        }
+
+        public static Entry ofSeveral(List<String> keys) {
+            return new Entry(keys, 0);
+        }
+    }
+
     public final Map<String, Hold> byKey = new HashMap<>();
 
     /** The entries into each lock on several keys, the innermost first. */
     public final Map<List<String>, Deque<HoldGroup>> groups = new HashMap<>();
+
+    /** The unlocks that may still come for lost locks which the thread has given up. */
+    private final Map<Entry, Integer> owed = new HashMap<>();
 
     private String name;
 
@@ -52,5 +78,38 @@ public final class ThreadHolds {
      */
     public void changeOwner() {
         name = null;
+    }
+
+    /**
+     * Gives up the hold on a key if it is lost, and returns whether it was. Nobody can tell whether
+     * the thread is still inside or has skipped its unlocks, so these stay owed.
+     */
+    public boolean giveUpIfLost(String key) {
+        Hold hold = byKey.get(key);
+        if (hold == null || hold.lease.isHeld()) {
+            return false;
+        }
+        byKey.remove(key);
+        hold.entries.forEach(limit -> owe(Entry.ofOne(key, limit)));
+        hold.entries.clear();
+        hold.lease.listeners.close();
+        hold.lease.release(Caller.NONE);
+        changeOwner();
+        return true;
+    }
+
+    public void owe(Entry entry) {
+        owed.merge(entry, 1, Integer::sum);
+    }
+
+    public boolean owes(Entry entry) {
+        return owed.containsKey(entry);
+    }
+
+    /** Counts an unlock of a lock that was given up, and returns false if none is owed. */
+    public boolean pay(Entry entry) {
+        boolean isOwed = owes(entry);
+        owed.computeIfPresent(entry, (found, count) -> count == 1 ? null : count - 1);
+        return isOwed;
     }
 }
