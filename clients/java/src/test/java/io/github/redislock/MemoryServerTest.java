@@ -38,6 +38,28 @@ class MemoryServerTest {
     }
 
     @Test
+    void theHolderOfSeveralKeysKnowsOfItsLossWhenRevokeReturns() {
+        RedisMultiLock both = locks.getMultiLock(List.of("a", "b"));
+        for (String key : List.of("a", "b")) {
+            AtomicBoolean isTold = new AtomicBoolean();
+            both.lock();
+            both.onLost(() -> isTold.set(true));
+            server.revoke(key);
+            assertTrue(isTold.get());
+            assertFalse(both.isHeldByCurrentThread());
+        }
+    }
+
+    @Test
+    void threadsDoNotGrowWithTheNumberOfServers() {
+        int before = Thread.activeCount();
+        for (int test = 0; test < 400; test++) {
+            new RedisLocks(new MemoryServer()).get("k").run(() -> {});
+        }
+        assertTrue(Thread.activeCount() - before < 10);
+    }
+
+    @Test
     void locksOnOneServerActAsProcessesAndTwoServersShareNothing() throws Exception {
         locks.get("k").lock();
         assertTrue(new RedisLocks(new MemoryServer()).get("k").tryLock());

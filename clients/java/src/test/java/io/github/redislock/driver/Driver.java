@@ -170,6 +170,8 @@ public final class Driver {
                         () -> application.listen(request.getString("channel"), first::complete));
             }
             case "contend" -> run(id, NEW_THREAD, () -> contend(request));
+            case "churn" ->
+                    run(id, NEW_THREAD, () -> Map.of("rounds", new Churn(locks, request).run()));
             case "nest" -> run(id, NEW_THREAD, () -> nest(request, 0));
             default -> run(id, NEW_THREAD, () -> perform(op, request));
         }
@@ -219,6 +221,9 @@ public final class Driver {
         } else {
             open(request, request.getString("kind"), request.getInt("port"));
             locks = new RedisLocks(application.connector());
+        }
+        if (!request.isNull("seed")) {
+            Churn.forceSwitches(request.getLong("seed"));
         }
     }
 

@@ -13,6 +13,8 @@ import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Transport;
 
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 import java.time.Duration;
 import java.util.List;
@@ -60,6 +62,18 @@ class CoordinatorPoolTest {
         assertFalse(last.reply.isDone());
         pass(2001);
         assertTrue(last.reply.isCompletedExceptionally());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aConnectionThatOwesAReplyIsNotUsedAgain(boolean isClientClosed) throws Exception {
+        send(renew, 1);
+        adapter.isClosed = isClientClosed;
+        pass(2001);
+        send(acquire, 1);
+
+        assertEquals(2, adapter.requests.size());
+        assertEquals(List.of(), adapter.sentTooEarly);
     }
 
     private Attempt send(Request request, int count) throws Exception {

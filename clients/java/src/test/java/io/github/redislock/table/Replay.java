@@ -4,59 +4,38 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.github.redislock.LockOptions;
-import io.github.redislock.internal.acquire.Acquirer;
-import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.adapter.Attempt;
-import io.github.redislock.internal.lease.Extension;
-import io.github.redislock.internal.lease.Grant;
-import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Protocol;
-import io.github.redislock.internal.protocol.Settings;
-import io.github.redislock.internal.transport.Caller;
-import io.github.redislock.internal.transport.QuorumSession;
-import io.github.redislock.internal.transport.ServerSession;
-import io.github.redislock.internal.transport.Transport;
 
+import org.json.JSONArray;
 import org.json.JSONObject;
 
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.stream.Stream;
 
 /** Takes the steps of one case, on everything between the public classes and the adapter. */
 final class Replay {
     private static final long MILLISECOND = TimeUnit.MILLISECONDS.toNanos(1);
 
-    private final FakeScheduler scheduler = new FakeScheduler();
+    private final FakeScheduler scheduler;
     private final ScriptedAdapter adapter;
-    private final Acquirer acquirer;
+    private final Subject subject;
     private final JSONObject options;
     private final Map<String, Long> times = new HashMap<>(Map.of("start", 0L));
     private final Map<String, Attempt> attempts = new HashMap<>();
     private final Map<String, CompletableFuture<String>> calls = new HashMap<>();
     private Attempt lastTaken;
-    private Acquisition acquisition;
-    private Lease lease;
 
-    Replay(JSONObject options, int coordinators, boolean refusesSubscriptions) {
+    Replay(FakeScheduler scheduler, ScriptedAdapter adapter, Subject subject, JSONObject options) {
+        this.scheduler = scheduler;
+        this.adapter = adapter;
+        this.subject = subject;
         this.options = options;
-        adapter = new ScriptedAdapter(scheduler, refusesSubscriptions);
-        List<Transport> transports =
-                Stream.generate(() -> new Transport(adapter, scheduler))
-                        .limit(Math.max(coordinators, 1))
-                        .toList();
-        acquirer =
-                new Acquirer(
-                        coordinators > 0
-                                ? new QuorumSession(transports)
-                                : new ServerSession(transports.get(0)));
     }
 
     void take(JSONObject step) throws Exception {
@@ -67,43 +46,60 @@ final class Replay {
             case "call" -> call(step);
             case "request" -> takeRequest(step, from);
             case "answer" ->
-                    ScriptedAdapter.answer(
+                    adapter.answer(
                             step.has("to") ? attempts.get(step.getString("to")) : lastTaken, step);
             case "rules" -> adapter.rules = step.getJSONArray("rules");
             case "message" -> adapter.publish(step.getString("text"));
             case "unsubscribe" -> adapter.resubscribe();
             case "pass" -> passUntil(time);
             case "jump" -> scheduler.jumpTo(time);
-            case "returned" -> {
-                CompletableFuture<String> call = calls.get(step.getString("call"));
-                scheduler.passUntil(latest(step, from), call::isDone);
-                assertEquals(step.getString("result"), call.getNow("pending"));
-            }
-            case "pending" ->
-                    assertEquals("pending", calls.get(step.getString("call")).getNow("pending"));
+            case "returned" -> awaitResult(step, from);
+            case "pending" -> assertEquals("pending", resultOf(calls.get(step.getString("call"))));
             case "held" -> {
                 if (step.has("told")) {
-                    assertEquals(step.getBoolean("told"), lease.listeners.hasFired(), "told");
+                    assertEquals(step.getBoolean("told"), subject.isTold(), "told");
                 }
-                assertEquals(step.getBoolean("held"), lease.isHeld(), "held");
+                assertHeld(step.getBoolean("held"));
             }
             case "lost" -> {
                 if (step.has("ms")) {
                     passUntil(time - 3 * MILLISECOND);
-                    assertTrue(lease.isHeld() && !lease.listeners.hasFired(), "lost too soon");
+                    assertHeld(true);
+                    assertFalse(subject.isTold(), "told too soon");
                 }
                 passUntil(time + 2 * MILLISECOND);
                 // First, since asking whether it is held would tell the listeners.
-                assertTrue(lease.listeners.hasFired(), "told");
-                assertFalse(lease.isHeld(), "held");
+                assertTrue(subject.isTold(), "told");
+                assertHeld(false);
             }
             default -> throw new IllegalArgumentException("unknown step");
         }
         scheduler.runUntilIdle();
     }
 
-    List<ScriptedAdapter.Sent> leftOver() {
-        return List.copyOf(adapter.requests);
+    /** Checks what is left, and lets the threads end that are still in a call. */
+    void finish() throws Exception {
+        assertEquals(List.of(), List.copyOf(adapter.requests));
+        assertEquals(List.of(), adapter.sentTooEarly, "the connection owed another reply");
+        adapter.rules =
+                new JSONArray().put(Map.of("request", ".*", "error", "ERR the case is over"));
+        subject.close();
+        scheduler.passUntil(
+                scheduler.elapsed() + 30_000 * MILLISECOND,
+                () -> calls.values().stream().allMatch(CompletableFuture::isDone));
+    }
+
+    private void assertHeld(boolean isHeld) {
+        subject.askIfHeld().forEach(answer -> assertEquals(isHeld, answer, "held"));
+    }
+
+    private void awaitResult(JSONObject step, long from) throws Exception {
+        CompletableFuture<String> call = calls.get(step.getString("call"));
+        scheduler.passUntil(latest(step, from), call::isDone);
+        String result = resultOf(call);
+        String causes = call.handle((value, failure) -> Errors.describe(failure)).getNow("");
+        assertTrue(result.matches(step.getString("result")), result + " " + causes);
+        assertTrue(causes.contains(step.optString("cause")), causes);
     }
 
     private void takeRequest(JSONObject step, long from) throws Exception {
@@ -120,74 +116,46 @@ final class Replay {
                             + Long.parseLong(sent.text().split(" ")[3]);
             assertEquals(step.getLong("ends") + 1, ends, 1, sent::toString);
         }
+        if (step.has("coordinator")) {
+            assertEquals(step.getInt("coordinator"), sent.coordinator(), sent::toString);
+        }
         lastTaken = sent.attempt();
         attempts.put(step.optString("name"), lastTaken);
         times.put(step.optString("name"), sent.time());
     }
 
     private void call(JSONObject step) {
-        switch (step.getString("call")) {
-            case "acquire" -> {
-                long wait =
-                        options.isNull("wait")
-                                ? Protocol.FOREVER
-                                : options.getLong("wait") * MILLISECOND;
-                acquisition = acquirer.start("k", "o", settings(), wait);
-                expect(
-                        "acquire",
-                        acquisition.result.thenApply(
-                                grant -> grant.map(this::hold).orElse("busy")));
-            }
-            case "cancel" -> acquisition.abort(new CancellationException());
-            case "release" -> {
-                lease.listeners.discard();
-                expect(
-                        "release",
-                        lease.release(Caller.NONE).thenApply(wasHeld -> wasHeld ? "held" : "lost"));
-            }
-            case "extend" -> {
-                Extension extension = new Extension(step.getLong("ms") * MILLISECOND, false, 0);
-                expect("extend", lease.extend(extension, Caller.NONE).thenApply(done -> "ok"));
-            }
+        String name = step.getString("call");
+        long wait =
+                options.isNull("wait") ? Protocol.FOREVER : options.getLong("wait") * MILLISECOND;
+        switch (name) {
+            case "acquire" -> calls.put(name, subject.acquire(wait));
+            case "cancel" -> subject.cancel();
+            case "release" ->
+                    calls.put(
+                            name,
+                            subject.release().thenApply(wasHeld -> wasHeld ? "held" : "lost"));
+            case "extend" ->
+                    calls.put(
+                            name,
+                            subject.extend(Duration.ofMillis(step.getLong("ms")))
+                                    .thenApply(done -> "ok"));
             default -> throw new IllegalArgumentException("unknown call");
         }
     }
 
-    private String hold(Grant grant) {
-        lease = Lease.start(acquirer.session, grant, settings().failoverTimeout(), () -> true);
-        return Long.toString(grant.token());
-    }
-
-    private void expect(String call, CompletableFuture<String> result) {
-        calls.put(
-                call,
-                result.exceptionally(
+    private static String resultOf(CompletableFuture<String> call) {
+        return call.exceptionally(
                         failure ->
                                 switch (Errors.unwrap(failure).getClass().getSimpleName()) {
-                                    case "CancellationException" -> "cancelled";
+                                    case "CancellationException", "InterruptedException" ->
+                                            "cancelled";
                                     case "Deadlock" -> "deadlock";
                                     case "QueueFull" -> "queue-full";
                                     case "Lost" -> "lost";
                                     default -> "error";
-                                }));
-    }
-
-    private Settings settings() {
-        Duration ttl =
-                Duration.ofMillis(options.optLong("ttl", LockOptions.DEFAULT.ttl().toMillis()));
-        int limit = options.getBoolean("shared") ? Integer.MAX_VALUE : options.optInt("limit", 1);
-        Settings settings =
-                Settings.of(ttl, Duration.ofMillis(options.getLong("keep")), limit)
-                        .withMinimumHold(Duration.ofMillis(options.getLong("hold_at_least")));
-        if (!options.isNull("failover_timeout")) {
-            settings =
-                    settings.withFailoverTimeout(
-                            Duration.ofMillis(options.getLong("failover_timeout")));
-        }
-        if (!options.getBoolean("renew")) {
-            return settings.withFixedLease(ttl);
-        }
-        return options.isNull("ttl") ? settings.following(Protocol.FOREVER) : settings;
+                                })
+                .getNow("pending");
     }
 
     private void passUntil(long time) throws Exception {

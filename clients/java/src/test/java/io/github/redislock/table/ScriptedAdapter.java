@@ -14,10 +14,13 @@ import org.json.JSONObject;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
@@ -25,7 +28,10 @@ import java.util.stream.Collectors;
 final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnection.Source {
     private static final Pattern ID = Pattern.compile("[0-9a-f]{32}");
 
-    record Sent(String text, long time, Attempt attempt) {
+    /** The owner that the public classes give to a thread or a handle. */
+    private static final Pattern OWNER = Pattern.compile("\\d+@\\S*?:" + ID);
+
+    record Sent(String text, long time, int coordinator, Attempt attempt) {
         @Override
         public String toString() {
             return "%s at %.1f ms".formatted(text, time / 1e6);
@@ -33,21 +39,34 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
     }
 
     /** The requests that no step or rule has taken. */
-    final Deque<Sent> requests = new ArrayDeque<>();
+    final Deque<Sent> requests = new ConcurrentLinkedDeque<>();
 
-    JSONArray rules = new JSONArray();
+    /** Requests over a connection that owes a reply, which they would take for theirs. */
+    final List<Request> sentTooEarly = new CopyOnWriteArrayList<>();
+
+    volatile JSONArray rules = new JSONArray();
+    volatile boolean isClosed;
 
     private final FakeScheduler scheduler;
     private final boolean refusesSubscriptions;
     private final List<String> ids = new ArrayList<>();
-    private Subscription subscription;
+    private final Set<Attempt> answered = ConcurrentHashMap.newKeySet();
+    private volatile Subscription subscription;
 
     ScriptedAdapter(FakeScheduler scheduler, boolean refusesSubscriptions) {
         this.scheduler = scheduler;
         this.refusesSubscriptions = refusesSubscriptions;
     }
 
-    static void answer(Attempt attempt, JSONObject answer) {
+    /** Returns the adapter of one of several coordinators that share this script. */
+    Adapter coordinator(int number) {
+        return new Coordinator(number);
+    }
+
+    void answer(Attempt attempt, JSONObject answer) {
+        if (answer.has("reply") || answer.has("error")) {
+            answered.add(attempt);
+        }
         if (answer.has("reply")) {
             attempt.complete(decode(answer.get("reply")), null);
         } else if (answer.has("error")) {
@@ -81,12 +100,17 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
 
     @Override
     public void send(List<Attempt> attempts) {
-        attempts.forEach(this::receive);
+        attempts.forEach(attempt -> receive(attempt, 1));
     }
 
     @Override
     public BlockingConnection openBlocking() {
-        return this::receive;
+        return new Line(1);
+    }
+
+    @Override
+    public boolean isClosed() {
+        return isClosed;
     }
 
     @Override
@@ -104,7 +128,7 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
         wanted.confirm();
     }
 
-    private void receive(Attempt attempt) {
+    private synchronized void receive(Attempt attempt, int coordinator) {
         Request request = attempt.request;
         String words =
                 request.encodeAfterKey().stream()
@@ -113,16 +137,19 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
                                 Collectors.joining(
                                         "", request.command() + " " + request.key().name(), ""));
         String text =
-                ID.matcher(words.replaceAll("redis-lock:[0-9a-f]{32}", "channel"))
+                ID.matcher(
+                                OWNER.matcher(words)
+                                        .replaceAll("o")
+                                        .replaceAll("redis-lock:" + ID, "channel"))
                         .replaceAll(id -> nameOf(id.group()));
         for (int index = 0; index < rules.length(); index++) {
             JSONObject rule = rules.getJSONObject(index);
             if (text.matches(rule.getString("request"))) {
-                scheduler.execute(() -> answer(attempt, rule));
+                scheduler.after(0, () -> answer(attempt, rule));
                 return;
             }
         }
-        requests.add(new Sent(text, scheduler.elapsed(), attempt));
+        requests.add(new Sent(text, scheduler.elapsed(), coordinator, attempt));
     }
 
     private String nameOf(String id) {
@@ -140,5 +167,51 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
             return text.getBytes(StandardCharsets.UTF_8);
         }
         return reply instanceof Number number ? number.longValue() : null;
+    }
+
+    private final class Line implements BlockingConnection {
+        private final int coordinator;
+        private volatile Attempt last;
+
+        Line(int coordinator) {
+            this.coordinator = coordinator;
+        }
+
+        @Override
+        public void send(Attempt attempt) {
+            if (last != null && !answered.contains(last) && !last.arrival.isDone()) {
+                sentTooEarly.add(attempt.request);
+            }
+            last = attempt;
+            receive(attempt, coordinator);
+        }
+    }
+
+    private final class Coordinator implements Adapter, BlockingConnection.Source {
+        private final int number;
+
+        Coordinator(int number) {
+            this.number = number;
+        }
+
+        @Override
+        public BlockingConnection openBlocking() {
+            return new Line(number);
+        }
+
+        @Override
+        public boolean isUnanswered(Throwable failure) {
+            return ScriptedAdapter.this.isUnanswered(failure);
+        }
+
+        @Override
+        public Server route(Key key) {
+            throw new AssertionError("a quorum has connections of its own");
+        }
+
+        @Override
+        public void subscribe(Subscription wanted) {
+            throw new AssertionError("a quorum sends no notifications");
+        }
     }
 }

@@ -5,24 +5,31 @@ import io.github.redislock.internal.protocol.Protocol;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 
 /**
  * The locks of a server, as docs/commands.md describes them. It has no clock, thread or mutex.
  * Times are nanoseconds.
  *
- * <p>No reply gets lost in memory, so it does not remember requests that have ended.
+ * <p>No reply gets lost in memory, so it remembers no releases.
  */
 final class LockTable {
+    private static final int MAX_PLACES_PER_OWNER = 100;
+    private static final int MAX_PLACES_PER_KEY = 10_000;
+    private static final long MEMORY = TimeUnit.SECONDS.toNanos(30);
+
     /** A request for a lock. The limit is 1 for an exclusive one. */
-    record Ask(String key, String owner, String id, int limit, long ttl) {
-        boolean isForPermit() {
-            return limit > 1 && limit < Integer.MAX_VALUE;
+    record Ask(String key, String owner, String id, boolean isShared, long limit, long ttl) {
+        List<String> name() {
+            return List.of(key, owner, id);
         }
     }
 
@@ -45,6 +52,9 @@ final class LockTable {
 
     /** The places of each key that has any, by id and in order. */
     private final Map<String, Map<String, Place>> queues = new HashMap<>();
+
+    /** Until when each request that has given up its place is refused, the oldest first. */
+    private final Map<List<String>, Long> withdrawn = new LinkedHashMap<>();
 
     private final Consumer<Place> onGranted;
     private long lastToken;
@@ -74,9 +84,16 @@ final class LockTable {
 
     /** Returns the token if the lock is granted now, or was granted to this request before. */
     Optional<Long> acquire(Ask ask, long now) {
+        Iterator<Long> ends = withdrawn.values().iterator();
+        while (ends.hasNext() && now - ends.next() >= 0) {
+            ends.remove();
+        }
+        if (withdrawn.containsKey(ask.name())) {
+            throw new IllegalStateException("ENDED this request is over: it gave up its place");
+        }
         List<Hold> holders = holders(ask.key, now);
         for (Hold hold : holders) {
-            if (hold.ask.id.equals(ask.id)) {
+            if (hold.ask.name().equals(ask.name())) {
                 hold.end = now + ask.ttl;
                 return Optional.of(hold.token);
             }
@@ -89,10 +106,23 @@ final class LockTable {
         return Optional.of(lastToken);
     }
 
-    /** Gives a request a place, or keeps the one that it has. Throws if that closes a cycle. */
+    /**
+     * Gives a request a place, or keeps the one that it has. Throws if there is no room, or if that
+     * closes a cycle.
+     */
     void enqueue(Place place, long now) {
         Ask ask = place.ask;
-        if (!queues.getOrDefault(ask.key, Map.of()).containsKey(ask.id)) {
+        Map<String, Place> queue = queues.getOrDefault(ask.key, Map.of());
+        if (!queue.containsKey(ask.id)) {
+            if (queue.size() >= MAX_PLACES_PER_KEY) {
+                throw new IllegalStateException(
+                        "QUEUEFULL as many clients wait as lock.max-waiters-per-key allows");
+            }
+            if (queue.values().stream().filter(other -> other.ask.owner.equals(ask.owner)).count()
+                    >= MAX_PLACES_PER_OWNER) {
+                throw new IllegalStateException(
+                        "QUEUEFULL too many requests of this owner wait for this lock");
+            }
             Optional<String> cycle = pathTo(ask.owner, ask, new HashSet<>(), now);
             if (cycle.isPresent()) {
                 throw new IllegalStateException("DEADLOCK " + cycle.get());
@@ -102,6 +132,7 @@ final class LockTable {
     }
 
     void withdraw(Ask ask, long now) {
+        withdrawn.put(ask.name(), now + MEMORY);
         if (queues.containsKey(ask.key)) {
             queues.get(ask.key).remove(ask.id);
             holders(ask.key, now);
@@ -123,7 +154,7 @@ final class LockTable {
 
     /** Returns false if the key is held. */
     boolean occupy(String key, long now) {
-        Ask ask = new Ask(key, "somebody else", Protocol.randomId(), 1, Protocol.FOREVER);
+        Ask ask = new Ask(key, "somebody else", Protocol.randomId(), false, 1, Protocol.FOREVER);
         return acquire(ask, now).isPresent();
     }
 
@@ -154,16 +185,23 @@ final class LockTable {
     private static boolean fits(Ask ask, List<Hold> holders) {
         return holders.size() < ask.limit
                 && holders.stream()
-                        .allMatch(hold -> hold.ask.limit > 1 && !hold.ask.owner.equals(ask.owner));
+                        .allMatch(
+                                hold ->
+                                        ask.isShared
+                                                && hold.ask.isShared
+                                                && !hold.ask.owner.equals(ask.owner));
     }
 
     /** Describes a chain of waits that leads from a request to a lock of the owner. */
     private Optional<String> pathTo(String owner, Ask ask, Set<String> seen, long now) {
-        // Any holder can free a permit.
-        if (ask.isForPermit() || !seen.add(ask.key)) {
+        List<Hold> holders = holders(ask.key, now);
+        boolean waitsForItself =
+                ask.owner.equals(owner)
+                        && holders.stream().anyMatch(hold -> hold.ask.owner.equals(owner));
+        if (!(waitsForItself || waitsForAll(ask, holders)) || !seen.add(ask.key)) {
             return Optional.empty();
         }
-        for (Hold hold : holders(ask.key, now)) {
+        for (Hold hold : holders) {
             String holder = hold.ask.owner;
             String step = ask.owner + " waits for " + ask.key + " held by " + holder;
             if (holder.equals(owner)) {
@@ -177,6 +215,20 @@ final class LockTable {
             }
         }
         return Optional.empty();
+    }
+
+    /**
+     * Any holder can free a permit, whereas a writer, and whoever is behind one, needs them all
+     * gone.
+     */
+    private boolean waitsForAll(Ask ask, List<Hold> holders) {
+        Stream<Ask> ahead =
+                queues.getOrDefault(ask.key, Map.of()).values().stream()
+                        .map(Place::ask)
+                        .takeWhile(other -> !other.id.equals(ask.id));
+        return !ask.isShared
+                || Stream.concat(holders.stream().map(hold -> hold.ask), ahead)
+                        .anyMatch(other -> !other.isShared);
     }
 
     private List<Ask> waitsOf(String owner, long now) {

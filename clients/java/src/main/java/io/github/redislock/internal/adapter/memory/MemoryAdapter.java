@@ -14,7 +14,6 @@ import io.github.redislock.internal.runtime.Scheduler;
 import java.io.UncheckedIOException;
 import java.net.ConnectException;
 import java.nio.charset.StandardCharsets;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -59,7 +58,10 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
     }
 
     public void setReachable(boolean reachable) {
-        isReachable = reachable;
+        // Waits for a request that is being answered.
+        synchronized (this) {
+            isReachable = reachable;
+        }
         if (reachable) {
             // Waiters then ask for what they may have missed.
             subscriptions.forEach(Subscription::confirm);
@@ -150,15 +152,12 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
                     "the MemoryServer is unreachable", new ConnectException("Connection refused"));
         }
         String key = request.key().name();
-        List<String> words =
-                request.encodeAfterKey().stream()
-                        .map(word -> new String(word, StandardCharsets.UTF_8))
-                        .toList();
+        Arguments words = new Arguments(request);
         return switch (request.command()) {
             case "LOCK.ACQUIRE" -> acquire(key, words, now);
             case "LOCK.RENEW" ->
-                    table.setLease(key, words.get(0), token(words), nanos(words.get(1)), now);
-            case "LOCK.RELEASE" -> table.setLease(key, words.get(0), token(words), 0, now);
+                    table.setLease(key, words.owner(), words.token(), words.ttl(), now);
+            case "LOCK.RELEASE" -> table.setLease(key, words.owner(), words.token(), 0, now);
             case "LOCK.INFO" -> info(key, now);
             default ->
                     throw new UnsupportedOperationException(
@@ -167,22 +166,18 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
         };
     }
 
-    private Long acquire(String key, List<String> words, long now) {
-        int limit =
-                words.lastIndexOf("SHARED") > 0
-                        ? Integer.MAX_VALUE
-                        : option(words, "LIMIT").map(Integer::parseInt).orElse(1);
-        Ask ask = new Ask(key, words.get(0), required(words, "REQID"), limit, nanos(words.get(1)));
+    private Long acquire(String key, Arguments words, long now) {
+        Ask ask = words.ask(key);
+        Optional<Long> keep = words.keep();
         Optional<Long> token = table.acquire(ask, now);
-        if (token.isPresent()) {
-            return token.get();
+        if (token.isPresent() || keep.isEmpty()) {
+            return token.orElse(null);
         }
-        long keep = option(words, "QUEUE").map(MemoryAdapter::nanos).orElse(0L);
-        if (keep == 0) {
+        if (keep.get() == 0) {
             table.withdraw(ask, now);
             return null;
         }
-        table.enqueue(new Place(ask, now + keep, required(words, "NOTIFY")), now);
+        table.enqueue(new Place(ask, now + keep.get(), words.required("NOTIFY")), now);
         if (!isTicking) {
             tick(now);
         }
@@ -199,7 +194,7 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
 
     private List<Object> info(String key, long now) {
         List<Hold> holders = table.holders(key, now);
-        boolean isShared = holders.stream().anyMatch(hold -> hold.ask.limit() > 1);
+        boolean isShared = holders.stream().anyMatch(hold -> hold.ask.isShared());
         long ttl = holders.stream().mapToLong(hold -> timeLeft(hold, now)).max().orElse(-2);
         return array(
                 "mode", isShared ? "shared" : "exclusive",
@@ -222,25 +217,5 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
         reply.replaceAll(
                 each -> each instanceof String text ? text.getBytes(StandardCharsets.UTF_8) : each);
         return reply;
-    }
-
-    /** The first word is the owner, whatever it looks like. */
-    private static Optional<String> option(List<String> words, String name) {
-        int index = words.lastIndexOf(name);
-        return index > 0 ? Optional.of(words.get(index + 1)) : Optional.empty();
-    }
-
-    private static String required(List<String> words, String name) {
-        return option(words, name)
-                .orElseThrow(
-                        () -> new UnsupportedOperationException("a MemoryServer needs " + name));
-    }
-
-    private static long token(List<String> words) {
-        return Long.parseLong(required(words, "TOKEN"));
-    }
-
-    private static long nanos(String millis) {
-        return Protocol.nanos(Duration.ofMillis(Long.parseLong(millis)));
     }
 }

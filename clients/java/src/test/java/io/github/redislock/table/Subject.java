@@ -1,0 +1,24 @@
+package io.github.redislock.table;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** One way to call the package. No method blocks the test's thread. */
+interface Subject {
+    /** Yields the tokens, or "busy". */
+    CompletableFuture<String> acquire(long wait);
+
+    void cancel();
+
+    CompletableFuture<Boolean> release();
+
+    CompletableFuture<?> extend(Duration ttl);
+
+    /** Returns what each way to ask says. */
+    List<Boolean> askIfHeld();
+
+    boolean isTold();
+
+    default void close() {}
+}

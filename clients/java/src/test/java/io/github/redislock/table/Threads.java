@@ -1,0 +1,65 @@
+package io.github.redislock.table;
+
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+
+/**
+ * Threads for the blocking calls of a case. They wait only for futures, which shows when all of
+ * them are idle.
+ */
+final class Threads {
+    private static final long TIMEOUT = TimeUnit.SECONDS.toNanos(60);
+
+    private final Queue<Thread> threads = new ConcurrentLinkedQueue<>();
+    private volatile Throwable failure;
+
+    Thread start(Runnable task) {
+        Thread thread = new Thread(task);
+        thread.setDaemon(true);
+        thread.setUncaughtExceptionHandler((failed, cause) -> failure = cause);
+        thread.start();
+        threads.add(thread);
+        return thread;
+    }
+
+    /** One thread can wake another during a look at them, so two looks have to agree. */
+    void awaitIdle() {
+        long deadline = System.nanoTime() + TIMEOUT;
+        List<Object> before = null;
+        for (List<Object> now = waits(); now == null || !now.equals(before); now = waits()) {
+            before = now;
+            if (now == null) {
+                assertTrue(System.nanoTime() - deadline < 0, "a thread does not come to rest");
+                LockSupport.parkNanos(20_000);
+            }
+        }
+        threads.removeIf(thread -> !thread.isAlive());
+        if (failure != null) {
+            throw new AssertionError(failure);
+        }
+    }
+
+    /** Returns what each thread waits for, or null if one is running. */
+    private List<Object> waits() {
+        List<Object> waits = new ArrayList<>();
+        for (Thread thread : threads) {
+            if (!thread.isAlive()) {
+                waits.add(thread);
+            } else if (!thread.isInterrupted()
+                    && LockSupport.getBlocker(thread) instanceof ForkJoinPool.ManagedBlocker wait
+                    && !wait.isReleasable()) {
+                waits.add(wait);
+            } else {
+                return null;
+            }
+        }
+        return waits;
+    }
+}
