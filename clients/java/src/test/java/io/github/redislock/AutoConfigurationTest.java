@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -17,9 +18,12 @@ import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Primary;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 
@@ -98,6 +102,41 @@ class AutoConfigurationTest {
         context.registerBean("own", RedisLocks.class, () -> new RedisLocks(new MemoryServer()));
         context.refresh();
         assertLocksAreInMemory();
+    }
+
+    static class OwnBeans {
+        @Bean
+        @Primary
+        RedisConnector connector() {
+            throw new IllegalStateException("no server runs");
+        }
+
+        @Bean
+        @Primary
+        RedisLocks redisLocks(RedisConnector connector) {
+            throw new IllegalStateException("no server runs");
+        }
+
+        @Bean
+        @Qualifier("payouts")
+        RedisLocks quorum() {
+            throw new IllegalStateException("no coordinator runs");
+        }
+
+        @Bean
+        RedisLock payout(@Qualifier("payouts") RedisLocks locks, RedisConnector connector) {
+            assertInstanceOf(MemoryServer.class, connector);
+            return locks.get("k");
+        }
+    }
+
+    @Test
+    void withAMemoryServerTheApplicationsOwnBeansAreNotMade() {
+        context.register(OwnBeans.class, InMemory.class, Scheduling.class, Jobs.class);
+        context.refresh();
+        assertLocksAreInMemory();
+        assertSame(context.getBean(RedisLocks.class), context.getBean("redisLocks"));
+        assertFalse(context.getBean(RedisLock.class).tryLock());
     }
 
     private void assertLocksAreInMemory() {

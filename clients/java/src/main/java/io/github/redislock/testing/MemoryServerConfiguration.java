@@ -1,11 +1,18 @@
 package io.github.redislock.testing;
 
+import io.github.redislock.RedisConnector;
 import io.github.redislock.RedisLocks;
 import io.github.redislock.ShedLockAutoConfiguration;
 
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.AbstractBeanDefinition;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Primary;
+
+import java.util.List;
+import java.util.stream.Stream;
 
 /**
  * Gives a Spring test its {@link RedisLocks} on a {@link MemoryServer}, in place of the
@@ -16,14 +23,47 @@ import org.springframework.context.annotation.Primary;
  */
 @ImportAutoConfiguration(ShedLockAutoConfiguration.class)
 public class MemoryServerConfiguration {
-    @Bean("io.github.redislock.memoryServer")
+    private static final String SERVER = "io.github.redislock.memoryServer";
+    private static final String LOCKS = "io.github.redislock.memoryLocks";
+
+    @Bean(SERVER)
+    @Primary
     MemoryServer memoryServer() {
         return new MemoryServer();
     }
 
-    @Bean("io.github.redislock.memoryLocks")
+    @Bean(LOCKS)
     @Primary
     RedisLocks memoryLocks(MemoryServer server) {
         return new RedisLocks(server);
+    }
+
+    /** Spring would still make the application's beans, which may need a server. */
+    @Bean("io.github.redislock.memoryTakeover")
+    static BeanFactoryPostProcessor memoryTakeover() {
+        return beans -> {
+            for (AbstractBeanDefinition connector : others(beans, RedisConnector.class)) {
+                connector.setPrimary(false);
+                connector.setLazyInit(true);
+            }
+            // The definition stays, so that its name and its qualifiers lead to the locks in
+            // memory.
+            for (AbstractBeanDefinition locks : others(beans, RedisLocks.class)) {
+                locks.setPrimary(false);
+                locks.setInstanceSupplier(() -> beans.getBean(LOCKS));
+            }
+        };
+    }
+
+    private static List<AbstractBeanDefinition> others(
+            ConfigurableListableBeanFactory beans, Class<?> type) {
+        return Stream.of(beans.getBeanNamesForType(type, true, false))
+                .filter(name -> !name.equals(SERVER) && !name.equals(LOCKS))
+                .filter(beans::containsBeanDefinition)
+                .filter(name -> !beans.isFactoryBean(name))
+                .map(beans::getBeanDefinition)
+                .filter(AbstractBeanDefinition.class::isInstance)
+                .map(AbstractBeanDefinition.class::cast)
+                .toList();
     }
 }
