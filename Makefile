@@ -129,6 +129,7 @@ test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
 test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey
 	scripts/test system -k failover::failures:: $(call on,redis-8.8 valkey-9.1) --threads 10
 	scripts/test system -k failover::proof::stays_quiet $(call on,redis-8.8 valkey-9.1) --threads 4
+	REDIS_LOCK_EVENTS=all scripts/test system -k failover::costs:: $(call on,redis-8.8 valkey-9.1) --threads 1
 	REDIS_LOCK_HISTORIES=1000000 scripts/test unit -k failover::model
 	REDIS_LOCK_FAILOVERS=1 scripts/test system -k ^failover:: $(call on,redis-8.8) --mode io-threads --threads 2
 
