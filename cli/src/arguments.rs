@@ -3,8 +3,10 @@
 use crate::{connect, doctor, failover, list, release, run, show, top};
 use clap::{ArgAction, Args, Parser, Subcommand};
 
-const ENVIRONMENT: &str = "Without an address, the server is REDIS_URL, or redis://127.0.0.1:6379.
-The password is read from REDISCLI_AUTH or VALKEYCLI_AUTH, or stands in REDIS_URL; never on the command line.";
+const ENVIRONMENT: &str =
+    "Without an address, the server is REDIS_LOCK_URL, or redis://127.0.0.1:6379.
+The password is REDIS_LOCK_AUTH, or stands in that variable's URL; never on the command line.
+Unless REDIS_LOCK_URL is set, REDIS_URL, REDISCLI_AUTH and VALKEYCLI_AUTH count too.";
 
 /// Runs jobs under a lock, and operates the locks of a Redis or Valkey server
 #[derive(Parser)]

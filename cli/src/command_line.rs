@@ -34,7 +34,7 @@ fn remedy(error: &Error) -> Option<String> {
     let option = error.get(ContextKind::InvalidArg)?.to_string();
     let remedy = match option.as_str() {
         "-a" | "--pass" | "--password" => VISIBLE_PASSWORD,
-        "--askpass" => "put the password into REDISCLI_AUTH",
+        "--askpass" => "put the password into REDIS_LOCK_AUTH",
         "--insecure" => ALWAYS_VERIFIED,
         "--cacertdir" => "name a file with --cacert, or set SSL_CERT_DIR",
         "--sni" => "the certificate must be for the host in the address",

@@ -57,6 +57,9 @@ impl Display for Failure {
 
 impl From<RedisError> for Failure {
     fn from(error: RedisError) -> Self {
+        if is_full(&error) {
+            return Self::new(status::UNREACHABLE, format!("ERR {FULL} reached"));
+        }
         let status = match (error.kind(), error.code()) {
             (ErrorKind::InvalidClientConfig, _) => status::USAGE,
             (ErrorKind::AuthenticationFailed, _)
@@ -82,10 +85,25 @@ impl From<RedisError> for Failure {
                 format!("the redis-lock module is not loaded, or too old: {detail}"),
             ),
             (Some(code), Some(detail)) => Self::new(status, format!("{code} {detail}")),
-            _ if error.is_timeout() => Self::new(status, format!("no reply in time: {error}")),
+            _ if error.is_timeout() && !names_cause(&error) => {
+                Self::new(status, format!("no reply in time: {error}"))
+            }
             _ => Self::new(status, error),
         }
     }
+}
+
+/// A server says this in reply to whatever comes first, which may be the login.
+const FULL: &str = "max number of clients";
+
+pub(crate) fn is_full(error: &RedisError) -> bool {
+    error.to_string().contains(FULL)
+}
+
+/// The client package reports what kept it from connecting as a timeout.
+fn names_cause(timeout: &RedisError) -> bool {
+    let text = timeout.to_string();
+    text.contains("cannot connect") || text.contains("TLS handshake")
 }
 
 fn lacks_coordinator(error: &str) -> bool {

@@ -16,7 +16,10 @@ pub(crate) fn connect(
     is_quorum: bool,
 ) -> Result<(Connection, Vec<u8>)> {
     let (mut server, command) = if is_quorum {
-        (target.connect_to_coordinator()?, "LOCK.QINFO")
+        (
+            target.connect_to_coordinator_of(argument.as_bytes())?,
+            "LOCK.QINFO",
+        )
     } else {
         (target.connect()?, "LOCK.INFO")
     };

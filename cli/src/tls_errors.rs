@@ -4,6 +4,8 @@
 /// What redis-rs says when rustls cannot use the files of `--cert` and `--key`.
 const OWN_FILES: &str = "Unable to build client with TLS parameters";
 
+pub(crate) const NOT_TLS: &str = "the server does not speak TLS on this port";
+
 /// A part of the error's text, and what it means. The first that matches counts.
 const CAUSES: &[(&str, &str)] = &[
     (
@@ -60,10 +62,7 @@ const CAUSES: &[(&str, &str)] = &[
         "alert: ProtocolVersion",
         "the server offers neither TLS 1.2 nor 1.3",
     ),
-    (
-        "received corrupt message",
-        "the server does not speak TLS on this port",
-    ),
+    ("received corrupt message", NOT_TLS),
 ];
 
 /// Returns `None` for an error that is not about TLS.

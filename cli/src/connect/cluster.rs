@@ -11,6 +11,9 @@ pub(crate) struct Member {
     pub(crate) node: Node,
     /// Whether the locks of a shard are on this node.
     pub(crate) has_locks: bool,
+    /// Whether it is the primary of slots, and so votes on who replaces another.
+    pub(crate) is_voter: bool,
+    pub(crate) is_online: bool,
     /// The same number for a primary and its replicas.
     pub(crate) shard: usize,
 }
@@ -22,6 +25,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
         return Ok(vec![Member {
             node,
             has_locks: true,
+            is_voter: true,
+            is_online: true,
             shard: 0,
         }]);
     }
@@ -32,12 +37,15 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     for (number, shard) in items(&shards).iter().enumerate() {
         let nodes = list_field(shard, "nodes");
         // A failed primary stays in the list after its replica has taken over.
-        let is_down = !list_field(shard, "slots").is_empty()
-            && !nodes.iter().any(|node| is_primary(node) && is_online(node));
+        let has_slots = !list_field(shard, "slots").is_empty();
+        let is_down = has_slots && !nodes.iter().any(|node| is_primary(node) && is_online(node));
         for node in nodes {
+            let has_locks = is_primary(node) && (is_online(node) || is_down);
             members.extend(address(node, server.node.is_tls()).map(|address| Member {
                 node: server.node.at(&address),
-                has_locks: is_primary(node) && (is_online(node) || is_down),
+                has_locks,
+                is_voter: has_locks && has_slots,
+                is_online: is_online(node),
                 shard: number,
             }));
         }

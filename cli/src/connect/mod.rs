@@ -2,6 +2,8 @@
 
 mod address;
 pub(crate) mod cluster;
+mod diagnosis;
+mod environment;
 mod node;
 mod options;
 mod target;

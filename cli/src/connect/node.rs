@@ -1,11 +1,12 @@
 //! One server, and a connection to it.
 
-use crate::failure::{Failure, Result};
+use super::diagnosis;
+use crate::failure::{Failure, Result, is_full};
 use crate::reply::{items, list_field, text, text_field};
 use crate::text::escape;
 use redis::{
-    Client, Cmd, ConnectionAddr, ConnectionInfo, ConnectionLike, Pipeline, RedisConnectionInfo,
-    RedisError, RedisResult, Value, cmd,
+    Client, Cmd, ConnectionAddr, ConnectionInfo, ConnectionLike, ErrorKind, Pipeline,
+    RedisConnectionInfo, RedisError, RedisResult, Value, cmd,
 };
 use std::fmt::{self, Display};
 use std::panic::resume_unwind;
@@ -112,7 +113,18 @@ impl Node {
     }
 
     pub(crate) fn open(&self) -> Result<Connection> {
-        self.handshake().map_err(|error| self.failure(error))
+        self.handshake().map_err(|error| {
+            let error = self.reason_behind(&error).unwrap_or(error);
+            diagnosis::explain(&self.0, error).context(self)
+        })
+    }
+
+    /// Up to 1.8.1 at least, redis-rs takes any error in reply to a login for a wrong password, even a full server's.
+    fn reason_behind(&self, error: &RedisError) -> Option<RedisError> {
+        if error.kind() != ErrorKind::AuthenticationFailed {
+            return None;
+        }
+        self.as_replica("", "").handshake().err().filter(is_full)
     }
 
     fn handshake(&self) -> RedisResult<Connection> {
@@ -121,7 +133,7 @@ impl Node {
         stream.set_write_timeout(Some(TIMEOUT))?;
         // Unlike INFO and ROLE, HELLO needs no right. A proxy may not know it.
         let hello = match cmd("HELLO").query(&mut stream) {
-            Err(error) if error.code() == Some("ERR") => Value::Nil,
+            Err(error) if error.code() == Some("ERR") && !is_full(&error) => Value::Nil,
             reply => reply?,
         };
         Ok(Connection {

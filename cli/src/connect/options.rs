@@ -1,13 +1,13 @@
 //! The options and variables that say where to connect.
 
 use super::address::{Addresses, Parts, Seed, host_and_port};
+use super::environment::{self, trimmed, trimmed_path, variable};
 use super::node::Node;
 use super::target::Target;
 use super::tls;
 use crate::failure::{Failure, Result, report};
 use clap::Args;
 use redis::{Client, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, TlsCertificates};
-use std::env;
 use std::path::PathBuf;
 
 const DEFAULT_HOST: &str = "127.0.0.1";
@@ -64,27 +64,27 @@ impl Options {
     pub(crate) fn target(&self) -> Result<Target> {
         let mut addresses = self.addresses()?;
         let seeds = addresses.seeds.clone();
-        let service = self.sentinel.clone().filter(|name| !name.is_empty());
+        let service = trimmed(self.sentinel.as_deref());
         let service = choose("--sentinel", service, &mut addresses, |parts| {
             &parts.sentinel
         })?;
         let certificates = self.certificates(&mut addresses)?;
-        let password = variable("REDISCLI_AUTH")?.or(variable("VALKEYCLI_AUTH")?);
-        let user = self.user.as_ref().filter(|user| !user.is_empty());
+        let password = environment::password()?;
+        let user = trimmed(self.user.as_deref());
 
         let mut nodes = Vec::new();
         for Seed { server, parts } in seeds {
             if parts
                 .user
                 .as_ref()
-                .zip(user)
+                .zip(user.as_ref())
                 .is_some_and(|(one, other)| one != other)
             {
                 addresses
                     .warn("--user or REDIS_LOCK_USER is ignored, as the URL names another user");
             }
             let settings = server.redis_settings().clone().set_db(database(&parts)?);
-            let user = parts.user.or(user.cloned());
+            let user = parts.user.or(user.clone());
             let login = log_in(settings, user, parts.password.or(password.clone()));
             let server = server.set_redis_settings(login);
             nodes.push(node(
@@ -108,13 +108,13 @@ impl Options {
             service,
             sentinel_login: log_in(
                 RedisConnectionInfo::default(),
-                self.sentinel_user.clone().filter(|user| !user.is_empty()),
+                trimmed(self.sentinel_user.as_deref()),
                 variable("REDIS_LOCK_SENTINEL_AUTH")?,
             ),
         })
     }
 
-    /// An address on the command line replaces `REDIS_URL` as a whole.
+    /// An address on the command line replaces that in the environment as a whole.
     fn addresses(&self) -> Result<Addresses> {
         let mut addresses = Addresses::default();
         if self.host.is_some() || self.port.is_some() {
@@ -150,9 +150,10 @@ impl Options {
             _ => true,
         };
         if !from_environment()?.seeds.iter().all(is_local) {
-            return Err(Failure::usage(
-                "-p alone means this machine, but REDIS_URL names another host: add -h",
-            ));
+            let (name, _) = environment::urls()?;
+            return Err(Failure::usage(format!(
+                "-p alone means this machine, but {name} names another host: add -h"
+            )));
         }
         Ok(DEFAULT_HOST)
     }
@@ -160,6 +161,7 @@ impl Options {
     fn certificates(&self, addresses: &mut Addresses) -> Result<Option<TlsCertificates>> {
         let is_plain = !self.tls && !addresses.seeds.iter().any(|seed| seed.parts.is_tls);
         let mut file = |name, option: &Option<PathBuf>, part| {
+            let option = trimmed_path(option.as_deref());
             let file = choose(name, option.clone(), addresses, part)?;
             if is_plain && option.is_none() && file.is_some() {
                 addresses.warn(
@@ -178,16 +180,14 @@ impl Options {
 }
 
 pub(crate) const VISIBLE_PASSWORD: &str =
-    "everybody on this machine can see a password on the command line: put it into REDISCLI_AUTH";
+    "everybody on this machine can see a password on the command line: put it into REDIS_LOCK_AUTH";
 
 fn from_environment() -> Result<Addresses> {
     let mut addresses = Addresses::default();
-    let list = match env::var_os("REDIS_URL") {
-        Some(_) => variable("REDIS_URL")?.unwrap_or_default(),
-        None => format!("redis://{DEFAULT_HOST}"),
-    };
+    let (name, list) = environment::urls()?;
+    let list = list.unwrap_or_else(|| format!("redis://{DEFAULT_HOST}"));
     let outcome = addresses.add_list(&list);
-    outcome.map_err(|failure| failure.context("REDIS_URL"))?;
+    outcome.map_err(|failure| failure.context(name))?;
     Ok(addresses)
 }
 
@@ -264,12 +264,4 @@ fn log_in(
     }
     // CLIENT SETINFO would fill the ACL log for users with few rights.
     login.set_skip_set_lib_name()
-}
-
-/// An empty variable counts as not set.
-fn variable(name: &str) -> Result<Option<String>> {
-    match env::var(name) {
-        Err(env::VarError::NotUnicode(_)) => Err(Failure::usage(format!("{name} is not UTF-8"))),
-        value => Ok(value.ok().filter(|value| !value.is_empty())),
-    }
 }

@@ -25,14 +25,40 @@ impl Target {
         })
     }
 
+    /// The primary that a Sentinel names, whether or not it is up.
+    pub(crate) fn named_primary(&self) -> Option<Node> {
+        let service = self.service.clone()?;
+        let named = move |target: &Self, seed: &Node| target.ask_for_primary(seed, &service);
+        self.first_to_succeed(named).ok()
+    }
+
     /// Connects to any coordinator of a quorum.
     pub(crate) fn connect_to_coordinator(&self) -> Result<Connection> {
+        self.ensure_no_sentinel()?;
+        self.first_to_succeed(|_, seed| seed.open())
+    }
+
+    /// Connects to a coordinator that answers for this key. One that is loading or busy accepts connections too.
+    pub(crate) fn connect_to_coordinator_of(&self, key: &[u8]) -> Result<Connection> {
+        self.ensure_no_sentinel()?;
+        let key = key.to_vec();
+        self.first_to_succeed(move |_, seed| {
+            let mut coordinator = seed.open()?;
+            match coordinator.call(cmd("LOCK.QINFO").arg(&key)) {
+                Err(failure) if failure.status == status::UNREACHABLE => Err(failure),
+                // A refusal is for the request itself to report.
+                _ => Ok(coordinator),
+            }
+        })
+    }
+
+    fn ensure_no_sentinel(&self) -> Result<()> {
         if self.service.is_some() {
             return Err(Failure::usage(
                 "--quorum and --sentinel cannot be used together",
             ));
         }
-        self.first_to_succeed(|_, seed| seed.open())
+        Ok(())
     }
 
     pub(crate) fn connect_to_sentinel(&self) -> Result<Connection> {
@@ -69,28 +95,37 @@ impl Target {
         Ok(sentinel)
     }
 
-    fn ask_sentinel(&self, seed: &Node, service: &str) -> Result<Connection> {
+    fn ask_for_primary(&self, seed: &Node, service: &str) -> Result<Node> {
         let mut sentinel = self.open_sentinel(seed)?;
         let reply = sentinel.call(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(service))?;
         let Some(address) = Address::from_reply(&reply) else {
             let message = format!("the Sentinel {seed} knows no primary named {service}");
             return Err(Failure::new(status::REFUSED, message));
         };
-        let primary = seed.at(&address).open().map_err(|failure| {
+        Ok(seed.at(&address))
+    }
+
+    fn ask_sentinel(&self, seed: &Node, service: &str) -> Result<Connection> {
+        let node = self.ask_for_primary(seed, service)?;
+        let primary = node.open().map_err(|failure| {
             failure.context(format!("the primary that Sentinel names for {service}"))
         })?;
         if primary.is_replica {
-            let message = format!("the Sentinel {seed} names {address}, which is a replica");
+            let message = format!("the Sentinel {seed} names {node}, which is a replica");
             return Err(Failure::new(status::UNREACHABLE, message));
         }
         Ok(primary)
     }
 
     /// Tries all seeds at once, so that a silent one delays nothing.
-    fn first_to_succeed(&self, open: fn(&Self, &Node) -> Result<Connection>) -> Result<Connection> {
+    fn first_to_succeed<T: Send + 'static>(
+        &self,
+        open: impl Fn(&Self, &Node) -> Result<T> + Clone + Send + 'static,
+    ) -> Result<T> {
         let (sender, outcomes) = mpsc::channel();
         for seed in &self.seeds {
             let (target, seed, sender) = (self.clone(), seed.clone(), sender.clone());
+            let open = open.clone();
             thread::spawn(move || drop(sender.send(open(&target, &seed))));
         }
         drop(sender);

@@ -2,6 +2,9 @@
 
 mod clock;
 pub(crate) mod coordinator;
+pub(crate) mod discovery;
+pub(crate) mod rights;
+pub(crate) mod sentinel_rights;
 pub(crate) mod sentinels;
 mod server;
 

@@ -1,7 +1,8 @@
 //! Reads everything that the doctor needs from one server.
 
-use super::report::{HEALTHY, Report};
+use super::report::{HEALTHY, NextStart, Report};
 use crate::connect::Node;
+use crate::deployment::discovery::{Known, Link};
 use crate::deployment::{Clock, Info, NOTE, Server};
 use crate::failure::{Result, status};
 use crate::reply::{items, text, text_field};
@@ -36,21 +37,50 @@ pub(super) struct Member {
     pub(super) report: Report,
     pub(super) info: Option<Info>,
     pub(super) clock: Option<Clock>,
+    pub(super) link: Link,
+    /// Whether it does not reply at all.
+    pub(super) is_down: bool,
+    /// Whether whoever replaces a crashed primary would pass this replica over.
+    pub(super) is_barred: bool,
     settings: Value,
     /// Whether its module knows `LOCK.DOCTOR SETTINGS`.
     is_recent: bool,
 }
 
 impl Member {
-    pub(super) fn examine(node: Node, found: Found) -> Self {
-        let mut member = Self {
-            report: Report::new(&node),
+    fn new(node: Node) -> Self {
+        let mut report = Report::new(&node);
+        report.next_start = Some(NextStart::Unknown);
+        Self {
+            report,
             server: Server::new(node),
             info: None,
             clock: None,
+            link: Link::None,
+            is_down: false,
+            is_barred: false,
             settings: Value::Nil,
             is_recent: false,
+        }
+    }
+
+    /// Does not wait a second time for a server that was silent in the search.
+    pub(super) fn examine_known(known: &Known, found: Found) -> Self {
+        let mut member = match known.outage() {
+            Some(failure) => {
+                let mut member = Self::new(known.node.clone());
+                member.report.error = Some(failure.to_string());
+                member.is_down = true;
+                member
+            }
+            None => Self::examine(known.node.clone(), found),
         };
+        member.link = known.link.clone();
+        member
+    }
+
+    pub(super) fn examine(node: Node, found: Found) -> Self {
+        let mut member = Self::new(node);
         match member.read() {
             Ok(()) => member.report.was_examined = true,
             Err(failure)
@@ -90,6 +120,11 @@ impl Member {
             Ok(settings) => self.settings = settings,
             Err(failure) => self.report.skip("compare its settings", failure),
         }
+        self.report.next_start = Some(match self.setting("starts-after-rewrite").as_deref() {
+            Some("yes") => NextStart::Works,
+            Some(_) => NextStart::Fails,
+            None => NextStart::Unknown,
+        });
         Ok(())
     }
 
@@ -138,6 +173,13 @@ impl Member {
         let info = self.info.as_ref().filter(|_| self.report.was_examined)?;
         let version = info.module_version("lock")?.parse().ok()?;
         Some((version, info.knows_proofs(), self.is_recent))
+    }
+
+    /// Whether it has the data, as far as that is known.
+    pub(super) fn is_in_sync(&self) -> bool {
+        !self.is_down
+            && self.field("master_link_status") != "down"
+            && self.field("role") != "master"
     }
 
     pub(super) fn may_evict(&self) -> bool {

@@ -1,26 +1,29 @@
 //! `redis-lock doctor`: finds a deployment from one address, asks each server's `LOCK.DOCTOR`, compares the servers,
 //! and says what a crash would cost.
 
+mod cluster;
 mod compare;
 mod cost;
+mod forecast;
 mod member;
 mod quorum;
 mod report;
 mod shard;
 mod watchers;
 
-use crate::connect::{Connection, Mode, Node, Target, cluster, in_parallel};
+use crate::connect::{Target, in_parallel};
+use crate::deployment::discovery::{self, Entry, Supervisor};
 use crate::failure::{Result, status};
 use crate::output::{print, print_json};
-use crate::reply::{items, text_field};
 use clap::Args;
-use cost::Cost;
+use cost::{Cost, verdict};
+use forecast::Replacement;
 use member::{Found, Member};
-use redis::cmd;
-use report::Report;
+use report::{NextStart, Report};
 use serde_json::json;
-use shard::Replacement;
-use std::collections::BTreeMap;
+
+/// docs/setup.md looks for this line before it saves anything.
+const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -46,22 +49,29 @@ impl Findings {
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let mut findings = Findings::default();
-    match target.connect() {
-        Ok(server) => examine(target, server, &mut findings)?,
-        Err(failure) if failure.status == status::UNREACHABLE => return Err(failure),
-        Err(failure) => {
-            for target in monitored(target).ok_or(failure)? {
-                examine(&target, target.connect()?, &mut findings)?;
-            }
-        }
+    for entry in discovery::entries(target)? {
+        examine(entry, &mut findings)?;
     }
     let Findings { reports, costs } = findings;
     let cost = Cost::worst(costs);
     let is_healthy = reports.iter().all(Report::is_healthy) && cost.two_holders != Some(true);
+    let starts = || reports.iter().filter_map(|report| report.next_start);
+    let would_start = verdict(
+        starts().any(|start| start == NextStart::Fails),
+        starts().all(|start| start == NextStart::Works),
+    )
+    .map(|fails| !fails);
     if options.json {
-        print_json(&json!({ "healthy": is_healthy, "nodes": reports, "crash": cost }))?;
+        print_json(&json!({
+            "healthy": is_healthy,
+            "nodes": reports,
+            "starts_after_rewrite": would_start,
+            "crash": cost,
+        }))?;
     } else {
-        print(reports.iter().flat_map(Report::lines).chain(cost.summary))?;
+        let start = (would_start == Some(true)).then(|| WOULD_START.to_owned());
+        let lines = reports.iter().flat_map(Report::lines);
+        print(lines.chain(start).chain(cost.summary))?;
     }
     Ok(if is_healthy {
         status::OK
@@ -70,73 +80,48 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     })
 }
 
-/// A target for each primary, if the address is that of a Sentinel and no name was given.
-fn monitored(target: &Target) -> Option<Vec<Target>> {
-    if target.service.is_some() {
-        return None;
-    }
-    let mut sentinel = target.connect_to_sentinel().ok()?;
-    let primaries = sentinel.call(cmd("SENTINEL").arg("MASTERS")).ok()?;
-    let named = |primary| {
-        let mut target = target.clone();
-        target.service = text_field(primary, "name");
-        target
-    };
-    let targets: Vec<Target> = items(&primaries).iter().map(named).collect();
-    (!targets.is_empty()).then_some(targets)
-}
-
-fn examine(target: &Target, mut server: Connection, findings: &mut Findings) -> Result<()> {
-    if server.mode == Mode::Cluster {
-        return examine_cluster(&mut server, findings);
-    }
-    let mut first = Member::examine(server.node, Found::Named);
-    if let Some((mut nodes, cost)) = quorum::examine(&mut first) {
-        let is_node = nodes.iter().position(|node| node.is_same_server(&first));
-        if let Some(index) = is_node {
-            nodes.remove(index).report.merge_into(&mut first.report);
-        }
-        findings.add(nodes, cost);
-        if is_node.is_some() || !first.has_module() {
+fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
+    let mut coordinator = None;
+    if entry.is_coordinator() && !entry.is_cluster() {
+        let mut first = Member::examine(entry.node.clone(), Found::Named);
+        if let Some((mut nodes, cost)) = quorum::examine(&mut first) {
+            let is_node = nodes.iter().position(|node| node.is_same_server(&first));
+            if let Some(index) = is_node {
+                nodes.remove(index).report.merge_into(&mut first.report);
+            }
+            findings.add(nodes, cost);
+            if is_node.is_some() || !first.has_module() {
+                findings.reports.push(first.report);
+                return Ok(());
+            }
+            coordinator = Some(first);
+        } else if first.is_coordinator() && !first.has_module() {
+            let problem = "This server grants no locks: it has only the coordinator module, and names no nodes. Set \
+                           quorum.nodes.";
+            first.report.problems.push(problem.to_owned());
             findings.reports.push(first.report);
             return Ok(());
         }
     }
-    if first.is_coordinator() && !first.has_module() {
-        let problem = "This server grants no locks: it has only the coordinator module, and names no nodes. Set \
-                       quorum.nodes.";
-        first.report.problems.push(problem.to_owned());
-        findings.reports.push(first.report);
-        return Ok(());
-    }
-    let mut members = shard::discover(first);
-    let mut watchers = watchers::examine(target, &mut members);
-    let cost = shard::judge(&mut members, watchers.replacement);
-    findings.add(members, cost);
-    findings.reports.append(&mut watchers.reports);
-    Ok(())
-}
-
-fn examine_cluster(server: &mut Connection, findings: &mut Findings) -> Result<()> {
-    let nodes = cluster::members(server)?;
-    let examine = |node: &Node| Member::examine(node.clone(), Found::Named);
-    let members = in_parallel(nodes.iter().map(|member| &member.node), examine);
-    let mut shards: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
-    for (node, member) in nodes.iter().zip(members) {
-        let shard = shards.entry(node.shard).or_default();
-        shard.insert(if node.has_locks { 0 } else { shard.len() }, member);
-    }
-    // Replicas are elected by a majority of all primaries, the crashed one included.
-    let replacement = if shards.len() < 3 {
-        Replacement::ByHand
-    } else {
-        Replacement::ByCluster
-    };
-    let mut shards: Vec<Vec<Member>> = shards.into_values().collect();
-    shards.sort_by_key(|members| members.first().map(|primary| primary.report.node.clone()));
-    for mut members in shards {
+    for (mut members, supervisor) in in_parallel(entry.all_groups()?, shard::examine) {
+        if let Some(first) = coordinator.take()
+            && let Some(same) = members.iter_mut().find(|one| one.is_same_server(&first))
+        {
+            first.report.merge_into(&mut same.report);
+        }
+        let (replacement, mut reports) = match supervisor {
+            Supervisor::Nobody => (Replacement::ByHand, Vec::new()),
+            Supervisor::Cluster(electorate) => {
+                (cluster::judge(&mut members, &electorate?), Vec::new())
+            }
+            Supervisor::Sentinels(watch) => watchers::judge(&mut members, watch),
+            Supervisor::Unknown { failure, .. } => {
+                (watchers::unknown(&mut members, &failure), Vec::new())
+            }
+        };
         let cost = shard::judge(&mut members, replacement);
         findings.add(members, cost);
+        findings.reports.append(&mut reports);
     }
     Ok(())
 }

@@ -7,6 +7,14 @@ use std::fmt::Display;
 /// What `LOCK.DOCTOR` says of a server without a problem.
 pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
+/// Whether a server would start again, with its data, after `CONFIG REWRITE`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NextStart {
+    Works,
+    Fails,
+    Unknown,
+}
+
 #[derive(Serialize)]
 pub(super) struct Report {
     pub(super) node: String,
@@ -18,6 +26,9 @@ pub(super) struct Report {
     /// A node that the user's rights keep closed gets no clean bill.
     #[serde(skip)]
     pub(super) was_examined: bool,
+    /// `None` for a Sentinel, and for a replica that may be gone for good.
+    #[serde(skip)]
+    pub(super) next_start: Option<NextStart>,
 }
 
 impl Report {
@@ -28,14 +39,20 @@ impl Report {
             warnings: Vec::new(),
             error: None,
             was_examined: false,
+            next_start: None,
         }
     }
 
     /// Says that a check was not possible.
     pub(super) fn skip(&mut self, what: &str, cause: impl Display) {
-        let cause = cause.to_string();
-        let cause = cause.trim_start_matches(&format!("{}: ", self.node));
+        let cause = self.without_own_name(cause);
         self.warnings.push(format!("Cannot {what}: {cause}"));
+    }
+
+    /// Each line of the report begins with that name anyway.
+    pub(super) fn without_own_name(&self, message: impl Display) -> String {
+        let name = format!("{}: ", self.node);
+        message.to_string().trim_start_matches(&name).to_owned()
     }
 
     /// For a server that was reached at two addresses.

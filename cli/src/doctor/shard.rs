@@ -1,69 +1,39 @@
-//! A primary and its replicas: finds them, and judges whether a successor would be safe.
+//! A primary and its replicas: judges whether a successor would be safe.
 
 use super::compare;
-use super::cost::{Cost, Pause, time, verdict};
+use super::cost::{Cost, verdict};
+use super::forecast::{Replacement, failover_pause, restart_pause};
 use super::member::{Found, Member};
 use crate::connect::in_parallel;
-use crate::deployment::Info;
+use crate::deployment::discovery::{Group, Supervisor};
 
-const MAX_TTL: &str = "lock.max-ttl";
-const MIN_REPLICAS: &str = "min-replicas-to-write";
-const MAX_LAG: &str = "min-replicas-max-lag";
+pub(super) const MAX_TTL: &str = "lock.max-ttl";
+pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
+pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 pub(super) const USUAL_LAG_S: u64 = 2;
-
-/// Ends the search in a ring of replicas.
-const MAX_HOPS: usize = 8;
-
-/// Who replaces a crashed primary.
-#[derive(Clone, Copy)]
-pub(super) enum Replacement {
-    ByHand,
-    ByCluster,
-    /// With the lowest and the highest `down-after-milliseconds`.
-    BySentinel {
-        earliest_ms: u64,
-        latest_ms: u64,
-        /// Whether one of them has the votes for it, and a replica.
-        can_promote: bool,
-    },
-    /// There may be Sentinels, which could not be asked.
-    Unknown,
-}
 
 /// How long Sentinel has to leave a primary that is cut off, so that it refuses writes before it is replaced.
 pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
 
-/// Returns the primary, and then all replicas.
-pub(super) fn discover(first: Member) -> Vec<Member> {
-    let follow = |member: &Member, address| {
-        Member::examine(member.server.node.at(&address), Found::Discovered)
+/// Returns the primary and then all replicas, and who supervises them.
+pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
+    // The nodes of a cluster share their users, since any of them sends clients to the others.
+    let found = match group.supervisor {
+        Supervisor::Cluster(_) => Found::Named,
+        _ => Found::Discovered,
     };
-    let mut members = vec![first];
-    while let Some(top) = members.first().filter(|_| members.len() < MAX_HOPS)
-        && let Some(address) = top.info.as_ref().and_then(Info::primary)
-    {
-        let primary = follow(top, address);
-        if members.iter().any(|known| known.is_same_server(&primary)) {
-            break;
-        }
-        members.insert(0, primary);
+    let examine_all =
+        |found| in_parallel(&group.servers, |known| Member::examine_known(known, found));
+    let mut members = examine_all(found);
+    // Missing rights are a warning on some servers, but on all of them they leave nothing to approve.
+    if found == Found::Discovered && members.iter().all(|member| !member.report.was_examined) {
+        members = examine_all(Found::Named);
     }
-    let mut next = 0;
-    while let Some(member) = members.get(next) {
-        let addresses = member.info.iter().flat_map(Info::replicas);
-        let nodes = addresses.map(|address| member.server.node.at(&address));
-        for replica in in_parallel(nodes, |node| Member::examine(node, Found::Discovered)) {
-            if !members.iter().any(|known| known.is_same_server(&replica)) {
-                members.push(replica);
-            }
-        }
-        next += 1;
-    }
-    members
+    (members, group.supervisor)
 }
 
 /// Adds what only a comparison shows. The first member is the primary.
@@ -164,82 +134,4 @@ fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool 
         is_safe = false;
     }
     is_safe
-}
-
-/// The quiet time of this server, as docs/failures.md gives it.
-fn quiet_ms(member: &Member) -> Option<u64> {
-    let max_ttl = member.number(MAX_TTL)?;
-    if max_ttl == 0 {
-        return Some(0);
-    }
-    let mut others_grant = member
-        .number(MAX_LAG)?
-        .saturating_add(2)
-        .saturating_mul(1_000);
-    if [member.field("redis_mode"), member.field("server_mode")].contains(&"cluster") {
-        others_grant = others_grant.max(member.number("cluster-node-timeout")?);
-    }
-    let ms = max_ttl.saturating_add(others_grant);
-    Some(ms.saturating_add(ms / 100 + 2))
-}
-
-fn then_quiet(ms: Option<u64>) -> String {
-    match ms {
-        Some(0) => String::new(),
-        Some(ms) => format!(", and then for a quiet time of {}", time(ms)),
-        None => ", and then for any quiet time".to_owned(),
-    }
-}
-
-fn restart_pause(server: &Member) -> Pause {
-    let ms = match server.is_durable() {
-        Some(true) => Some(0),
-        _ => quiet_ms(server),
-    };
-    let words = format!("Nothing is granted until it is restarted{}", then_quiet(ms));
-    Pause { ms, words }
-}
-
-fn failover_pause(members: &[Member], replacement: Replacement) -> Pause {
-    let replicas = members.get(1..).unwrap_or_default();
-    let quiet: Option<Vec<u64>> = replicas.iter().map(quiet_ms).collect();
-    let quiet = quiet.and_then(|times| times.into_iter().max());
-    let needed = replicas
-        .iter()
-        .filter_map(|replica| replica.number(MIN_REPLICAS));
-    let node_timeout = replicas
-        .iter()
-        .find_map(|replica| replica.number("cluster-node-timeout"));
-    let automatic = |ms, who| {
-        (
-            Some(ms),
-            format!("for about {} until {who} has promoted a replica", time(ms)),
-        )
-    };
-    let (waiting, until) = match (replacement, node_timeout) {
-        // The successor has one replica less.
-        _ if needed.max() >= Some(replicas.len() as u64) => (
-            Some(0),
-            "until it is back, since its successor lacks the replicas to write".to_owned(),
-        ),
-        (
-            Replacement::BySentinel {
-                can_promote: false, ..
-            },
-            _,
-        ) => (
-            Some(0),
-            "until you mend the Sentinels, which can promote no replica now".to_owned(),
-        ),
-        (Replacement::BySentinel { latest_ms, .. }, _) => automatic(latest_ms, "Sentinel"),
-        (Replacement::ByCluster, Some(ms)) => automatic(ms, "the cluster"),
-        (Replacement::ByHand, _) => (Some(0), "until you promote a replica".to_owned()),
-        _ => (None, "until a replica is promoted".to_owned()),
-    };
-    Pause {
-        ms: waiting
-            .zip(quiet)
-            .map(|(one, other)| one.saturating_add(other)),
-        words: format!("Nothing is granted {until}{}", then_quiet(quiet)),
-    }
 }

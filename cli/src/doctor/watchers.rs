@@ -1,63 +1,42 @@
 //! The Sentinels of a primary.
 
+use super::forecast::Replacement;
 use super::member::Member;
 use super::report::Report;
-use super::shard::{Replacement, USUAL_LAG_S, needed_down_after_ms};
-use crate::connect::{Address, Node, Target, in_parallel};
-use crate::deployment::sentinels::{self, Instance, View};
-use crate::deployment::{REWRITE_BREAKS_START, Server, is_same};
-use crate::failure::{Result, status};
-use std::collections::BTreeSet;
+use super::shard::{MAX_LAG, USUAL_LAG_S, needed_down_after_ms};
+use crate::deployment::discovery::{Link, Watch};
+use crate::deployment::sentinel_rights::{self, PROMOTION};
+use crate::deployment::sentinels::View;
+use crate::deployment::{REWRITE_BREAKS_START, is_same};
+use crate::failure::Failure;
 
-pub(super) struct Watchers {
-    pub(super) reports: Vec<Report>,
-    pub(super) replacement: Replacement,
+/// For Sentinels that could not be asked. The first member is the primary.
+pub(super) fn unknown(members: &mut [Member], failure: &Failure) -> Replacement {
+    if let Some(primary) = members.first_mut() {
+        let what = "look for Sentinels, or ask them";
+        primary.report.skip(what, failure);
+    }
+    Replacement::Unknown
 }
 
-/// The first member is the primary.
-pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
-    let none = |replacement| Watchers {
-        reports: Vec::new(),
-        replacement,
+/// Returns the reports on the Sentinels, and on the replicas that it takes out of `members`.
+pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Vec<Report>) {
+    let Watch { service, sentinels } = watch;
+    let named = match sentinels.first() {
+        Some((_, Ok(view))) => view.primary.address(),
+        Some((_, Err(failure))) => return (unknown(members, failure), Vec::new()),
+        None => return (Replacement::Unknown, Vec::new()),
     };
-    let lags = members
-        .iter()
-        .map(|member| member.number("min-replicas-max-lag"));
+    let lags = members.iter().filter_map(|member| member.number(MAX_LAG));
     // A longer one is for the servers to shorten.
-    let lag_s = lags
-        .flatten()
-        .filter(|lag| *lag > 0)
-        .fold(USUAL_LAG_S, u64::min);
-    let is_alone = members.len() == 1 && target.service.is_none();
-    let Some(primary) = members.first_mut().filter(|_| !is_alone) else {
-        return none(Replacement::ByHand);
-    };
-    let (node, service, view) = match find(target, primary) {
-        Ok(Some(found)) => found,
-        Ok(None) => return none(Replacement::ByHand),
-        Err(failure) => {
-            primary
-                .report
-                .skip("look for Sentinels, or ask them", failure);
-            return none(Replacement::Unknown);
-        }
-    };
+    let lag_s = lags.filter(|lag| *lag > 0).fold(USUAL_LAG_S, u64::min);
 
-    let peers = view.peers.iter().map(|peer| node.at(&peer.address()));
-    let mut views = in_parallel(peers, |peer| {
-        let view = View::read(&mut Server::new(peer.clone()), &service);
-        (peer, view)
-    });
-    let named = view.primary.address();
-    views.insert(0, (node, Ok(view)));
-
-    let (mut reports, mut times) = (Vec::new(), Vec::new());
-    let (mut replicas, mut can_promote) = (BTreeSet::new(), false);
-    for (node, view) in views {
+    let (mut reports, mut times, mut can_promote) = (Vec::new(), Vec::new(), false);
+    for (node, view) in sentinels {
         let mut report = Report::new(&node);
         match view {
             Ok(view) => {
-                judge(&view, &service, lag_s, &mut report);
+                judge_view(&view, &service, lag_s, &mut report);
                 if !is_same(&view.primary.address(), &named) {
                     report.problems.push(format!(
                         "This Sentinel takes {} for the primary, and another one {named}. See whether they reach \
@@ -66,7 +45,6 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
                     ));
                 }
                 times.push(view.down_after_ms());
-                replicas.extend(view.replicas.iter().map(Instance::address));
                 can_promote |= view.knows_replica() && view.lack_of_peers().is_none();
             }
             // The others say whether enough are left.
@@ -74,7 +52,21 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
         }
         reports.push(report);
     }
-    reports.extend(lost_replicas(replicas, members, &service));
+    reports.sort_by(|one, other| one.node.cmp(&other.node));
+    reports.extend(take_lost_replicas(members, &service));
+    check_roles(members);
+
+    // Sentinel chooses without asking whether a replica would obey, and chooses the same one again.
+    let mut can_promote = Some(can_promote);
+    for replica in members.iter_mut().skip(1) {
+        replica.is_barred = replica.field("slave_priority") == "0";
+        if replica.report.was_examined && !replica.is_barred && replica.link != Link::Indirect {
+            can_promote = match (can_promote, would_obey(replica, &service)) {
+                (Some(false), _) | (_, Some(false)) => Some(false),
+                (one, other) => one.and(other),
+            };
+        }
+    }
     // Sentinel rewrites the files in every failover, and asks nobody.
     for Member { report, .. } in members {
         let is_fatal = |line: &mut String| line.starts_with(REWRITE_BREAKS_START);
@@ -82,60 +74,70 @@ pub(super) fn examine(target: &Target, members: &mut [Member]) -> Watchers {
             .problems
             .extend(report.warnings.extract_if(.., is_fatal));
     }
-    Watchers {
-        reports,
-        replacement: Replacement::BySentinel {
-            earliest_ms: times.iter().copied().min().unwrap_or_default(),
-            latest_ms: times.iter().copied().max().unwrap_or_default(),
-            can_promote,
-        },
-    }
+    let replacement = Replacement::BySentinel {
+        earliest_ms: times.iter().copied().min().unwrap_or_default(),
+        latest_ms: times.iter().copied().max().unwrap_or_default(),
+        can_promote,
+    };
+    (replacement, reports)
 }
 
-/// The primary lists only the replicas that are connected, while Sentinels remember the others.
-fn lost_replicas(known: BTreeSet<Address>, members: &[Member], service: &str) -> Vec<Report> {
-    let is_member = |address: &Address| {
-        let mut addresses = members
-            .iter()
-            .filter_map(|member| member.report.node.parse().ok());
-        addresses.any(|other| is_same(address, &other))
-    };
-    let missing = known.into_iter().filter(|address| !is_member(address));
-    let reports = in_parallel(missing, |address| {
-        let node = members.first()?.server.node.at(&address);
-        let failure = node
-            .open()
-            .err()
-            .filter(|failure| failure.status == status::UNREACHABLE)?;
-        let mut report = Report::new(&node);
+/// Sentinels remember replicas that are gone for good. Counting those would ask for a `min-replicas-to-write` that
+/// the others cannot meet.
+fn take_lost_replicas(members: &mut Vec<Member>, service: &str) -> Vec<Report> {
+    let is_lost = |member: &mut Member| member.is_down && member.link == Link::None;
+    let lost = members.extract_if(members.len().min(1).., is_lost);
+    lost.map(|Member { mut report, .. }| {
+        report.next_start = None;
         report.problems.push(format!(
             "The Sentinels know this replica, but it cannot be reached. Start it, or send SENTINEL RESET {service} to \
              one Sentinel after the other, 30 seconds apart, if it is gone for good."
         ));
-        report.error = Some(failure.to_string());
-        Some(report)
-    });
-    reports.into_iter().flatten().collect()
+        report
+    })
+    .collect()
 }
 
-/// A Sentinel, its name for the primary, and its view: the one that the user named, or any that the primary hears.
-fn find(target: &Target, primary: &mut Member) -> Result<Option<(Node, String, View)>> {
-    let mut target = target.clone();
-    let service = match target.service.clone() {
-        Some(service) => service,
-        None if sentinels::are_watching(&mut primary.server)? => {
-            let (address, service) = sentinels::overhear(&primary.server.node)?;
-            target.seeds = vec![primary.server.node.at(&address)];
-            service
+fn check_roles(members: &mut [Member]) {
+    for (index, member) in members.iter_mut().enumerate() {
+        let problem = match (index, member.field("role")) {
+            (0, "slave") => "The Sentinels take this replica for the primary.",
+            (1.., "master") => "This server is a primary, but the Sentinels name another one.",
+            _ => continue,
+        };
+        let remedy = "If that lasts, see their logs.";
+        member.report.problems.push(format!("{problem} {remedy}"));
+    }
+}
+
+/// Whether a replica would let Sentinel promote it. `None` if that depends on the Sentinels' configuration.
+fn would_obey(replica: &mut Member, service: &str) -> Option<bool> {
+    let Member { server, report, .. } = replica;
+    let lacks = match sentinel_rights::hidden_command(server) {
+        Ok(Some(name)) => {
+            report.warnings.push(format!(
+                "{name} is disabled or renamed, so Sentinel cannot promote this replica, unless every Sentinel has \
+                 the line sentinel rename-command {service} {name} with its new name. Deny it by ACL rules instead."
+            ));
+            return None;
         }
-        None => return Ok(None),
+        Ok(None) => sentinel_rights::lacks(server, &PROMOTION),
+        Err(failure) => Err(failure),
     };
-    let node = target.connect_to_sentinel()?.node;
-    let view = View::read(&mut Server::new(node.clone()), &service)?;
-    Ok(Some((node, service, view)))
+    let lacks = lacks.unwrap_or_else(|failure| {
+        report.skip("check the Sentinels' rights", failure);
+        Vec::new()
+    });
+    for lack in &lacks {
+        let lack = report.without_own_name(lack);
+        report
+            .problems
+            .push(format!("Sentinel cannot promote this replica: {lack}"));
+    }
+    Some(lacks.is_empty())
 }
 
-fn judge(view: &View, service: &str, lag_s: u64, report: &mut Report) {
+fn judge_view(view: &View, service: &str, lag_s: u64, report: &mut Report) {
     report.was_examined = true;
     report.problems = view.faults();
     if !view.knows_replica() {

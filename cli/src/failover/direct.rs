@@ -1,23 +1,9 @@
 //! Failovers that the servers carry out among themselves. None is forced, so none loses a write.
 
-use super::checks::Checks;
 use super::shard::Shard;
 use crate::connect::Address;
-use crate::deployment::{sentinels, wait_for};
+use crate::deployment::wait_for;
 use crate::failure::{Failure, Result};
-
-pub(super) fn ensure_no_sentinels(shard: &mut Shard, checks: &mut Checks) -> Result<()> {
-    match sentinels::are_watching(&mut shard.old) {
-        Ok(false) => {}
-        Ok(true) => {
-            return Err(Failure::usage(
-                "Sentinels monitor this primary, and would undo the failover: use --sentinel",
-            ));
-        }
-        Err(failure) => checks.skip("whether Sentinels monitor the primary", failure),
-    }
-    Ok(())
-}
 
 pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
     let old = &mut shard.old;

@@ -3,10 +3,10 @@
 //! A primary finds out that it cannot log in to its successor only after it has stepped down.
 
 use super::checks::Checks;
-use super::rights::{self, PSYNC, REPLCONF};
 use super::shard::Shard;
 use crate::connect::{Address, Node};
 use crate::deployment::Server;
+use crate::deployment::rights::{self, PSYNC, REPLCONF};
 use crate::failure::{Failure, Result, status};
 use crate::reply::{bytes, field};
 

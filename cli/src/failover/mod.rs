@@ -3,23 +3,26 @@
 
 mod checks;
 mod direct;
+mod gather;
 mod login;
 mod proof;
-mod rights;
 mod saving;
 mod sentinel;
 mod shard;
 
-use crate::connect::{Address, Mode, Target};
+use crate::connect::{Address, Target};
+use crate::deployment::discovery::{self, Group, Supervisor};
+use crate::deployment::rights::{self, CLUSTER_FAILOVER, FAILOVER, REPLICAOF};
 use crate::duration;
 use crate::failure::{Failure, Result, status};
 use checks::Checks;
 use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
-use rights::{CLUSTER_FAILOVER, FAILOVER, REPLICAOF};
 use sentinel::{Method, Sentinel};
 use shard::{Shard, announce};
 use std::time::Duration;
+
+const SENTINEL_CHOOSES: &str = "Sentinel chooses the replica: use replica-priority, not --to";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -41,22 +44,22 @@ pub(crate) struct Options {
 }
 
 /// Who changes the roles, and whom they promote.
-enum Plan<'a> {
+enum Plan {
     Plain(Address),
     Cluster(Address),
-    Sentinel(Box<Sentinel<'a>>, Method),
+    Sentinel(Box<Sentinel>, Method),
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     check_options(target, options)?;
-    let primary = target.connect()?;
-    let is_cluster = primary.mode == Mode::Cluster;
-    let mut shard = Shard::inspect(primary.node, options.timeout)?;
+    let mut checks = Checks::default();
+    let group = find(target, options, &mut checks)?;
+    let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
+    let mut shard = Shard::new(group.servers, options.timeout, &mut checks)?;
     // A cluster saves the roles by itself.
     let saves_roles = !is_cluster && !options.no_rewrite;
 
-    let mut checks = Checks::default();
-    let (mut plan, candidates) = plan(target, options, is_cluster, &mut shard, &mut checks)?;
+    let (mut plan, candidates) = plan(group.supervisor, options, &mut shard, &mut checks)?;
     login::check(&mut shard, &candidates, &mut checks)?;
     if !options.accept_quiet_time {
         proof::check(&mut shard, &candidates, is_cluster, &mut checks)?;
@@ -101,8 +104,10 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         shard.repoint_replicas(&address);
     }
     let proved = proof::carry(&mut shard, &address);
-    if let Plan::Sentinel(sentinel, _) = &mut plan {
-        shard.note(sentinel.await_end(&address, options.timeout));
+    match &mut plan {
+        Plan::Sentinel(sentinel, _) => shard.note(sentinel.await_end(&address, options.timeout)),
+        Plan::Cluster(_) => gather::gather(&mut shard, &address),
+        Plan::Plain(_) => {}
     }
     if saves_roles {
         saving::save_roles(&mut shard);
@@ -116,22 +121,59 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     proved.map(|()| status::OK)
 }
 
+/// Finds the primary that is meant, with all its replicas.
+fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group> {
+    let Ok([entry]) = <[_; 1]>::try_from(discovery::entries(target)?) else {
+        return Err(Failure::usage(
+            "this Sentinel monitors several primaries: name one with --sentinel",
+        ));
+    };
+    let named = entry.node.clone();
+    let group = entry.group();
+    // A command line that is repeated by mistake must not move the primary again.
+    if let Some(primary) = group.servers.first().filter(|primary| !primary.is_entry) {
+        let fact = format!("{named} is a replica: its primary is {}", primary.node);
+        match options.to {
+            Some(_) => {}
+            None if options.dry_run => checks.warn(format!("{fact}, which a real run has to name")),
+            None => return Err(Failure::failed(fact)),
+        }
+    }
+    Ok(group)
+}
+
 /// Returns a plan, whose rights it checks, and the replicas that may be promoted by it.
-fn plan<'a>(
-    target: &'a Target,
+fn plan(
+    supervisor: Supervisor,
     options: &Options,
-    is_cluster: bool,
     shard: &mut Shard,
     checks: &mut Checks,
-) -> Result<(Plan<'a>, Vec<Address>)> {
-    if let Some(service) = &target.service {
-        let mut sentinel = Box::new(Sentinel::connect(target, service)?);
-        let candidates = shard.candidates()?;
-        let method = sentinel::plan(shard, &mut sentinel, checks)?;
-        return Ok((Plan::Sentinel(sentinel, method), candidates));
-    }
-    if !is_cluster {
-        direct::ensure_no_sentinels(shard, checks)?;
+) -> Result<(Plan, Vec<Address>)> {
+    let is_cluster = matches!(supervisor, Supervisor::Cluster(_));
+    match supervisor {
+        Supervisor::Sentinels(_) if options.to.is_some() => {
+            return Err(Failure::usage(SENTINEL_CHOOSES));
+        }
+        Supervisor::Sentinels(watch) => {
+            let mut sentinel = Box::new(Sentinel::connect(watch)?);
+            let candidates = shard.candidates()?;
+            let method = sentinel::plan(shard, &mut sentinel, checks)?;
+            return Ok((Plan::Sentinel(sentinel, method), candidates));
+        }
+        Supervisor::Unknown {
+            failure,
+            is_watched: true,
+        } => {
+            return Err(Failure::usage(format!(
+                "Sentinels monitor this primary, and would undo the failover: use --sentinel. Asking them failed: \
+                 {failure}"
+            )));
+        }
+        Supervisor::Unknown { failure, .. } => {
+            checks.skip("whether Sentinels monitor the primary", failure);
+        }
+        Supervisor::Cluster(Err(failure)) => checks.skip("for replicas that are down", failure),
+        Supervisor::Cluster(Ok(_)) | Supervisor::Nobody => {}
     }
     let new = shard.choose(options.to.as_ref())?;
     let mut lacks = Vec::new();
@@ -161,9 +203,7 @@ fn plan<'a>(
 fn check_options(target: &Target, options: &Options) -> Result<()> {
     let problem = match &target.service {
         _ if options.timeout < Duration::from_secs(1) => "--timeout must be at least 1s",
-        Some(_) if options.to.is_some() => {
-            "Sentinel chooses the replica: use replica-priority, not --to"
-        }
+        Some(_) if options.to.is_some() => SENTINEL_CHOOSES,
         None if target.seeds.len() > 1 => "give one URL: that of the primary to replace",
         _ => return Ok(()),
     };

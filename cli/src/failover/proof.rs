@@ -1,9 +1,9 @@
 //! Carries the old primary's proof to the new one.
 
 use super::checks::Checks;
-use super::rights::{self, Probe};
 use super::shard::{Shard, announce};
 use crate::connect::Address;
+use crate::deployment::rights::{self, Probe};
 use crate::deployment::{Clock, Server, wait_for};
 use crate::failure::{Failure, Result, status};
 use crate::reply::{bytes, error, text_field};

@@ -1,8 +1,8 @@
 //! Saves the roles with `CONFIG REWRITE`, and makes sure beforehand that the servers will start with the result.
 
 use super::checks::Checks;
-use super::rights::{self, REWRITE};
 use super::shard::{Shard, announce};
+use crate::deployment::rights::{self, REWRITE};
 use crate::deployment::{NOTE, REWRITE_BREAKS_START, Server};
 use crate::failure::{Failure, Result, report};
 use crate::reply::{error, items, text};

@@ -1,6 +1,8 @@
 //! A primary and its replicas: which of them may take over, and the steps after a failover.
 
-use crate::connect::{Address, Node};
+use super::checks::Checks;
+use crate::connect::Address;
+use crate::deployment::discovery::{Known, Link};
 use crate::deployment::{Info, Server, is_same};
 use crate::failure::{Failure, Result, report};
 use crate::output::print;
@@ -38,15 +40,43 @@ pub(super) struct Shard {
     /// The primary before the failover.
     pub(super) old: Server,
     pub(super) replicas: Vec<Replica>,
+    /// The servers that reply, but are not connected to the primary itself.
+    pub(super) others: Vec<Server>,
     pub(super) timeout: Duration,
     pub(super) has_failed_steps: bool,
 }
 
 impl Shard {
-    /// Reaches every server, and changes nothing.
-    pub(super) fn inspect(primary: Node, timeout: Duration) -> Result<Self> {
-        let mut old = Server::new(primary);
-        let info = old.info()?;
+    /// The first server is the primary. Every replica that is connected to it has to reply.
+    pub(super) fn new(servers: Vec<Known>, timeout: Duration, checks: &mut Checks) -> Result<Self> {
+        let mut servers = servers.into_iter();
+        let primary = servers.next().ok_or_else(|| Failure::failed("no server"))?;
+        let (old, info) = (Server::new(primary.node), primary.info?);
+        let (mut replicas, mut others) = (Vec::new(), Vec::new());
+        for Known {
+            node, info, link, ..
+        } in servers
+        {
+            match (link, info) {
+                (Link::Direct(address), info) => replicas.push(Replica {
+                    server: Server::new(old.node.at(&address)),
+                    address,
+                    info: info?,
+                }),
+                (_, Err(failure)) => checks.warn(format!(
+                    "the replica {node} cannot be reached, and takes no part: {failure}"
+                )),
+                (link, Ok(_)) => {
+                    let state = if link == Link::Indirect {
+                        "follows another replica"
+                    } else {
+                        "is not connected to the primary"
+                    };
+                    checks.warn(format!("{node} {state}, and so cannot take over"));
+                    others.push(Server::new(node));
+                }
+            }
+        }
         let refuse = |problem: &str| Err(Failure::failed(format!("{} {problem}", old.node)));
         if let Some(primary) = info.primary() {
             return refuse(&format!("is a replica: its primary is {primary}"));
@@ -60,22 +90,13 @@ impl Shard {
                 "is quiet for another {left}, and has no proof to give until then"
             ));
         }
-        let mut replicas = Vec::new();
-        for address in info.replicas() {
-            let mut server = Server::new(old.node.at(&address));
-            let info = server.info()?;
-            replicas.push(Replica {
-                address,
-                server,
-                info,
-            });
-        }
         if replicas.is_empty() {
-            return refuse("has no replica");
+            return refuse("has no replica that is connected");
         }
         Ok(Self {
             old,
             replicas,
+            others,
             timeout,
             has_failed_steps: false,
         })

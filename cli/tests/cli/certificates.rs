@@ -49,6 +49,8 @@ on_servers! {
         list(&format!("rediss://127.0.0.1:{port}?ssl_ca_certs=own.crt"), "").succeeds();
         list(&format!("rediss://localhost:{port}"), "--cacert own.crt").fails(69, "not valid for name");
         list(&format!("127.0.0.1:{port}"), "--cacert own.crt").fails(64, "--tls");
+        at(server.port(), "--cacert own.crt").fails(69, "does not speak TLS");
+        list(&format!("127.0.0.1:{port}"), "").fails(69, "rediss://");
         at(port, "").fails(69, "unknown authority");
         at(port, "--cacert own.key").fails(64, "no certificate");
 
@@ -57,5 +59,24 @@ on_servers! {
         server.call(("CONFIG", "SET", "tls-ca-cert-file", path(&dir, "own.crt")));
         server.call("CONFIG SET tls-auth-clients yes");
         at(port, "--cacert own.crt").fails(69, "--cert and --key");
+    }
+
+    fn a_cluster_that_gives_out_other_names_than_its_certificate_has_is_explained(flavour) needs(tls, own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_, port) = self_signed(flavour, &dir, &format!("-addext subjectAltName=DNS:localhost {REMEDY}"));
+        let server = Server::build(flavour)
+            .config("tls-port", &port.to_string())
+            .config("tls-cert-file", &path(&dir, "own.crt"))
+            .config("tls-key-file", &path(&dir, "own.key"))
+            .config("tls-ca-cert-file", &path(&dir, "own.crt"))
+            .config("tls-auth-clients", "no")
+            .config("tls-cluster", "yes")
+            .config("cluster-enabled", "yes")
+            .config("cluster-announce-ip", "127.0.0.1")
+            .config("cluster-port", &free_port().to_string())
+            .start();
+        server.take_all_slots();
+        let mut run = redis_lock_at(&format!("rediss://localhost:{port}"), "run -n --failover-timeout 1s job true");
+        run.env("REDIS_LOCK_CACERT", path(&dir, "own.crt")).fails(69, "certificate");
     }
 }

@@ -1,17 +1,18 @@
-//! Every subcommand in every layout, as the ACL users of docs/cli.md.
+//! Every subcommand in every layout, as the ACL users of docs/operations.md.
 
 use crate::support::{
     Expect, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
     wait_for_waiters,
 };
 use std::process::Command;
+use testkit::access::documented_rules;
 use testkit::{
     Cluster, MASTERS, Proxy, Quorum, Sentinels, Server, address, certify, cli, free_port,
     on_servers, path,
 };
 
 fn add_users(server: &Server) {
-    for user in ["jobs", "viewer", "operator", "maintainer", "quorum"] {
+    for user in ["job", "viewer", "operator", "maintainer"] {
         add_documented_user(server, user);
     }
 }
@@ -24,7 +25,7 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
         command
     };
     let token = primary.call("LOCK.ACQUIRE job:1 stuck 600000").as_int();
-    let mut waiter = Wrapper::start(&mut by("jobs", "run --ttl 1h job:1 --"), "exit 3");
+    let mut waiter = Wrapper::start(&mut by("job", "run --ttl 1h job:1 --"), "exit 3");
     wait_for_waiters(primary, "job:1", 1);
     for user in ["viewer", "operator"] {
         for arguments in ["list", "show job:1", "top --once"] {
@@ -52,7 +53,7 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
 
 /// A job keeps its lock through `failover`, and releases it on the new primary.
 fn fail_over_under_a_job(new: &Server, connect: impl Fn(&str) -> Command) {
-    let mut holder = Wrapper::holding(connect("run --ttl 10m job:1 --").envs(login("jobs")));
+    let mut holder = Wrapper::holding(connect("run --ttl 10m job:1 --").envs(login("job")));
     connect("failover --timeout 30s")
         .envs(login("maintainer"))
         .succeeds();
@@ -134,7 +135,8 @@ on_servers! {
         assert_eq!(old.call("CONFIG GET repl-ping-replica-period"), period);
 
         let mut sentinel = redis::Client::open(urls([ports[1]])).unwrap();
-        for rules in ["reader on >word +sentinel", "default off"] {
+        let reader = format!("reader on >word {}", documented_rules("viewer", "Sentinel"));
+        for rules in [reader.as_str(), "default off"] {
             let rules: Vec<&str> = rules.split(' ').collect();
             redis::cmd("ACL").arg("SETUSER").arg(rules).exec(&mut sentinel).unwrap();
         }
@@ -179,7 +181,7 @@ on_servers! {
         let server = Server::start(flavour);
         add_users(&server);
         let url = |user| format!("redis://{user}:secret@{}/3", address(&server));
-        let _holder = Wrapper::holding(&mut redis_lock_at(&url("jobs"), "run job:1 --"));
+        let _holder = Wrapper::holding(&mut redis_lock_at(&url("job"), "run job:1 --"));
         assert!(redis_lock_at(&url("viewer"), "list").succeeds().contains("job:1"));
         assert_eq!(server.dbsize(), 0);
     }
@@ -218,7 +220,12 @@ on_servers! {
         let list = urls(quorum.iter().rev().map(Server::port));
         let connect = |arguments: &str| {
             let mut command = redis_lock_at(&list, arguments);
-            command.envs(login("quorum"));
+            let role = match arguments.split(' ').next() {
+                Some("run") => "job",
+                Some("show") => "viewer",
+                _ => "operator",
+            };
+            command.envs(login(role));
             command
         };
         quorum.kill_last();

@@ -83,7 +83,9 @@ on_servers! {
 
         let name = address(&primary);
         primary.kill();
-        doctor().fails(69, &format!("the primary that Sentinel names for locks: {name}"));
+        let (text, _) = doctor().exits(1);
+        assert!(has_line(&text, &[&format!("{name}: "), "refused"]) && text.contains(&address(&replica)), "{text}");
+        redis_lock_at(&urls([ports[0]]), "list --sentinel locks").fails(69, "the primary that Sentinel names for locks");
     }
 
     fn a_coordinator_leads_to_its_nodes(flavour) needs(replicaof, own_config) {

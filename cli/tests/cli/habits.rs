@@ -64,10 +64,10 @@ on_servers! {
         let _listener = UnixListener::bind(&socket).unwrap();
         let socket = socket.display();
         for (line, remedy) in [
-            ("-a secret run job -- true", "REDISCLI_AUTH"),
-            ("run -asecret job -- true", "REDISCLI_AUTH"),
-            ("run job --pass=secret true", "REDISCLI_AUTH"),
-            (&format!("-u {url}?password=secret list"), "REDISCLI_AUTH"),
+            ("-a secret run job -- true", "REDIS_LOCK_AUTH"),
+            ("run -asecret job -- true", "REDIS_LOCK_AUTH"),
+            ("run job --pass=secret true", "REDIS_LOCK_AUTH"),
+            (&format!("-u {url}?password=secret list"), "REDIS_LOCK_AUTH"),
             ("--insecure list", "--cacert"),
             ("-n 3 run job -- true", "/3"),
             ("run -n 3 job -- true", "no database"),

@@ -154,8 +154,67 @@ fn the_manifests_set_what_these_tests_do() {
     }
 }
 
+/// The lines of the server's configuration in values for Helm.
+fn in_values(file: &str) -> String {
+    let values = packaged(file);
+    let (_, block) = values.split_once(": |").unwrap();
+    let lines = block.lines().skip(1);
+    let lines: Vec<&str> = lines.map_while(|line| line.strip_prefix("  ")).collect();
+    lines.join("\n")
+}
+
+#[test]
+fn the_values_start_one_server_at_the_level_restricted() {
+    assert!(packaged("kubernetes/redis.yaml").contains("\narchitecture: standalone\n"));
+    for file in ["redis", "valkey", "quorum"] {
+        let text = packaged(&format!("kubernetes/{file}.yaml"));
+        for words in [
+            "runAsNonRoot: true",
+            "allowPrivilegeEscalation: false",
+            "capabilities: {drop: [ALL]}",
+            "seccompProfile: {type: RuntimeDefault}",
+        ] {
+            assert!(text.contains(words), "{file}: {words}");
+        }
+    }
+}
+
 on_servers! {
     [redis_7_0, redis_8_8, valkey_9_1]
+
+    fn each_configuration_for_one_server_passes_the_doctor(flavour) needs(own_config) {
+        let modules = module_path().with_file_name("");
+        let modules = modules.to_str().unwrap();
+        for text in [
+            packaged("docker/lock.conf").replace("dir /data", ""),
+            packaged("../redis.conf.example"),
+            in_values("kubernetes/redis.yaml").replace(" /modules/", " /usr/lib/redis/modules/"),
+            in_values("kubernetes/valkey.yaml").replace(" /modules/", " /usr/lib/redis/modules/"),
+        ] {
+            let mut image = Image::new(flavour);
+            fs::write(path(&image.dir, "own.conf"), text.replace("/usr/lib/redis/modules/", modules)).unwrap();
+            let mut server = image.start(image.run("redis-server own.conf"));
+            wait_until("the data to load", || server.call("PING") == "PONG");
+            let report = redis_lock_at(&urls([image.port]), "doctor --json").json(0);
+            assert_eq!(report["crash"]["no_grants_ms"], 0, "{report}");
+            assert_eq!(report["starts_after_rewrite"], true, "{report}");
+        }
+    }
+
+    fn the_quorum_passes_the_doctor_after_its_first_wait(flavour) needs(own_config) {
+        let mut hosts = [(); 3].map(|()| Image::new(flavour));
+        let ports = hosts.each_ref().map(|host| host.port);
+        for host in &mut hosts {
+            let mut node = host.as_node(ports);
+            node.args(["--lock.quorum-max-ttl", "500"]);
+            log_in(host.start(node), OPERATOR);
+        }
+        let doctor = || {
+            let mut command = redis_lock_at(&urls([ports[0]]), "doctor");
+            command.env("REDIS_LOCK_AUTH", OPERATOR).output().unwrap().status.success()
+        };
+        wait_until("the doctor to be content", doctor);
+    }
 
     fn three_hosts_from_one_file_keep_a_lock_through_a_rolling_update(flavour) needs(own_config) {
         let mut hosts = [(); 3].map(|()| Image::new(flavour));

@@ -10,7 +10,9 @@
 
 mod certificates;
 mod connecting;
+mod discovery;
 mod doctor;
+mod environment;
 mod failover;
 mod habits;
 #[cfg(target_os = "linux")]

@@ -19,8 +19,8 @@ on_servers! {
             ] {
                 scope.spawn(move || {
                     let server = Server::build(flavour).without_follower().config(setting, value).start();
-                    add_documented_user(&server, "jobs");
-                    redis_lock(&server, "run -n -E 0 job:1 -- true").envs(login("jobs")).fails(69, cause);
+                    add_documented_user(&server, "job");
+                    redis_lock(&server, "run -n -E 0 job:1 -- true").envs(login("job")).fails(69, cause);
                 });
             }
         });
@@ -33,6 +33,41 @@ on_servers! {
         silent.cut_off_from_all_but(&[]);
         let coordinators = urls([silent.port(), quorum[0].port()]);
         redis_lock_at(&coordinators, "run --quorum -n job -- sh -c").arg("exit 3").exits(3);
+    }
+
+    fn a_coordinator_that_cannot_serve_is_left_for_the_next(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let coordinator = || {
+            let server = Server::build(flavour).coordinator_only().config("quorum.nodes", &quorum.addresses());
+            server.config("busy-reply-threshold", "1").config("enable-debug-command", "yes").start()
+        };
+        let [full, busy, loading] = [(); 3].map(|()| coordinator());
+        for server in [&full, &busy, &loading, &quorum[0]] {
+            add_documented_user(server, "job");
+            add_documented_user(server, "operator");
+        }
+        let mut last = full.raw();
+        last.call("CONFIG SET maxclients 1");
+        let mut script = busy.raw();
+        script.send(("EVAL", "while true do end", 0));
+        loading.call("DEBUG POPULATE 20000");
+        loading.call("CONFIG SET key-load-delay 10000 loading-process-events-interval-bytes 1024");
+        let mut reload = loading.raw();
+        reload.send("DEBUG RELOAD");
+        let token = quorum[0].call("LOCK.QACQUIRE job:held alice 60000").items()[0].as_int();
+
+        for (server, cause) in [(&full, "max number of clients"), (&busy, "BUSY"), (&loading, "LOADING")] {
+            let show = || redis_lock(server, "show --quorum job:held");
+            wait_until("the state", || show().output().unwrap().status.code() != Some(0));
+            show().fails(69, cause);
+            show().envs(login("operator")).fails(69, cause);
+        }
+        let all = urls([full.port(), busy.port(), loading.port(), quorum[0].port()]);
+        redis_lock_at(&all, "run --quorum -n job:1 -- sh -c").arg("exit 3").exits(3);
+        for _ in 0..5 {
+            assert!(redis_lock_at(&all, "show --quorum job:held").succeeds().contains("alice"));
+        }
+        redis_lock_at(&all, &format!("release --quorum job:held --token {token}")).envs(login("operator")).succeeds();
     }
 
     fn the_time_for_a_failover_is_an_option(flavour) needs(own_config) {

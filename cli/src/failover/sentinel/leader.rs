@@ -1,6 +1,7 @@
 //! Starts, watches and cancels a Sentinel's failover.
 
-use crate::connect::{Address, Target};
+use crate::connect::Address;
+use crate::deployment::discovery::Watch;
 use crate::deployment::sentinels::View;
 use crate::deployment::{Server, is_same, wait_for};
 use crate::failover::shard::Shard;
@@ -12,9 +13,9 @@ use std::time::Duration;
 const DISCOVERY: Duration = Duration::from_secs(25);
 
 /// The Sentinel that leads the failover.
-pub(in crate::failover) struct Sentinel<'a> {
+pub(in crate::failover) struct Sentinel {
     pub(super) server: Server,
-    pub(super) service: &'a str,
+    pub(super) service: String,
     /// The primary that is to be replaced.
     old: Address,
     /// The other Sentinels, which a reset makes this one forget.
@@ -29,10 +30,13 @@ enum Progress {
     Cancelled,
 }
 
-impl<'a> Sentinel<'a> {
-    pub(in crate::failover) fn connect(target: &Target, service: &'a str) -> Result<Self> {
-        let mut server = Server::new(target.connect_to_sentinel()?.node);
-        let old = primary(&mut server, service)?;
+impl Sentinel {
+    pub(in crate::failover) fn connect(watch: Watch) -> Result<Self> {
+        let Watch { service, sentinels } = watch;
+        let first = sentinels.into_iter().next();
+        let (node, _) = first.ok_or_else(|| Failure::failed("no Sentinel"))?;
+        let mut server = Server::new(node);
+        let old = primary(&mut server, &service)?;
         let mut sentinel = Self {
             server,
             service,
@@ -49,7 +53,7 @@ impl<'a> Sentinel<'a> {
     }
 
     pub(super) fn view(&mut self) -> Result<View> {
-        View::read(&mut self.server, self.service)
+        View::read(&mut self.server, &self.service)
     }
 
     /// Sentinel refuses a failover, or gives it up, while its news of the replicas is a little stale.
@@ -57,7 +61,7 @@ impl<'a> Sentinel<'a> {
         // In this order, a failover that ends between the two requests is not repeated.
         if !self.is_failing_over()? && self.successor()?.is_none() {
             self.server
-                .call(("SENTINEL", "FAILOVER", self.service, option))?;
+                .call(("SENTINEL", "FAILOVER", &self.service, option))?;
             self.progress = Progress::Started;
         }
         Ok(())
@@ -73,7 +77,7 @@ impl<'a> Sentinel<'a> {
         shard.ensure_none_promoted().map_err(|failure| {
             failure.context("Sentinel goes on with the failover, and the quiet time will apply")
         })?;
-        reset(&mut self.server, self.service)?;
+        reset(&mut self.server, &self.service)?;
         self.progress = Progress::Cancelled;
         Ok(())
     }
@@ -83,10 +87,11 @@ impl<'a> Sentinel<'a> {
         if self.progress != Progress::Cancelled {
             return Ok(());
         }
-        await_replica(&mut self.server, self.service)?;
+        await_replica(&mut self.server, &self.service)?;
         // A vote holds a Sentinel back as long. One at a time, so that the others know the replicas meanwhile.
         for peer in self.peers.iter_mut().filter(|_| have_peers_voted) {
-            shard.note(reset(peer, self.service).and_then(|()| await_replica(peer, self.service)));
+            shard
+                .note(reset(peer, &self.service).and_then(|()| await_replica(peer, &self.service)));
         }
         shard.ensure_none_promoted()?;
         report(format!(
@@ -98,12 +103,12 @@ impl<'a> Sentinel<'a> {
     }
 
     fn is_failing_over(&mut self) -> Result<bool> {
-        let state = self.server.call(("SENTINEL", "MASTER", self.service))?;
+        let state = self.server.call(("SENTINEL", "MASTER", &self.service))?;
         Ok(text_field(&state, "flags").is_some_and(|flags| flags.contains("failover_in_progress")))
     }
 
     pub(super) fn successor(&mut self) -> Result<Option<Address>> {
-        Ok(Some(primary(&mut self.server, self.service)?).filter(|primary| *primary != self.old))
+        Ok(Some(primary(&mut self.server, &self.service)?).filter(|primary| *primary != self.old))
     }
 
     /// Waits until the Sentinel has reconfigured the replicas, and would accept another failover.

@@ -17,7 +17,7 @@ const PING_PERIOD: &str = "repl-ping-replica-period";
 
 pub(super) fn promote(
     shard: &mut Shard,
-    sentinel: &mut Sentinel<'_>,
+    sentinel: &mut Sentinel,
     method: Method,
 ) -> Result<Address> {
     let outcome = match method {
@@ -31,7 +31,7 @@ pub(super) fn promote(
     outcome
 }
 
-fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Address> {
     let outcome = wait_for("Sentinel to demote the primary", shard.timeout, || {
         sentinel.ensure_started(Some("COORDINATED"))?;
         let info = shard.old.info()?;
@@ -49,7 +49,7 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result
 
 /// A plain `SENTINEL FAILOVER` leaves the old primary granting for seconds. So its writes are
 /// paused until it has been demoted.
-fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Address> {
     let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
     let period = text_field(&settings, PING_PERIOD)
         .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
@@ -83,7 +83,7 @@ fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Resul
     outcome
 }
 
-fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel<'_>) -> Result<Address> {
+fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Address> {
     let Shard {
         old,
         replicas,

@@ -1,17 +1,17 @@
 //! Checks the Sentinels, and chooses a way to fail over that everybody's rights allow.
 
 use super::leader::Sentinel;
-use crate::deployment::sentinels::{CHANNEL, View};
+use crate::deployment::rights::{
+    self, CONFIG_GET, CONFIG_SET, FAILOVER, KILL, PAUSE, Probe, REPLICAOF, SENTINEL_FAILOVER,
+    UNPAUSE,
+};
+use crate::deployment::sentinel_rights::{self, PROMOTION, SUPERVISION};
+use crate::deployment::sentinels::View;
 use crate::deployment::{Server, is_same, wait_for};
 use crate::failover::checks::Checks;
-use crate::failover::rights::{
-    self, CONFIG_GET, CONFIG_SET, FAILOVER, KILL, PAUSE, Probe, REPLICAOF, REWRITE,
-    SENTINEL_FAILOVER, UNPAUSE,
-};
 use crate::failover::shard::Shard;
 use crate::failure::{Failure, Result};
-use crate::reply::{bytes, text_field};
-use std::collections::BTreeSet;
+use crate::reply::text_field;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::failover) enum Method {
@@ -21,23 +21,12 @@ pub(in crate::failover) enum Method {
     Paused,
 }
 
-/// What Sentinel sends to the servers in any failover. It ignores their replies, and waits for minutes.
-const SENTINEL_NEEDS: [Probe; 8] = [
-    Probe::new("multi", &["MULTI"]),
-    Probe::new("exec", &["EXEC"]),
-    Probe::new("slaveof", &["SLAVEOF", "NO", "ONE"]),
-    REWRITE,
-    KILL,
-    Probe::new("info", &["INFO"]),
-    Probe::new("publish &__sentinel__:hello", &["PUBLISH", CHANNEL, "-"]),
-    Probe::new("subscribe &__sentinel__:hello", &["SUBSCRIBE", CHANNEL]),
-];
 const COORDINATION_NEEDS: [Probe; 3] = [FAILOVER, PAUSE, UNPAUSE];
 const PAUSING_NEEDS: [Probe; 5] = [CONFIG_GET, CONFIG_SET, PAUSE, KILL, REPLICAOF];
 
 pub(in crate::failover) fn plan(
     shard: &mut Shard,
-    sentinel: &mut Sentinel<'_>,
+    sentinel: &mut Sentinel,
     checks: &mut Checks,
 ) -> Result<Method> {
     check_views(shard, sentinel, checks);
@@ -52,7 +41,7 @@ pub(in crate::failover) fn plan(
     let major = version.split('.').next().and_then(|text| text.parse().ok());
     let can_coordinate = major >= Some(9_u32);
 
-    let mut needs = SENTINEL_NEEDS.to_vec();
+    let mut needs = [PROMOTION, SUPERVISION].concat();
     // That release sends FAILOVER ABORT in every failover (valkey#2779).
     needs.extend((version == "9.0.0").then_some(FAILOVER));
     match sentinels_lack(shard, &needs) {
@@ -84,7 +73,7 @@ fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
     Ok(rights::lack(old, &PAUSING_NEEDS)?.or(rights::refusal(old, &user, &denied)))
 }
 
-fn check_views(shard: &Shard, sentinel: &mut Sentinel<'_>, checks: &mut Checks) {
+fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
     // Better to wait now than with writes paused. What is still wrong afterwards is reported below.
     let _ = wait_for("Sentinel", shard.timeout, || {
         let view = sentinel.view()?;
@@ -104,7 +93,7 @@ fn check_views(shard: &Shard, sentinel: &mut Sentinel<'_>, checks: &mut Checks) 
     }
     for peer in &view.peers {
         let mut peer = Server::new(leader.at(&peer.address()));
-        match View::read(&mut peer, sentinel.service) {
+        match View::read(&mut peer, &sentinel.service) {
             Ok(other) => {
                 let mut faults = other.faults();
                 let named = other.primary.address();
@@ -127,29 +116,8 @@ fn check_views(shard: &Shard, sentinel: &mut Sentinel<'_>, checks: &mut Checks) 
 fn sentinels_lack(shard: &mut Shard, needs: &[Probe]) -> Result<Vec<Failure>> {
     let mut lacks = Vec::new();
     for server in shard.servers() {
-        for user in sentinel_users(server)? {
-            let denied = rights::denied_to(server, &user, needs)?;
-            let lack = rights::refusal(server, &user, &denied);
-            lacks.extend(lack.map(|lack| Failure::failed(lack).context("Sentinel would hang")));
-        }
+        let found = sentinel_rights::lacks(server, needs)?.into_iter();
+        lacks.extend(found.map(|lack| Failure::failed(lack).context("Sentinel would hang")));
     }
     Ok(lacks)
-}
-
-/// No Sentinel shows its login, but it names its connections.
-fn sentinel_users(server: &mut Server) -> Result<BTreeSet<String>> {
-    let clients = server.call(("CLIENT", "LIST"))?;
-    let users: BTreeSet<String> = String::from_utf8_lossy(bytes(&clients).unwrap_or_default())
-        .lines()
-        .filter_map(|line| {
-            let field = |name| line.split(' ').find_map(|field| field.strip_prefix(name));
-            field("name=sentinel-").filter(|name| name.ends_with("-cmd"))?;
-            field("user=").map(str::to_owned)
-        })
-        .collect();
-    if users.is_empty() {
-        let message = "no connection has a Sentinel's name, which takes +client|setname";
-        return Err(Failure::failed(message).context(&server.node));
-    }
-    Ok(users)
 }

@@ -7,6 +7,7 @@ pub(crate) use job::{Wrapper, wait_for_waiters};
 pub(crate) use terminal::{Terminal, has_line};
 
 use std::process::Command;
+use testkit::access::documented_rules;
 use testkit::{Server, cli};
 
 /// A key that clears a screen and rings a bell, if a terminal gets it as it is.
@@ -75,14 +76,18 @@ impl Expect for Command {
     }
 }
 
-/// Gives `user` the rights that docs/cli.md lists for it, and the password `secret`.
-pub(crate) fn add_documented_user(server: &Server, user: &str) {
-    let page = std::fs::read_to_string(testkit::root().join("docs/cli.md")).unwrap();
-    let start = format!("> ACL SETUSER {user} ");
-    let line = page.lines().find(|line| line.starts_with(&start)).unwrap();
-    assert_eq!(server.call(&line[2..]), "OK");
+/// Gives the user with the name of a role the rights that docs/operations.md lists for it, and the password `secret`.
+pub(crate) fn add_documented_user(server: &Server, role: &str) {
+    let has = |command| !server.call(("COMMAND", "INFO", command)).items()[0].is_nil();
+    for (command, on) in [("lock.info", "server"), ("lock.qinfo", "coordinator")] {
+        if has(command) {
+            let rules = documented_rules(role, on);
+            let reply = server.call(format!("ACL SETUSER {role} on >secret {rules}").trim_end());
+            assert_eq!(reply, "OK");
+        }
+    }
 }
 
 pub(crate) fn login(user: &str) -> [(&str, &str); 2] {
-    [("REDIS_LOCK_USER", user), ("REDISCLI_AUTH", "secret")]
+    [("REDIS_LOCK_USER", user), ("REDIS_LOCK_AUTH", "secret")]
 }

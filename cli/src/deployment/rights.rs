@@ -1,44 +1,44 @@
 //! Finds out whether a user may send commands, without carrying them out.
 
-use crate::deployment::Server;
+use super::server::Server;
 use crate::failure::{Failure, Result, status};
 use crate::reply::error;
 use redis::Value;
 
 /// A command, and the ACL rule that allows it.
 #[derive(Clone, Copy)]
-pub(super) struct Probe {
+pub(crate) struct Probe {
     rule: &'static str,
     words: &'static [&'static str],
 }
 
 impl Probe {
-    pub(super) const fn new(rule: &'static str, words: &'static [&'static str]) -> Self {
+    pub(crate) const fn new(rule: &'static str, words: &'static [&'static str]) -> Self {
         Self { rule, words }
     }
 }
 
 // A server checks the right to a command before its arguments. So these, whose arguments are wrong, get NOPERM or
 // a syntax error. Unlike ACL DRYRUN, that takes no further right.
-pub(super) const FAILOVER: Probe = Probe::new("failover", &["FAILOVER", "-"]);
-pub(super) const REPLICAOF: Probe = Probe::new("replicaof", &["REPLICAOF", "-", "-"]);
-pub(super) const CLUSTER_FAILOVER: Probe =
+pub(crate) const FAILOVER: Probe = Probe::new("failover", &["FAILOVER", "-"]);
+pub(crate) const REPLICAOF: Probe = Probe::new("replicaof", &["REPLICAOF", "-", "-"]);
+pub(crate) const CLUSTER_FAILOVER: Probe =
     Probe::new("cluster|failover", &["CLUSTER", "FAILOVER", "-"]);
-pub(super) const SENTINEL_FAILOVER: Probe =
+pub(crate) const SENTINEL_FAILOVER: Probe =
     Probe::new("sentinel|failover", &["SENTINEL", "FAILOVER", ""]);
-pub(super) const CONFIG_GET: Probe = Probe::new("config|get", &["CONFIG", "GET", "-"]);
-pub(super) const CONFIG_SET: Probe = Probe::new("config|set", &["CONFIG", "SET", "-", "-"]);
-pub(super) const PAUSE: Probe = Probe::new("client|pause", &["CLIENT", "PAUSE", "-"]);
-pub(super) const KILL: Probe = Probe::new("client|kill", &["CLIENT", "KILL", "TYPE", "-"]);
-pub(super) const REPLCONF: Probe = Probe::new("replconf", &["REPLCONF", "-"]);
-pub(super) const PSYNC: Probe = Probe::new("psync", &["PSYNC", "?", "-"]);
+pub(crate) const CONFIG_GET: Probe = Probe::new("config|get", &["CONFIG", "GET", "-"]);
+pub(crate) const CONFIG_SET: Probe = Probe::new("config|set", &["CONFIG", "SET", "-", "-"]);
+pub(crate) const PAUSE: Probe = Probe::new("client|pause", &["CLIENT", "PAUSE", "-"]);
+pub(crate) const KILL: Probe = Probe::new("client|kill", &["CLIENT", "KILL", "TYPE", "-"]);
+pub(crate) const REPLCONF: Probe = Probe::new("replconf", &["REPLCONF", "-"]);
+pub(crate) const PSYNC: Probe = Probe::new("psync", &["PSYNC", "?", "-"]);
 
 // These take no arguments, so they are only for `denied_to`.
-pub(super) const REWRITE: Probe = Probe::new("config|rewrite", &["CONFIG", "REWRITE"]);
-pub(super) const UNPAUSE: Probe = Probe::new("client|unpause", &["CLIENT", "UNPAUSE"]);
+pub(crate) const REWRITE: Probe = Probe::new("config|rewrite", &["CONFIG", "REWRITE"]);
+pub(crate) const UNPAUSE: Probe = Probe::new("client|unpause", &["CLIENT", "UNPAUSE"]);
 
 /// Sends harmless commands, and says which of them this program's user may not send.
-pub(super) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failure>> {
+pub(crate) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failure>> {
     let mut denied = Vec::new();
     for probe in probes {
         let refusal = error(&server.send(probe.words)?).unwrap_or_default();
@@ -57,7 +57,7 @@ pub(super) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failu
 }
 
 /// Asks which of these commands a user may not send. Fails if the server does not tell.
-pub(super) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Result<Vec<Probe>> {
+pub(crate) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Result<Vec<Probe>> {
     let mut denied = Vec::new();
     for probe in probes {
         if server.call(("ACL", "DRYRUN", user, probe.words))? != Value::Okay {
@@ -68,7 +68,7 @@ pub(super) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Re
 }
 
 /// The command that would allow what was denied, if anything was.
-pub(super) fn refusal(server: &Server, user: &str, denied: &[Probe]) -> Option<Failure> {
+pub(crate) fn refusal(server: &Server, user: &str, denied: &[Probe]) -> Option<Failure> {
     let rules: Vec<String> = denied
         .iter()
         .map(|probe| format!("+{}", probe.rule))

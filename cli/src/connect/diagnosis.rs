@@ -1,0 +1,54 @@
+//! Names the cause of a failed connection where the error itself does not.
+
+use super::environment;
+use crate::failure::{Failure, status};
+use crate::tls_errors::{self, NOT_TLS};
+use redis::{ConnectionAddr, ConnectionInfo, RedisError};
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+/// For each step of a second look at a server that has failed already.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
+    let is_unexplained = tls_errors::explain(&error.to_string()).is_none();
+    let is_timeout = error.is_timeout();
+    let was_closed = error.is_connection_dropped() && !error.is_connection_refusal();
+    let failure = Failure::from(error);
+    let password = server.redis_settings().password().unwrap_or_default();
+    let needs_login = failure.status == status::REFUSED && password.is_empty();
+    let hint = match server.addr() {
+        // It is not dropped, since the server may have got it from the same file.
+        _ if failure.status == status::REFUSED && password.ends_with('\r') => {
+            "the password ends with a carriage return, as from a file with Windows line endings"
+        }
+        _ if needs_login && environment::has_ignored_password() => {
+            "beside REDIS_LOCK_URL, only REDIS_LOCK_AUTH counts for the servers"
+        }
+        ConnectionAddr::TcpTls { host, port, .. }
+            if is_unexplained && (is_timeout || was_closed) && speaks_plainly(host, *port) =>
+        {
+            return Failure::new(failure.status, NOT_TLS);
+        }
+        ConnectionAddr::Tcp(..) if was_closed => {
+            "the server closed the connection, as it does on a port for TLS, which needs rediss://"
+        }
+        _ => return failure,
+    };
+    Failure::new(failure.status, format!("{failure}; {hint}"))
+}
+
+/// A plain port takes the start of TLS for an unfinished line, and waits. This sends no login.
+fn speaks_plainly(host: &str, port: u16) -> bool {
+    let ask = |address| -> io::Result<bool> {
+        let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.write_all(b"PING\r\n")?;
+        let mut kind = [0];
+        stream.read_exact(&mut kind)?;
+        Ok(matches!(&kind, b"+" | b"-"))
+    };
+    let mut addresses = (host, port).to_socket_addrs().into_iter().flatten();
+    addresses.any(|address| ask(address).unwrap_or(false))
+}

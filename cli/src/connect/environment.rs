@@ -1,0 +1,59 @@
+//! The variables that name the servers and their passwords.
+
+use crate::failure::{Failure, Result};
+use std::env;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+const OWN_URL: &str = "REDIS_LOCK_URL";
+const SHARED_URL: &str = "REDIS_URL";
+
+/// The name of the variable with the URLs, and its value if it is set. An empty one is a mistake, and must not lead
+/// to another server.
+pub(super) fn urls() -> Result<(&'static str, Option<String>)> {
+    for name in [OWN_URL, SHARED_URL] {
+        if env::var_os(name).is_some() {
+            return Ok((name, Some(variable(name)?.unwrap_or_default())));
+        }
+    }
+    Ok((SHARED_URL, None))
+}
+
+/// Beside a URL of our own, the passwords of redis-cli and valkey-cli are for the job's server.
+pub(super) fn password() -> Result<Option<String>> {
+    let own = trimmed(variable("REDIS_LOCK_AUTH")?.as_deref());
+    if own.is_some() || env::var_os(OWN_URL).is_some() {
+        return Ok(own);
+    }
+    shared_password()
+}
+
+pub(super) fn has_ignored_password() -> bool {
+    matches!((password(), shared_password()), (Ok(None), Ok(Some(_))))
+}
+
+fn shared_password() -> Result<Option<String>> {
+    Ok(variable("REDISCLI_AUTH")?.or(variable("VALKEYCLI_AUTH")?))
+}
+
+/// An empty variable counts as not set.
+pub(super) fn variable(name: &str) -> Result<Option<String>> {
+    match env::var(name) {
+        Err(env::VarError::NotUnicode(_)) => Err(Failure::usage(format!("{name} is not UTF-8"))),
+        value => Ok(value.ok().filter(|value| !value.is_empty())),
+    }
+}
+
+/// A value without the carriage return that a file with Windows line endings leaves at its end.
+pub(super) fn trimmed(value: Option<&str>) -> Option<String> {
+    let value = value?.trim_end_matches('\r');
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// The same for the name of a file.
+pub(super) fn trimmed_path(path: Option<&Path>) -> Option<PathBuf> {
+    let bytes = path?.as_os_str().as_bytes();
+    let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
+    (!bytes.is_empty()).then(|| OsStr::from_bytes(bytes).into())
+}

@@ -1,0 +1,129 @@
+//! For how long nothing is granted after a primary has crashed.
+
+use super::cost::{Pause, time};
+use super::member::Member;
+use super::shard::{MAX_LAG, MAX_TTL, MIN_REPLICAS};
+use crate::deployment::discovery::Link;
+
+/// Who replaces a crashed primary.
+#[derive(Clone, Copy)]
+pub(super) enum Replacement {
+    ByHand,
+    ByCluster,
+    /// With the lowest and the highest `down-after-milliseconds`.
+    BySentinel {
+        earliest_ms: u64,
+        latest_ms: u64,
+        /// Whether one of them has the votes for it, and a replica. `None` if it depends on what they do not show.
+        can_promote: Option<bool>,
+    },
+    /// There may be Sentinels, which could not be asked.
+    Unknown,
+}
+
+/// The quiet time of this server, as docs/failures.md gives it.
+fn quiet_ms(member: &Member) -> Option<u64> {
+    let max_ttl = member.number(MAX_TTL)?;
+    if max_ttl == 0 {
+        return Some(0);
+    }
+    let mut others_grant = member
+        .number(MAX_LAG)?
+        .saturating_add(2)
+        .saturating_mul(1_000);
+    if [member.field("redis_mode"), member.field("server_mode")].contains(&"cluster") {
+        others_grant = others_grant.max(member.number("cluster-node-timeout")?);
+    }
+    let ms = max_ttl.saturating_add(others_grant);
+    Some(ms.saturating_add(ms / 100 + 2))
+}
+
+fn then_quiet(ms: Option<u64>) -> String {
+    match ms {
+        Some(0) => String::new(),
+        Some(ms) => format!(", and then for a quiet time of {}", time(ms)),
+        None => ", and then for any quiet time".to_owned(),
+    }
+}
+
+pub(super) fn restart_pause(server: &Member) -> Pause {
+    let ms = match server.is_durable() {
+        Some(true) => Some(0),
+        _ => quiet_ms(server),
+    };
+    let words = format!("Nothing is granted until it is restarted{}", then_quiet(ms));
+    Pause { ms, words }
+}
+
+pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pause {
+    let Some((primary, replicas)) = members.split_first() else {
+        return Pause {
+            ms: None,
+            words: String::new(),
+        };
+    };
+    let alive: Vec<&Member> = replicas.iter().filter(|replica| !replica.is_down).collect();
+    if alive.is_empty() {
+        return restart_pause(primary);
+    }
+    let quiet: Option<Vec<u64>> = alive.iter().copied().map(quiet_ms).collect();
+    let quiet = quiet.and_then(|times| times.into_iter().max());
+    let needed = alive
+        .iter()
+        .filter_map(|replica| replica.number(MIN_REPLICAS));
+    let node_timeout = alive
+        .iter()
+        .find_map(|replica| replica.number("cluster-node-timeout"));
+    // While the primary is down, no replica is connected to it.
+    let has_heir = alive.iter().any(|replica| {
+        !replica.is_barred
+            && (primary.is_down || replica.is_in_sync() && replica.link != Link::Indirect)
+    });
+    let automatic = |ms, who| {
+        (
+            Some(ms),
+            format!("for about {} until {who} has promoted a replica", time(ms)),
+        )
+    };
+    let (waiting, until) = match (replacement, node_timeout) {
+        // The successor has one replica less.
+        _ if needed.max() >= Some(alive.len() as u64) => (
+            Some(0),
+            "until it is back, since its successor lacks the replicas to write".to_owned(),
+        ),
+        (
+            Replacement::BySentinel {
+                can_promote: Some(false),
+                ..
+            },
+            _,
+        ) => (
+            Some(0),
+            "until you mend the Sentinels, which can promote no replica now".to_owned(),
+        ),
+        (Replacement::BySentinel { .. } | Replacement::ByCluster, _) if !has_heir => (
+            Some(0),
+            "until you promote a replica, since none would take over by itself".to_owned(),
+        ),
+        (
+            Replacement::BySentinel {
+                can_promote: None, ..
+            },
+            _,
+        ) => (
+            None,
+            "until you promote a replica, unless the Sentinels know the renamed commands"
+                .to_owned(),
+        ),
+        (Replacement::BySentinel { latest_ms, .. }, _) => automatic(latest_ms, "Sentinel"),
+        (Replacement::ByCluster, Some(ms)) => automatic(ms, "the cluster"),
+        (Replacement::ByHand, _) => (Some(0), "until you promote a replica".to_owned()),
+        _ => (None, "until a replica is promoted".to_owned()),
+    };
+    Pause {
+        ms: waiting
+            .zip(quiet)
+            .map(|(one, other)| one.saturating_add(other)),
+        words: format!("Nothing is granted {until}{}", then_quiet(quiet)),
+    }
+}
