@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import advice
+import discovery
 import first_installation
 import refusals
 import upgrade
@@ -35,13 +36,16 @@ def cases():
         (upgrade.from_last_release, valkey, Quorum),
         (refusals.sentinel_logins, valkey),
         (first_installation.install, redis, Monitored),
+        (first_installation.install, redis, Sharded),
         (advice.with_replicas, redis, Monitored),
         (advice.with_replicas, valkey, Sharded),
         (advice.with_replicas, oldest, Replicated),
         (advice.differences, oldest),
         (advice.quorum, redis),
         (advice.one_server, flavours.oldest("valkey")),
-        (upgrade.stray_replica, redis),
+        (discovery.stray_replica, redis),
+        (discovery.stray_replica_without_rights, redis),
+        (discovery.cluster_forecasts, redis),
         (refusals.repeated_lines, redis),
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),
@@ -85,7 +89,8 @@ def main():
         results = list(pool.map(partial(run_case, options), chosen))
     if not results or None in results:
         sys.exit("a case failed" if results else "no case matches")
-    headings = {*runbook.blocks(), *(f"setup: {name}" for name in runbook.blocks("setup.md"))}
+    numbers = range(len(first_installation.BLOCKS))
+    headings = {*runbook.blocks(), *(f"setup: {number}" for number in numbers)}
     skipped = headings.difference(["Before you start"], *results)
     if skipped and not options.on and not options.k:
         sys.exit(f"no case executes these blocks: {', '.join(skipped)}")

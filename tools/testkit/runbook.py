@@ -1,4 +1,4 @@
-"""Runs blocks of docs/runbooks.md and docs/setup.md, by their headings, against a deployment."""
+"""Runs blocks of docs/runbooks.md, by their headings, against a deployment."""
 
 import os
 import re
@@ -11,11 +11,10 @@ from .paths import ROOT
 
 # A function that the reader supplies prints this, its name and its arguments, and awaits a line.
 CALL = "supplied:"
-PACKAGED = "/usr/lib/redis/modules/libredis_lock.so"
 
 
-def blocks(page: str = "runbooks.md") -> dict[str, str]:
-    sections = re.split(r"^#+ ", (ROOT / "docs" / page).read_text(), flags=re.M)
+def blocks() -> dict[str, str]:
+    sections = re.split(r"^#+ ", (ROOT / "docs/runbooks.md").read_text(), flags=re.M)
     return {
         section.partition("\n")[0]: "".join(code)
         for section in sections
@@ -63,12 +62,10 @@ def run(
 ) -> None:
     """`program` is redis-lock, and `supplied` are the functions that the page leaves open."""
     page = blocks()
-    page |= {f"setup: {heading}": code for heading, code in blocks("setup.md").items()}
     script = [variables(deployment), prologue, "trap 'echo \"failed: $BASH_COMMAND\"' ERR"]
     script += [f'{name}() {{ echo "{CALL} {name} $*"; read -r; }}' for name in supplied]
     script += [f'echo "# {name}"\n{page[name]}' for name in ["Before you start", *headings]]
-    # The pages name the path at which the packages install the module.
-    text = "\n".join(script).replace(PACKAGED, str(deployment.module))
+    text = "\n".join(script)
     servers = {str(server): server for server in deployment.servers}
     output = []
     with subprocess.Popen(
