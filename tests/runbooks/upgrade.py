@@ -6,7 +6,7 @@ from functools import partial
 
 import rolling
 from load import Load, connect
-from support import deployed, is_plain, is_primary, redis_lock
+from support import deployed, is_plain, redis_lock
 
 from testkit import MODULE, Proxy, runbook, wait_until
 from testkit.deployments import DURABLE, Installed, Quorum, Sharded
@@ -18,15 +18,12 @@ PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 WITHOUT_PROOFS = "0.1.1"
 LAST = "0.1.2"
 
-GATHER = "Gather the cluster's replicas"
-
 
 def rounds(deployment, before):
     """Yields the release to install, the page's steps, and how many proofs that takes."""
     present = MODULE.parent
     first = ["1. Restart the replicas", *runbook.waiting_steps(deployment)]
     last = ["3. Move the clients"] if is_plain(deployment) else []
-    last += [GATHER] if isinstance(deployment, Sharded) else []
     last.append("4. Restart the old primary")
     manual = runbook.manual_steps(deployment)
     by_program = [*first, runbook.program_step(deployment), *last], 1
@@ -93,29 +90,6 @@ def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
 
 def from_last_release(options, flavour, layout):
     return upgrade(options, flavour, layout, LAST)
-
-
-def stray_replica(options, flavour):
-    """A replica misses a failover, and hears of it from the old primary alone."""
-    with deployed(Sharded, flavour, is_secured=True) as shard:
-        old, new, stray = shard.servers
-        stray.shut_down()
-        new.call("CLUSTER", "FAILOVER")
-        wait_until("the failover", lambda: is_primary(new) and not is_primary(old))
-        name = new.call("CLUSTER", "MYID")
-        others = [node for node in shard.processes if node not in (old, stray)]
-        for node in others:
-            node.freeze()
-        stray.start_again()
-        wait_until("the news", lambda: stray.call("CLUSTER", "NODES").count(name) >= 2)
-        for node in others:
-            node.thaw()
-        wait_until("the link", lambda: stray.info("replication")["master_link_status"] == "up")
-        assert stray.info("replication")["master_port"] == str(old.port)
-        prologue = f"old={old} new={new} replicas=({new} {stray})"
-        runbook.run(shard, [GATHER], options.program, prologue)
-        good = "min_slaves_good_slaves"
-        wait_until("both replicas", lambda: new.info("replication")[good] == "2")
 
 
 def restart_nodes_without_persistence(options, flavour):

@@ -146,7 +146,7 @@ class Deployment:
     @property
     def login(self) -> dict[str, str]:
         """The environment of whoever maintains the deployment."""
-        variables = ["REDIS_LOCK_USER", "REDISCLI_AUTH"]
+        variables = ["REDIS_LOCK_USER", "REDIS_LOCK_AUTH"]
         variables += ["REDIS_LOCK_SENTINEL_USER", "REDIS_LOCK_SENTINEL_AUTH"]
         values = ["maintainer", "maintainer", "keeper", "keeper"]
         return dict(zip(variables, values, strict=True)) if self.is_secured else {}
