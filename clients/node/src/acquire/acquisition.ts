@@ -1,6 +1,6 @@
 import { Lease } from "../lease/lease.js";
 import { Term } from "../lease/term.js";
-import { LockError, TimeoutError } from "../protocol/errors.js";
+import { LockError } from "../protocol/errors.js";
 import {
   CANCELLATION_GRACE,
   GRACE,
@@ -175,8 +175,8 @@ export abstract class Acquisition<S extends Session> {
   }
 
   protected failure(reason: string): unknown {
-    const message = `timeout acquiring ${JSON.stringify(this.settings.key)}: ${reason}`;
-    return this.cause ?? this.session.outage() ?? new TimeoutError(message);
+    const what = `acquiring ${JSON.stringify(this.settings.key)}`;
+    return this.cause ?? this.session.timeoutError(what, reason);
   }
 
   #endRequest(): void {

@@ -29,6 +29,8 @@ export interface Adapter {
   isClosed(): boolean;
   /** Why the client has no connection, if it is known to have none. */
   outage(): unknown;
+  /** Whether the client is set to use TLS, and has no connection yet. */
+  awaitsTls?(): boolean;
   /** The server that the client takes for the primary of a key. */
   serverOf(key: string): string;
   /** The nodes of a cluster, or `PRIMARY`. */

@@ -4,8 +4,14 @@ import type { IoRedis } from "./clients.js";
 import { type Address, type AddressMap, addressOf, slotOf } from "./cluster.js";
 import { checkIoRedis, type IoRedisCommandInternals, type IoRedisInternals } from "./internals.js";
 
+interface Options {
+  readonly natMap?: AddressMap;
+  readonly tls?: unknown;
+  readonly redisOptions?: Options;
+}
+
 interface Internals extends IoRedis, IoRedisInternals {
-  readonly options: IoRedis["options"] & Partial<Address> & { readonly natMap?: AddressMap };
+  readonly options: IoRedis["options"] & Partial<Address> & Options;
   call(command: string, ...args: (string | Buffer)[]): Promise<unknown>;
   nodes?(): Internals[];
 }
@@ -64,6 +70,11 @@ export class IoRedisAdapter implements Adapter {
   outage(): unknown {
     const { status, stream } = this.#client;
     return status === "ready" ? undefined : (stream?.errored ?? this.#lastError);
+  }
+
+  awaitsTls(): boolean {
+    const { status, options } = this.#client;
+    return status !== "ready" && Boolean(options.tls ?? options.redisOptions?.tls);
   }
 
   serverOf(key: string): string {

@@ -15,7 +15,7 @@ import {
 
 interface Single extends NodeRedis, NodeRedisInternals {
   readonly isReady?: boolean;
-  readonly options?: { readonly socket?: object };
+  readonly options?: { readonly socket?: { readonly tls?: boolean } };
   duplicate(options?: object): Single;
   on(event: string | symbol, listener: (value: unknown) => void): unknown;
   unref?(): void;
@@ -75,6 +75,10 @@ class SingleAdapter<C extends Single> implements Adapter {
 
   outage(): unknown {
     return this.client.isReady === false ? this.#lastError : undefined;
+  }
+
+  awaitsTls(): boolean {
+    return this.client.isReady === false && Boolean(this.client.options?.socket?.tls);
   }
 
   serverOf(_key: string): string {

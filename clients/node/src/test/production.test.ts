@@ -6,7 +6,15 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster, Redis } from "ioredis";
 import { createClient, createClientPool, createCluster, createSentinel } from "redis";
-import { acquire, type Client, type Lock, tryAcquire, withLock } from "../index.js";
+import {
+  acquire,
+  type Client,
+  inspect,
+  type Lock,
+  Quorum,
+  tryAcquire,
+  withLock,
+} from "../index.js";
 import { Clock } from "../transport/clock.js";
 import { FakeClock, settle } from "./leases/fakes.js";
 import { Server } from "./server.js";
@@ -42,6 +50,21 @@ test("work that the lock's signal aborts fails with lost, however its library sa
     () => Promise.reject(new CanceledError()),
   ];
   for (const way of ways) await assert.rejects(afterLoss(t.name, way), { code: "lost" });
+});
+
+test("TLS against a plain port is named", async (t) => {
+  const url = `rediss://127.0.0.1:${server.port}`;
+  const ioredis = new Redis(url).on("error", () => {});
+  const nodeRedis = createClient({ url }).on("error", () => {});
+  nodeRedis.connect().catch(() => {});
+  t.after(() => {
+    ioredis.disconnect();
+    nodeRedis.destroy();
+  });
+  const clients = [ioredis, nodeRedis].flatMap((client) => [client, new Quorum([client])]);
+  const calls = clients.flatMap((client) => [tryAcquire(client, "k"), inspect(client, "k")]);
+  // Now and then the server answers the handshake as if it were a command, and OpenSSL objects.
+  await Promise.all(calls.map((call) => assert.rejects(call, /TLS|SSL/)));
 });
 
 test("other errors of the work stay its own", async (t) => {

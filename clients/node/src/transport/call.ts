@@ -1,4 +1,3 @@
-import { TimeoutError } from "../protocol/errors.js";
 import { ATTEMPT_TIMEOUT, type Command, explain, GRACE, type Reply } from "../protocol/protocol.js";
 import { Request, type Retries } from "./request.js";
 import type { Session } from "./session.js";
@@ -13,8 +12,7 @@ export async function call(
   const request = new Request(command, "release", until, retries);
   const reply = await session.clock.before(until, session.send(request));
   request.cancel();
-  if (!reply)
-    throw request.cause ?? new TimeoutError(`timeout waiting for the reply to ${command[0]}`);
+  if (!reply) throw request.cause ?? session.timeoutError(`waiting for the reply to ${command[0]}`);
   if (reply.error) throw explain(reply.error);
   return { ...reply, attempts: request.attempts };
 }

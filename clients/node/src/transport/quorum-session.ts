@@ -63,6 +63,10 @@ export class QuorumSession extends Session {
     return this.current.adapter.outage();
   }
 
+  protected awaitsTls(): boolean {
+    return this.coordinators.some(({ adapter }) => adapter.awaitsTls?.());
+  }
+
   send(request: Request): Promise<Reply | undefined> {
     const queued = { request, since: this.clock.now() };
     if (request.priority === "renewal") this.#renewals.push(queued);

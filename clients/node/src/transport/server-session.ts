@@ -53,4 +53,8 @@ export class ServerSession extends Session {
   outage(): unknown {
     return this.adapter.outage();
   }
+
+  protected awaitsTls(): boolean {
+    return this.adapter.awaitsTls?.() ?? false;
+  }
 }

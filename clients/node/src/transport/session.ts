@@ -1,4 +1,4 @@
-import { LockError, messageOf, warn } from "../protocol/errors.js";
+import { LockError, messageOf, TimeoutError, warn } from "../protocol/errors.js";
 import {
   allowedTtl,
   GRACE,
@@ -46,6 +46,16 @@ export abstract class Session {
   abstract isClientClosed(): boolean;
   /** Why the client has no connection, if it is known to have none. */
   abstract outage(): unknown;
+  protected abstract awaitsTls(): boolean;
+
+  /** The error of a call whose time is over, and whose attempts have shown no cause. */
+  timeoutError(what: string, reason = "no reply from the server"): unknown {
+    // A plain port takes a handshake for the start of a command, and waits for the rest.
+    const stalled = "no TLS handshake has finished: the port has no TLS, or the server is silent";
+    return (
+      this.outage() ?? new TimeoutError(`timeout ${what}: ${this.awaitsTls() ? stalled : reason}`)
+    );
+  }
 
   /** The longest lease that the server is known to allow. */
   ttlLimit(now: number): number {
