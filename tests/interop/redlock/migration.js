@@ -3,13 +3,15 @@
 
 import assert from "node:assert/strict";
 import { Redis } from "ioredis";
-import { acquire } from "redis-lock-client";
+import { acquire, acquireAll, withLockAll } from "redis-lock-client";
 import Redlock from "redlock";
+import Redlock5 from "redlock-5";
 
 const ORDERS = 10;
 const redis = new Redis({ host: "127.0.0.1", port: Number(process.env.REDIS_PORT) });
 // Clients in the queue of the module go first, so this one tries for longer than by default.
 const redlock = new Redlock([redis], { retryCount: -1 });
+const redlock5 = new Redlock5([redis], { retryCount: -1 });
 
 /** Loses an order that somebody else ships meanwhile. */
 async function ship(name) {
@@ -35,11 +37,36 @@ async function withPackage(name) {
   }
 }
 
+async function transfer(payer, _payee, signal) {
+  assert(!signal.aborted);
+  await ship(payer);
+}
+
+async function withRedlock5(payer, payee) {
+  await redlock5.using([payer, payee], 30_000, (signal) => transfer(payer, payee, signal));
+}
+
+async function withSeveralKeys(payer, payee) {
+  await withLockAll(redis, [payer, payee], ({ signal }) => transfer(payer, payee, signal), {
+    ttl: 30_000,
+  });
+}
+
+async function withAcquireAll(payer, payee) {
+  const lock = await acquireAll(redis, [payer, payee], { ttl: 30_000 });
+  try {
+    await transfer(payer, payee, lock.signal);
+  } finally {
+    await lock.release();
+  }
+}
+
 async function work(way) {
-  for (let left = ORDERS; left > 0; left -= 1) await way("node");
+  for (let left = ORDERS; left > 0; left -= 1) await way("node", "node:payee");
 }
 
 const ways = [withRedlock, withPackage, withRedlock, withPackage];
+ways.push(withRedlock5, withSeveralKeys, withAcquireAll);
 await Promise.all(ways.map(work));
 assert.equal(Number(await redis.getdel("shipped:node")), ORDERS * ways.length);
 redis.disconnect();
