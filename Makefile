@@ -223,6 +223,7 @@ test-oldest: servers ## Load the tarball in a Debian 11 and take a lock there, a
 COMMIT_0.1.0 := 4eb956f
 COMMIT_0.1.1 := ed93e7a
 COMMIT_0.1.2 := c3d81f5
+COMMIT_0.1.3 := 7cd4e72
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -243,19 +244,32 @@ test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) $(BEFORE)) 
 	  REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$$release/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full) || exit; \
 	done
 
-# RELEASE=0.1.1 names the earlier one. Released packages run their own scenarios, all of which have an underscore in their
-# names. For 0.1.1, the default server stands in for the three that they ask for.
-.PHONY: test-clients-released
-RELEASE ?= 0.1.2
+# The files of a release. A copy of what cargo has built for today's Rust package saves compiling its dependencies again.
+$(RELEASES)/%-source:
+	rm -rf $@.part && mkdir -p $@.part/target/clients
+	[ ! -d target/clients/rust-package ] || cp -a target/clients/rust-package $@.part/target/clients
+	git archive $(call commit,$*) | tar -xm -C $@.part
+	mv $@.part $@
+
+# RELEASE=0.1.1 names the earlier one, and ONLY="tour. limits." some scenarios. Released packages run their own scenarios, all
+# of which have an underscore in their names. For 0.1.1, the default server stands in for the three that they ask for.
+.PHONY: test-clients-released test-clients-released-quick
+RELEASE ?= 0.1.3
 test-clients-released: RELEASED := $(RELEASES)/$(RELEASE)-source
 test-clients-released: OLD_MODULE ?= $(RELEASES)/$(RELEASE)/$(LIBRARY)
 test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) ## Run the client packages on the last release's module, and the reverse
+test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) $(RELEASES)/$(RELEASE)-source ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
-	mkdir -p $(RELEASED) && git archive $(call commit,$(RELEASE)) | tar -x -C $(RELEASED)
-	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --old-module --skip tests installs
+	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --skip tests installs \
+	  $(if $(filter 0.1.1 0.1.2,$(RELEASE)),--old-module) $(if $(ONLY),--only $(ONLY))
 	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
-	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only _
+	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only $(or $(ONLY),_)
+
+# Between them, these scenarios send each of the packages' commands, take a grant from a message and follow the server's limit.
+test-clients-released-quick: ## The same on one client of each package, with a few scenarios
+	$(MAKE) --no-print-directory test-clients-released \
+	  PACKAGES="python:threads@newest node:ioredis@newest go:go-redis@newest java:lettuce@newest rust:multiplexed@newest" \
+	  ONLY="tour. cases_on_a_server limits. every_call_works waiter_starts_without"
 
 # The Redis client that the Python package is tested with.
 $(TARGET)/runbooks/redis: clients/python/requirements.txt
