@@ -74,11 +74,31 @@ async fn a_full_coordinator_is_left() -> Outcome {
     let mut only = Client::open(full.url())?.get_connection()?;
     let limit = ["SET", "maxclients", "1"];
     redis::cmd("CONFIG").arg(&limit).exec(&mut only)?;
-    for options in ["", "?protocol=resp3"] {
-        let urls = [full.url(), healthy.url()].map(|url| format!("{url}/{options}"));
+    healthy.call::<()>(&["ACL", "SETUSER", "job", "on", ">secret", "~*", "+@all"]);
+    let resp3 = "?protocol=resp3";
+    for (login, options) in [
+        ("", ""),
+        ("", resp3),
+        ("job:secret@", ""),
+        ("job:secret@", resp3),
+    ] {
+        let urls = [full.url(), healthy.url()]
+            .map(|url| format!("{}/{options}", url.replace("//", &format!("//{login}"))));
         let locks = Locks::quorum(urls.map(|url| Client::open(url).unwrap()));
         let guard = Lock::new("k").try_acquire(&locks).await?;
         guard.expect("a free lock").release().await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wrong_password_of_a_coordinator_fails_at_once() -> Outcome {
+    let coordinator = Server::quorum();
+    let url = coordinator.url().replace("//", "//job:wrong@");
+    let locks = Locks::quorum([Client::open(url)?]);
+    let outcome = Lock::new("k").acquire(&locks).await;
+    assert!(
+        matches!(outcome, Err(Error::Redis(error)) if error.kind() == redis::ErrorKind::AuthenticationFailed)
+    );
     Ok(())
 }

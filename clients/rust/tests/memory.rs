@@ -107,22 +107,6 @@ async fn crossed_locks_are_a_deadlock() -> Outcome {
 }
 
 #[tokio::test(start_paused = true)]
-async fn settings_that_a_server_refuses_are_refused() {
-    let server = MemoryServer::new();
-    server.occupy("k");
-    let lock = Lock::new("k").wait(SECOND);
-    for (lock, cause) in [
-        (lock.clone().owner(""), "owner"),
-        (lock.clone().owner("*"), "owner"),
-        (lock.clone().keep(61 * SECOND), "max-keep"),
-        (lock.ttl(Duration::MAX), "out of range"),
-    ] {
-        let error = lock.acquire(&server.locks()).await.unwrap_err();
-        assert!(error.to_string().contains(cause), "{error}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_named_owner_starts_over_without_waiting_for_itself() -> Outcome {
     let server = MemoryServer::new();
     let (locks, own) = (server.locks(), server.locks());
@@ -215,5 +199,21 @@ async fn threads_that_name_keys_in_any_order_finish() -> Outcome {
         timeout(60 * SECOND, worker).await???;
     }
     assert!(server.held_keys().is_empty());
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_tells_why_its_renewals_fail() -> Outcome {
+    let server = MemoryServer::new();
+    let guard = Lock::new("k").acquire(&server.locks()).await?;
+    for (is_reachable, seconds) in [(true, 0), (false, 12), (true, 2), (false, 40)] {
+        server.set_reachable(is_reachable);
+        tokio::time::sleep(seconds * SECOND).await;
+        let is_refusal = guard
+            .last_failure()
+            .map(|error| error.is_connection_refusal());
+        assert_eq!(is_refusal, (!is_reachable).then_some(true));
+    }
+    assert!(!guard.is_held());
     Ok(())
 }

@@ -210,7 +210,11 @@ impl Adapter for ClusterAdapter {
             let (connection, topology) = (connection.clone(), self.topology.clone());
             tokio::spawn(async move {
                 if let Ok(loaded) = within(CONNECT_TIMEOUT, Topology::load(connection)).await {
-                    *locked(&topology) = loaded;
+                    let mut known = locked(&topology);
+                    // A lookup may have found a later one meanwhile.
+                    if known.nodes.is_empty() {
+                        *known = loaded;
+                    }
                 }
             });
         });

@@ -1,6 +1,7 @@
 //! Adapters for the connections of redis-rs.
 
 use std::any::Any;
+use std::io;
 use std::sync::Mutex;
 
 use futures_util::StreamExt;
@@ -9,11 +10,12 @@ use redis::aio::{
     ConnectionLike, ConnectionManager, ConnectionManagerConfig, MultiplexedConnection, PubSub,
 };
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisError, RedisResult, Value, cmd,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, RedisConnectionInfo, RedisError,
+    RedisResult, Value, cmd,
 };
 
 use super::contract::{Adapter, Connection, Dialer, Subscription};
-use crate::protocol::{CONNECT_TIMEOUT, timed_out};
+use crate::protocol::{CONNECT_TIMEOUT, cannot_serve, timed_out};
 use crate::runtime::locked;
 
 /// Where locks get further connections from: the client that made the application's connection `C`.
@@ -141,10 +143,43 @@ pub(super) async fn subscribe(mut connection: PubSub, channel: &str) -> RedisRes
     })
 }
 
+/// Logs in once more, and returns why that failed before unless it was the login itself. redis-rs
+/// 1.8.1 and older report every error reply to `AUTH` as a wrong password, also that of a full server.
+async fn other_than_login(client: &Client) -> Option<RedisError> {
+    let info = client.get_connection_info();
+    let login = (
+        info.redis_settings().username(),
+        info.redis_settings().password()?,
+    );
+    let anonymous = info
+        .clone()
+        .set_redis_settings(RedisConnectionInfo::default());
+    let attempt = async {
+        let mut connection = connect(&Client::open(anonymous)?).await?;
+        cmd("AUTH").arg(login).exec_async(&mut connection).await
+    };
+    match attempt.await {
+        // There is room by now.
+        Ok(()) => Some(io::Error::from(io::ErrorKind::ConnectionRefused).into()),
+        Err(error) => cannot_serve(&error).then_some(error),
+    }
+}
+
 impl Dialer for Client {
     fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>> {
         let client = self.clone();
-        Box::pin(async move { Ok(Box::new(connect(&client).await?) as Box<dyn Connection>) })
+        Box::pin(async move {
+            match connect(&client).await {
+                Ok(connection) => Ok(Box::new(connection) as Box<dyn Connection>),
+                Err(error)
+                    if error.kind() == ErrorKind::AuthenticationFailed
+                        && error.code().is_none() =>
+                {
+                    Err(other_than_login(&client).await.unwrap_or(error))
+                }
+                Err(error) => Err(error),
+            }
+        })
     }
 
     fn address(&self) -> String {

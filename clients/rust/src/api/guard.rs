@@ -68,6 +68,13 @@ impl LockGuard {
         self.lease.ttl()
     }
 
+    /// Why renewals fail, also after the loss. `None` if the last one succeeded, or if nothing is
+    /// known but that no reply came. Sends nothing.
+    #[must_use]
+    pub fn last_failure(&self) -> Option<redis::RedisError> {
+        self.lease.last_failure()
+    }
+
     /// The fencing token: each grant of a lock has a higher one than those before. A database that
     /// stores it with each write can refuse writes with a lower one.
     #[must_use]

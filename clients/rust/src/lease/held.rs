@@ -15,7 +15,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::alarm::Awake;
 use super::handle::Handle;
 use super::term::Term;
-use crate::protocol::{Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, round_up};
+use crate::protocol::{
+    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply, round_up,
+};
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Lane, Route};
 
@@ -81,14 +83,14 @@ impl Lease {
 
     /// Reads the clock, and returns the state of a lease that is still running.
     fn running(&self) -> Option<MutexGuard<'_, State>> {
-        let mut state = locked(&self.state);
+        let state = locked(&self.state);
         if !state.is_over && Instant::now() < state.term.end {
             return Some(state);
         }
         if state.term.due.is_none() {
             self.lose(state, "its fixed lease expired");
         } else {
-            let cause = self.route.explain(&self.holder.key, state.cause.take());
+            let cause = self.route.explain(&self.holder.key, state.cause.clone());
             self.lose(state, format_args!("the lease expired: {cause}"));
         }
         None
@@ -110,6 +112,11 @@ impl Lease {
     /// The term, until the lock is lost or its release begins.
     pub(crate) fn term(&self) -> Option<Term> {
         self.kept().map(|state| state.term)
+    }
+
+    pub(crate) fn last_failure(&self) -> Option<RedisError> {
+        let cause = locked(&self.state).cause.clone();
+        Some(self.route.explain(&self.holder.key, cause)).filter(|error| !is_no_reply(error))
     }
 
     pub(crate) fn ttl(&self) -> Duration {

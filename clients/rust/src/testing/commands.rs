@@ -1,12 +1,13 @@
 //! Reads the requests that this package sends, and replies from the table as the module would.
 
+use std::num::NonZeroU32;
 use std::str::FromStr;
 use std::time::Duration;
 
 use redis::{Arg, Cmd, RedisError, RedisResult, Value, make_extension_error};
 use tokio::time::Instant;
 
-use super::table::{Cycle, Entry, Request, Table};
+use super::table::{Entry, Refusal, Request, Table};
 use crate::protocol::{MAX_TIME, Mode, Queue, Reply, milliseconds};
 
 // What a server with default settings refuses must not pass a test.
@@ -21,7 +22,7 @@ pub(super) fn execute(table: &mut Table, command: &Cmd, now: Instant) -> RedisRe
     let words: Vec<_> = words.collect();
     let mut end_after = |key, owner, token, ttl| {
         let exists = table.end_at(key, owner, number(token)?, now + ttl);
-        Ok(Value::Int(exists.into()))
+        Ok(Value::Int(exists.map_or(-1, i64::from)))
     };
     match words.iter().map(AsRef::as_ref).collect::<Vec<_>>()[..] {
         ["LOCK.RENEW", key, owner, ttl, "TOKEN", token] => end_after(key, owner, token, time(ttl)?),
@@ -41,8 +42,15 @@ pub(super) fn execute(table: &mut Table, command: &Cmd, now: Instant) -> RedisRe
             match table.acquire(key, request, Some(time(ttl)?), queue, now) {
                 Ok(Reply::Granted(token)) => Ok(integer(token)),
                 Ok(Reply::Queued) => Ok(Value::Int(0)),
-                Ok(Reply::Busy | Reply::Ended) => Ok(Value::Nil),
-                Err(Cycle(waits)) => Err(make_extension_error("DEADLOCK".into(), Some(waits))),
+                Ok(Reply::Busy) => Ok(Value::Nil),
+                Ok(Reply::Ended) => {
+                    Err(error("ENDED", "this request is over: it gave up its place"))
+                }
+                Err(Refusal::Deadlock(waits)) => Err(error("DEADLOCK", &waits)),
+                Err(Refusal::QueueFull) => Err(error(
+                    "QUEUEFULL",
+                    "too many requests of this owner wait for this lock",
+                )),
             }
         }
         ["LOCK.INFO", key] => Ok(describe(table.get(key).unwrap_or(&Entry::default()), now)),
@@ -66,7 +74,7 @@ fn parse_request<'a>(
     }
     let (mode, options) = match options {
         ["SHARED", rest @ ..] => (Mode::Shared, rest),
-        ["LIMIT", limit, rest @ ..] => (Mode::Limit(number(limit)?), rest),
+        ["LIMIT", limit, rest @ ..] => (Mode::Limit(number::<NonZeroU32>(limit)?.get()), rest),
         rest => (Mode::Exclusive, rest),
     };
     let queue = match *options {
@@ -127,7 +135,7 @@ fn number<T: FromStr>(word: &str) -> RedisResult<T> {
 
 fn time(word: &str) -> RedisResult<Duration> {
     let time = Some(Duration::from_millis(number(word)?));
-    time.filter(|time| *time <= MAX_TIME)
+    time.filter(|time| !time.is_zero() && *time <= MAX_TIME)
         .ok_or_else(|| out_of_range(word))
 }
 
@@ -136,5 +144,9 @@ fn out_of_range(word: &str) -> RedisError {
 }
 
 fn refusal(detail: &str) -> RedisError {
-    make_extension_error("ERR".into(), Some(detail.into()))
+    error("ERR", detail)
+}
+
+fn error(code: &str, detail: &str) -> RedisError {
+    make_extension_error(code.into(), Some(detail.into()))
 }

@@ -2,6 +2,9 @@
 
 mod backend;
 mod commands;
+#[cfg(test)]
+#[path = "../../tests/replies/mod.rs"]
+mod replies;
 mod table;
 
 use std::fmt;

@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 use crate::protocol::{Mode, Queue, Reply};
 
+/// How many requests of one owner the server lets wait for a lock.
+const MAX_PLACES: usize = 100;
+
 #[derive(Clone)]
 pub(super) struct Request {
     pub(super) owner: String,
@@ -54,22 +57,38 @@ impl Entry {
             && self.owners().all(|owner| owner != request.owner)
     }
 
-    /// As on the server, a wait for a permit is part of no cycle.
-    fn is_awaited_by(&self, owner: &str) -> bool {
-        self.queue.iter().any(|Place { request, .. }| {
-            request.owner == owner && !matches!(request.mode, Mode::Limit(_))
-        })
+    /// Whether a request at this rank of the queue waits until every holder has left. A wait for a
+    /// permit can end with any of them, so the server takes it for part of no cycle.
+    fn needs_all_holders(&self, request: &Request, rank: usize) -> bool {
+        let ahead = self.queue.iter().take(rank).map(|place| &place.request);
+        let mut modes = ahead.chain([request]).map(|request| request.mode);
+        self.is_exclusive() || modes.any(|mode| matches!(mode, Mode::Exclusive))
+    }
+
+    fn blocks(&self, owner: &str) -> bool {
+        self.places_of(owner)
+            .any(|(rank, place)| self.needs_all_holders(&place.request, rank))
+    }
+
+    fn places_of(&self, owner: &str) -> impl Iterator<Item = (usize, &Place)> {
+        let places = self.queue.iter().enumerate();
+        places.filter(move |(_, place)| place.request.owner == owner)
     }
 }
 
-/// The waits that a request would have closed to a cycle, in words.
-pub(super) struct Cycle(pub(super) String);
+pub(super) enum Refusal {
+    /// With the waits that the request would have closed to a cycle, in words.
+    Deadlock(String),
+    QueueFull,
+}
 
 #[derive(Default)]
 pub(super) struct Table {
     /// Only the keys that are held.
     entries: BTreeMap<String, Entry>,
     last_token: u64,
+    /// The ids that have given up, since a withdrawal can overtake its request.
+    withdrawn: BTreeSet<String>,
     /// By channel, the ids of requests that were granted in the queue and have not been told.
     messages: BTreeMap<String, VecDeque<String>>,
 }
@@ -131,13 +150,19 @@ impl Table {
         ttl: Option<Duration>,
         queue: Queue<'_>,
         now: Instant,
-    ) -> Result<Reply, Cycle> {
+    ) -> Result<Reply, Refusal> {
         let end = ttl.map(|ttl| now + ttl);
         let entry = self.entries.entry(key.to_owned()).or_default();
         let is_copy = |earlier: &Request| earlier.id == request.id;
         if let Some(hold) = entry.holds.iter_mut().find(|hold| is_copy(&hold.request)) {
             hold.end = end;
             return Ok(Reply::Granted(hold.token));
+        }
+        if self.withdrawn.contains(&request.id) {
+            return Ok(Reply::Ended);
+        }
+        if matches!(queue, Queue::Leave) {
+            self.withdrawn.insert(request.id.clone());
         }
         if entry.queue.is_empty() && entry.has_room_for(&request) {
             self.last_token += 1;
@@ -166,12 +191,16 @@ impl Table {
         Ok(Reply::Queued)
     }
 
-    fn join(&mut self, key: &str, place: Place) -> Result<(), Cycle> {
-        let Request { owner, mode, .. } = &place.request;
-        if !matches!(mode, Mode::Limit(_))
+    fn join(&mut self, key: &str, place: Place) -> Result<(), Refusal> {
+        let (entry, owner) = (&self.entries[key], &place.request.owner);
+        if (entry.owners().any(|holder| holder == owner)
+            || entry.needs_all_holders(&place.request, entry.queue.len()))
             && let Some(waits) = self.waits_leading_to(owner, owner, key, &mut BTreeSet::new())
         {
-            return Err(Cycle(waits));
+            return Err(Refusal::Deadlock(waits));
+        }
+        if entry.places_of(owner).count() >= MAX_PLACES {
+            return Err(Refusal::QueueFull);
         }
         let entry = self.entries.entry(key.to_owned()).or_default();
         entry.queue.push_back(place);
@@ -196,20 +225,24 @@ impl Table {
             }
             let entries = self.entries.iter();
             let rest = entries
-                .filter(|(_, entry)| entry.is_awaited_by(holder))
+                .filter(|(_, entry)| entry.blocks(holder))
                 .find_map(|(next, _)| self.waits_leading_to(goal, holder, next, seen))?;
             Some(format!("{wait}, {rest}"))
         })
     }
 
-    /// Moves the end of a hold, which is how it is renewed and released. Returns whether it exists.
-    pub(super) fn end_at(&mut self, key: &str, owner: &str, token: u64, end: Instant) -> bool {
-        let entry = self.entries.get_mut(key).into_iter();
-        entry
-            .flat_map(|entry| &mut entry.holds)
-            .find(|hold| hold.token == token && hold.request.owner == owner)
-            .map(|hold| hold.end = Some(end))
-            .is_some()
+    /// Moves the end of a hold, which is how it is renewed and released. Returns whether it exists,
+    /// or `None` if the lock is free.
+    pub(super) fn end_at(
+        &mut self,
+        key: &str,
+        owner: &str,
+        token: u64,
+        end: Instant,
+    ) -> Option<bool> {
+        let mut holds = self.entries.get_mut(key)?.holds.iter_mut();
+        let hold = holds.find(|hold| hold.token == token && hold.request.owner == owner);
+        Some(hold.map(|hold| hold.end = Some(end)).is_some())
     }
 
     /// Ends all holds of a key, and returns their tokens.

@@ -1,6 +1,7 @@
 //! The driver of this package for the conformance suite, which describes the requests and the
 //! answers.
 
+mod churn;
 mod memory;
 mod several;
 
@@ -23,7 +24,8 @@ use redis_lock_client::testing::MemoryServer;
 use redis_lock_client::{Error as LockError, Lock, LockGuard, LockInfo, Locks};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tokio::io::{AsyncBufReadExt, BufReader, stdin};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, stdin};
+use tokio::runtime::Builder;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, OnceCell};
 
@@ -45,12 +47,22 @@ struct Order(Value, Option<Orders>);
 
 type Orders = UnboundedReceiver<Order>;
 
-/// One thread, so that a request can block the whole runtime.
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error>> {
+/// One thread, so that a request can block the whole runtime. Random schedules need several.
+fn main() -> Result<(), Box<dyn Error>> {
+    let mut first = String::new();
+    std::io::stdin().read_line(&mut first)?;
+    let mut runtime = Builder::new_current_thread();
+    if serde_json::from_str::<Value>(&first).is_ok_and(|connect| connect["seed"].is_u64()) {
+        runtime = Builder::new_multi_thread();
+        runtime.worker_threads(4);
+    }
+    runtime.enable_all().build()?.block_on(serve(first))
+}
+
+async fn serve(first: String) -> Result<(), Box<dyn Error>> {
     log::set_logger(&StandardError).expect("the only logger");
     log::set_max_level(log::LevelFilter::Warn);
-    let mut lines = BufReader::new(stdin()).lines();
+    let mut lines = BufReader::new(first.as_bytes().chain(stdin())).lines();
     let mut application: Option<Arc<Application>> = None;
     // Each acquisition has a task, which gets the later requests for its lock.
     let mut tasks: HashMap<u64, UnboundedSender<Order>> = HashMap::new();
@@ -155,6 +167,7 @@ async fn perform(application: &Application, request: &Value, mut later: Orders) 
                 }
             });
         }
+        "churn" => return churn::run(locks, request).await,
         "contend" => return contend(locks, request).await,
         "nest" => nest(locks, request).await?,
         "get" => {

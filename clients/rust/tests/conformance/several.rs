@@ -41,6 +41,9 @@ fn lock(request: &Value) -> MultiLock {
     if let Some(keep) = duration("keep") {
         lock = lock.keep(keep);
     }
+    if let Some(timeout) = duration("failover_timeout") {
+        lock = lock.failover_timeout(timeout);
+    }
     lock
 }
 
