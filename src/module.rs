@@ -202,6 +202,7 @@ impl Locks {
                 .writes_paused(now.steady.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
+            // Its waiters arrived before `lock.max-ttl` was set.
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)

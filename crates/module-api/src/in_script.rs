@@ -7,7 +7,8 @@
 
 use super::call::call;
 use super::context::Context;
-use super::filter::{Filter, Incoming, Listener, is_inside_batch};
+use super::filter::{Filter, Listener, is_inside_batch};
+use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use scopeguard::defer;
 use std::cell::Cell;

@@ -1,7 +1,7 @@
 //! What a module says of itself, and what it hears.
 
 use super::context::Context;
-use super::filter::Incoming;
+use super::incoming::Incoming;
 use super::key::KeyView;
 use super::reply::{Failure, Reply};
 use super::spec::Spec;

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use testkit::{Server, on_every_server, on_servers, wait_until};
+use testkit::{Reply, Server, on_every_server, on_servers, wait_until};
 
 fn doctor(server: &Server) -> String {
     let reply = server.call("LOCK.DOCTOR");
-    let lines: Vec<_> = reply.items().iter().map(|line| line.as_text()).collect();
+    let lines: Vec<_> = reply.items().iter().map(Reply::as_text).collect();
     lines.join("\n")
 }
 

@@ -4,7 +4,8 @@ mod handshakes;
 
 use super::api::api;
 use super::context::Context;
-use super::filter::{Filter, Incoming, Listener};
+use super::filter::{Filter, Listener};
+use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use super::module::Module;
 use super::state::with_state;
