@@ -236,7 +236,7 @@ $(RELEASES)/%/$(LIBRARY):
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
-BEFORE ?= 0.1.0 0.1.1 0.1.2
+BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
 test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
 	scripts/test server cli -k first_release $(call on,full)

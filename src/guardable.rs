@@ -1,10 +1,9 @@
 //! Which commands `LOCK.GUARD` runs.
 
-use super::commands::COMMANDS;
 use super::error::Error;
 use arguments::Printable;
 use foldhash::HashMap;
-use module_api::{Arg, Args, Context, Value, call};
+use module_api::{Arg, Args, Context, Module, Value, call};
 
 /// The command that stands in front of a guarded one. Under itself it would only nest.
 const GUARD: &[u8] = b"LOCK.GUARD";
@@ -39,8 +38,12 @@ impl Guardable {
     /// would wait, and those that change or are about the connection. So does the server for most of
     /// them when they come from a script, but not in words that a caller of `LOCK.GUARD` would expect.
     ///
-    /// `args` begin with the command.
-    pub(crate) fn check(&mut self, ctx: Context<'_>, mut args: Args<'_>) -> Result<Guarded, Error> {
+    /// `args` begin with the command, and `M` is this module.
+    pub(crate) fn check<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        mut args: Args<'_>,
+    ) -> Result<Guarded, Error> {
         let name = args.next().ok_or(arguments::Error::WrongArity)?.bytes();
         let first = args.next().map(Arg::bytes);
         if let Some(guarded) = self.known(name, first) {
@@ -83,7 +86,7 @@ impl Guardable {
         if has(b"noscript") {
             return refuse("it can't run in a script either");
         }
-        let is_own = COMMANDS
+        let is_own = M::COMMANDS
             .iter()
             .any(|own| own.spec.name.to_bytes().eq_ignore_ascii_case(name));
         let guarded = Guarded {

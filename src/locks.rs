@@ -43,7 +43,7 @@ pub(crate) struct Locks {
     /// an event.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,
-    pub(crate) full: FullServer,
+    pub(crate) full: FullServer<Self>,
     /// When the module was loaded.
     pub(crate) loaded_at: Now,
 }

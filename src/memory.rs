@@ -9,9 +9,9 @@
 use crate::error::Error;
 use crate::guardable::Guardable;
 use crate::keys::is_out_of_memory;
-use crate::locks::Locks;
 use foldhash::HashMap;
-use module_api::{Context, Filter, Incoming, Memory, info_numbers};
+use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
+use std::marker::PhantomData;
 
 /// Commands that may stand between guards that are refused: they carry no data, so nothing is left half done.
 const HARMLESS: [&[u8]; 5] = [
@@ -27,8 +27,10 @@ const MAX_TRANSACTIONS: usize = 10_000;
 
 /// What is known of scripts and transactions while the server is full.
 #[derive(Default)]
-pub(crate) struct FullServer {
+pub(crate) struct FullServer<M> {
     filter: Filter,
+    /// The module that the filter reports to.
+    module: PhantomData<fn(M)>,
     /// How many changes the server had made at a moment outside of any script.
     changes: Option<[u64; 2]>,
     /// By client, the last transaction if all of its writes are guarded.
@@ -46,7 +48,7 @@ enum Transaction {
     },
 }
 
-impl FullServer {
+impl<M: Module> FullServer<M> {
     /// To be called now and then, between commands.
     pub(crate) fn review(&mut self, ctx: Context<'_>) {
         self.changes = ctx.is_out_of_memory().then(count_changes);
@@ -121,7 +123,7 @@ impl FullServer {
     fn is_full(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         let is_full = is_out_of_memory(ctx, key);
         if is_full {
-            self.filter.listen::<Locks>(ctx);
+            self.filter.listen::<M>(ctx);
         }
         is_full
     }

@@ -23,14 +23,13 @@ mod due;
 mod offer;
 mod oldest;
 mod orphans;
-mod sharers;
+pub(crate) mod sharers;
 mod waiter;
 
 pub use due::TimedOut;
 pub use offer::{Granted, HandOver, Offer, Passed};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
-pub(crate) use sharers::WaitingSharers;
 pub use waiter::{Client, Kept, Limits, Obstacle, Patience, Ticket, Waiter};
 
 use crate::holders::{Holder, Holders};
