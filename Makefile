@@ -278,7 +278,7 @@ $(TARGET)/runbooks/redis: clients/python/requirements.txt
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 .PHONY: test-runbooks
 test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
-test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.2/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
+test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.3/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	cargo build --locked --workspace --lib --bins --tests
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
 	  $(RELEASES) $(abspath $(TARGET))/debug/redis-lock --on $(ON)
