@@ -1,17 +1,23 @@
 """A quorum as in docs/quorum.md: names, TLS, a user, and a coordinator beside each client."""
 
+import signal
 import subprocess
+import threading
 import time
 
 from hosted import DURABLE, PASSWORD, PORT, Hosted
 from network import Network
 from replicated import starting_at
+from stage import names
 
 from testkit import MODULE, wait_until
 
 COORDINATOR = MODULE.with_name(MODULE.name.replace("redis_lock", "redis_quorum"))
 RIGHTS = ["~*", "+lock.node", "+lock.info", "+subscribe", "&lock.quorum:*"]
 DOMAIN = "nodes.test"
+# Twice the node timeout of the histories.
+SLOW_SYNC_S = 0.6
+SLOW_GRANTS = 4
 
 
 class Quorum:
@@ -105,6 +111,35 @@ class Quorum:
                 timeout=60,
                 interval=0.2,
             )
+
+
+def slow_majority(stage):
+    """A majority stands still again and again, as in syncs that outlast the node timeout."""
+    quorum, is_over = stage.layout, threading.Event()
+    slow = stage.random.sample(quorum.servers, len(quorum.servers) // 2 + 1)
+
+    def stutter():
+        while not is_over.wait(0.02):
+            for node in slow:
+                node.process.send_signal(signal.SIGSTOP)
+            time.sleep(SLOW_SYNC_S)
+            for node in slow:
+                node.process.send_signal(signal.SIGCONT)
+
+    def slow_votes():
+        return sum(int(each.info("quorum")["quorum_slow_votes"]) for each in quorum.coordinators)
+
+    before = slow_votes()
+    (thread := threading.Thread(target=stutter)).start()
+    stage.tell(f"slowed {names(slow)}")
+    try:
+        for _ in range(SLOW_GRANTS):
+            stage.wait_for_grant(key="busy")
+        wait_until("votes have come late", lambda: slow_votes() >= before + SLOW_GRANTS)
+    finally:
+        is_over.set()
+        thread.join()
+    stage.tell("all nodes are quick again")
 
 
 class ThreeHosts:

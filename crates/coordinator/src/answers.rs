@@ -10,6 +10,7 @@ use quorum::health::spare;
 use quorum::info::{NodeInfo, State, state};
 use quorum::reasons;
 use quorum::round::{Nodes, Outcome};
+use std::time::Duration;
 
 /// The answer to a client whose request came to this.
 pub(crate) fn answer_to(message: &Message) -> Result<Reply, Error> {
@@ -84,6 +85,8 @@ fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Rep
 /// What one node says, and why it does not vote.
 fn describe_node(node: &NodeInfo, fault: Option<&String>) -> Reply {
     let text = |text: &String| Reply::Bulk(text.clone().into_bytes());
+    let millis =
+        |time: Duration| Reply::unsigned(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
     let lock = node.lock.as_ref().ok();
     let token = lock.and_then(|lock| lock.token);
     let owners = lock.map_or_else(Vec::new, |lock| lock.owners.clone());
@@ -104,5 +107,6 @@ fn describe_node(node: &NodeInfo, fault: Option<&String>) -> Reply {
             lock.map_or(Reply::Nil, |lock| Reply::Integer(lock.ttl)),
         ),
         ("vote-error", fault.map_or(Reply::Nil, text)),
+        ("slow-vote-ms", node.slow_vote.map_or(Reply::Nil, millis)),
     ])
 }

@@ -66,6 +66,8 @@ pub(crate) struct Stats {
     pub(crate) stale: u64,
     pub(crate) unavailable: u64,
     pub(crate) queue_full: u64,
+    /// Not requests, but answers of nodes.
+    pub(crate) slow_votes: u64,
 }
 
 impl Stats {
@@ -195,6 +197,11 @@ impl Clients {
         Some(self.network.as_ref()?.coordinator.health())
     }
 
+    /// How many nodes count as slow.
+    pub(crate) fn slow_nodes(&self) -> usize {
+        self.health().map_or(0, |health| health.slow(now()))
+    }
+
     /// Passes the requests of earlier settings on to the present network. Returns the answers to them if there is none.
     fn move_requests(&mut self) -> Vec<Done> {
         let mut ended = Vec::new();
@@ -278,6 +285,10 @@ impl Clients {
 
     /// Passes answers on to their clients.
     fn deliver(&mut self) {
+        let slow_votes = self
+            .networks()
+            .map(|network| network.coordinator.take_slow_votes());
+        self.stats.slow_votes += slow_votes.sum::<u64>();
         let mut all = self.move_requests();
         all.extend(
             self.networks()

@@ -109,6 +109,8 @@ impl Module for Clients {
                 c"spare_nodes",
                 count(|health| spare(health.voting(), health.nodes())),
             ),
+            (c"slow_nodes", self.slow_nodes() as u64),
+            (c"slow_votes", stats.slow_votes),
         ]
     }
 }

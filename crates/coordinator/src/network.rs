@@ -69,6 +69,10 @@ impl Network {
     pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<Note> {
         self.coordinator.read_clocks(now, wall);
         self.coordinator.hears_calls = !self.links.iter().any(Link::misses_calls);
+        for link in self.links.iter_mut().filter(|link| link.is_connecting()) {
+            link.ready(now);
+            link.run_timers(now);
+        }
         self.coordinator.watch(now);
         self.exchange(now);
         let mut notes = self.coordinator.take_notes();
@@ -129,8 +133,8 @@ impl Network {
     fn exchange(&mut self, now: SteadyMicros) {
         loop {
             for (node, link) in self.links.iter_mut().enumerate() {
-                for (tag, sent) in link.take_answers() {
-                    self.coordinator.answered(tag, sent, now);
+                for (tag, report) in link.take_reports() {
+                    self.coordinator.reported(tag, report, now);
                 }
                 for message in link.take_messages() {
                     if let Some((since, key)) = call_of(&message) {

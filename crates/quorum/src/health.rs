@@ -1,8 +1,10 @@
 //! Which nodes vote, as far as a coordinator knows, and how many more may fail.
 
 use crate::clock::Reading;
+use crate::pace::Pace;
 use crate::reasons::printable_reason;
 use crate::round::{NodeSet, Nodes};
+use lock::time::SteadyMicros;
 
 /// What a node says when it is asked whether it votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +59,23 @@ struct Known {
     contact: Contact,
     /// Whether it was last reported as one that does not vote.
     is_faulty: bool,
+    pace: Pace,
+}
+
+impl Known {
+    /// Whether no vote is to be expected, however long a round waits.
+    fn is_gone(&self, now: SteadyMicros) -> bool {
+        match self.contact {
+            Contact::Answered => false,
+            Contact::Failed => self.is_faulty,
+            Contact::Late => self.pace.is_out_of_reach(now),
+        }
+    }
+
+    /// Whether no vote is to be expected within the node timeout.
+    fn is_behind(&self, now: SteadyMicros) -> bool {
+        self.contact == Contact::Late || self.is_gone(now)
+    }
 }
 
 /// A node has stopped voting, or votes again.
@@ -115,23 +134,78 @@ impl Health {
         self.known.iter().filter_map(clock).collect()
     }
 
-    /// The nodes from which no vote is to be expected.
-    pub fn down(&self) -> NodeSet {
-        let is_down = |known: &Known| match known.contact {
-            Contact::Answered => false,
-            Contact::Failed => known.is_faulty,
-            Contact::Late => true,
-        };
+    /// The nodes whose votes a request need not wait for. Slow ones are among them if the others are a majority.
+    pub fn down(&self, now: SteadyMicros) -> NodeSet {
+        let behind = self.those(|known| known.is_behind(now));
+        if self.is_majority_without(behind) {
+            behind
+        } else {
+            self.those(|known| known.is_gone(now))
+        }
+    }
+
+    /// Whether a node is out of reach, and too few others are left. It would carry out a vote that cannot count, and
+    /// keep the lock from the clients of other coordinators until that is undone.
+    pub fn is_vote_futile(&self, node: usize, now: SteadyMicros) -> bool {
+        self.is_late(node)
+            && self.is_out_of_reach(node, now)
+            && !self.is_majority_without(self.down(now))
+    }
+
+    /// Whether a node has been silent for as long as a round waits, or took longer than that for its last answer.
+    pub fn is_out_of_reach(&self, node: usize, now: SteadyMicros) -> bool {
+        let known = self.known.get(node);
+        known.is_some_and(|known| known.pace.is_out_of_reach(now))
+    }
+
+    /// How quickly a node answers.
+    pub fn pace(&mut self, node: usize) -> Option<&mut Pace> {
+        Some(&mut self.known.get_mut(node)?.pace)
+    }
+
+    /// How many microseconds the last slow vote of a node took, if the node still counts as slow.
+    pub fn slowness(&self, node: usize, now: SteadyMicros) -> Option<u64> {
+        self.known.get(node)?.pace.slowness(now)
+    }
+
+    /// How many nodes count as slow.
+    pub fn slow(&self, now: SteadyMicros) -> usize {
+        self.those(|known| known.pace.slowness(now).is_some())
+            .count()
+    }
+
+    /// How many microseconds the quickest majority takes for a vote, if every majority has a slow node.
+    pub fn slowness_of_majority(&self, now: SteadyMicros) -> Option<u64> {
+        let present = || self.known.iter().filter(|known| !known.is_gone(now));
+        let is_quick = |known: &&Known| !known.is_behind(now) && known.pace.slowness(now).is_none();
+        let quick = present().filter(is_quick).count();
+        let slowest = self.nodes.majority().checked_sub(quick + 1)?;
+        let mut slow: Vec<u64> = present()
+            .filter_map(|known| known.pace.slowness(now))
+            .collect();
+        slow.sort_unstable();
+        slow.get(slowest).copied()
+    }
+
+    /// Whether a node is slow, and so is every majority.
+    pub(crate) fn is_in_slow_majority(&self, node: usize, now: SteadyMicros) -> bool {
+        self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
+    }
+
+    /// The nodes that are slow, or whose last message had no answer in time.
+    pub(crate) fn late(&self, now: SteadyMicros) -> NodeSet {
+        self.those(|known| known.contact == Contact::Late || known.pace.slowness(now).is_some())
+    }
+
+    fn those(&self, is: impl Fn(&Known) -> bool) -> NodeSet {
         let nodes = self.known.iter().enumerate();
         nodes
-            .filter_map(|(node, known)| is_down(known).then_some(node))
+            .filter_map(|(node, known)| is(known).then_some(node))
             .collect()
     }
 
-    /// Whether a node was too slow, and too few others are left. It would carry out a vote that cannot count, and keep
-    /// the lock from the clients of other coordinators until that is undone.
-    pub fn is_vote_futile(&self, node: usize) -> bool {
-        self.is_late(node) && self.nodes.count() - self.down().count() < self.nodes.majority()
+    fn is_majority_without(&self, nodes: NodeSet) -> bool {
+        self.nodes.count() - nodes.count() >= self.nodes.majority()
     }
 
     /// Whether the last message to a node had no answer in time.
@@ -185,7 +259,8 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lock::time::{SteadyMicros, UnixMicros};
+    use crate::pace::LONGEST_WAIT;
+    use lock::time::UnixMicros;
 
     fn health(addresses: &str, former: Option<&Health>) -> Health {
         let addresses = addresses.split(',').map(str::to_owned).collect();
@@ -237,14 +312,20 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_node_gets_votes_as_long_as_the_others_are_a_majority() {
+    fn a_silent_node_gets_votes_as_long_as_the_others_are_a_majority() {
         let mut health = health("a,b,c", None);
-        health.contacted(0, Contact::Late);
-        assert!(!health.is_vote_futile(0));
-        health.contacted(1, Contact::Late);
-        assert!(health.is_vote_futile(0) && health.is_vote_futile(1));
-        assert!(!health.is_vote_futile(2));
+        let miss = |health: &mut Health, node| {
+            health.contacted(node, Contact::Late);
+            health.pace(node).expect("a node").missed(SteadyMicros(0));
+        };
+        let (soon, later) = (SteadyMicros(LONGEST_WAIT - 1), SteadyMicros(LONGEST_WAIT));
+        miss(&mut health, 0);
+        assert!(!health.is_vote_futile(0, later));
+        miss(&mut health, 1);
+        assert!(!health.is_vote_futile(0, soon));
+        assert!(health.is_vote_futile(0, later) && health.is_vote_futile(1, later));
+        assert!(!health.is_vote_futile(2, later));
         health.contacted(1, Contact::Answered);
-        assert!(!health.is_vote_futile(0));
+        assert!(!health.is_vote_futile(0, later));
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 pub struct NodeInfo {
     pub address: String,
     pub latency: Duration,
+    /// What its last slow vote took, if it counts as slow.
+    pub slow_vote: Option<Duration>,
     pub lock: Result<LockInfo, String>,
 }
 
@@ -37,13 +39,14 @@ pub enum State {
 }
 
 /// Finds out what a majority of all nodes has.
-pub fn state(nodes: &[NodeInfo], quorum: Nodes) -> State {
+pub fn state<'n>(nodes: impl IntoIterator<Item = &'n NodeInfo>, quorum: Nodes) -> State {
     let majority = quorum.majority();
-    let held: Vec<&LockInfo> = nodes
-        .iter()
+    let mut held: Vec<&LockInfo> = nodes
+        .into_iter()
         .filter_map(|node| node.lock.as_ref().ok())
-        .filter(|lock| lock.is_held)
         .collect();
+    let silent = quorum.count().saturating_sub(held.len());
+    held.retain(|lock| lock.is_held);
     let alone = held
         .iter()
         .filter(|lock| !lock.is_shared)
@@ -59,7 +62,6 @@ pub fn state(nodes: &[NodeInfo], quorum: Nodes) -> State {
         .max()
         .unwrap_or(0);
     if most < majority {
-        let silent = nodes.iter().filter(|node| node.lock.is_err()).count();
         return if most + silent < majority {
             State::Free
         } else {
@@ -125,6 +127,7 @@ mod tests {
         NodeInfo {
             address: String::new(),
             latency: Duration::ZERO,
+            slow_vote: None,
             lock,
         }
     }

@@ -5,7 +5,9 @@
 //! * `node/`: what a node does with the messages of a coordinator, and what it remembers.
 //! * `turn.rs`: whether the turn of a request that waits has come.
 //! * `tie.rs`: when a request that does not wait asks again.
+//! * `patience.rs`: for how long a round waits for late answers.
 //! * `health.rs`: which nodes vote.
+//! * `pace.rs`: how quickly a node answers.
 //! * `clock.rs`: the time that a coordinator proposes as a token.
 //! * `attempt.rs`: how a node remembers which round brought a hold about.
 //! * `info.rs`: what a majority says of a lock.
@@ -23,6 +25,8 @@ pub mod clock;
 pub mod health;
 pub mod info;
 pub mod node;
+pub mod pace;
+pub mod patience;
 pub mod reasons;
 pub mod round;
 pub mod settings;

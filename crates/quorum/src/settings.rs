@@ -16,7 +16,7 @@ pub const MAX_TIME_MS: i64 = 24 * 60 * 60 * 1_000;
 pub struct Settings {
     /// All nodes, this server among them if it is one, as [`parse_nodes`] reads them. A majority is one of these.
     pub nodes: String,
-    /// The longest time to wait for the answer of one node, in milliseconds.
+    /// The time after which the answer of a node is late, in milliseconds.
     pub node_timeout_ms: u64,
     /// The shortest pause between two rounds of a request, in milliseconds.
     pub retry_delay_ms: u64,

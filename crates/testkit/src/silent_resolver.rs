@@ -29,7 +29,7 @@ impl SilentResolver {
         File::create(self.0.path().join("answer")).expect("a file");
     }
 
-    /// Lets the host `moving` stand for this address. With an empty one, it cannot be looked up.
+    /// Lets the host `moving` stand for this address, or for two with a space between them. With none, it cannot be looked up.
     pub fn point_at(&self, address: &str) {
         fs::write(self.0.path().join("address"), address).expect("a file");
         // There is none before the first look-up.

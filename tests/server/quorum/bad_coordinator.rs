@@ -12,6 +12,7 @@ const HOUR_MS: i64 = 3_600_000;
 on_servers! {
     [redis_7_0, redis_8_8]
 
+    /// Its nodes answer after the longest time for which a round waits.
     fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -21,7 +22,7 @@ on_servers! {
         let mut first = waiter(&slow, "first", &nodes);
         let mut second = waiter(&healthy, "second", &nodes);
         for relay in &relays {
-            relay.set_round_trip(600);
+            relay.set_round_trip(2_400);
         }
         wait_voting(&slow, 0);
         assert_eq!(healthy.call("LOCK.QRELEASE k holder"), 1);

@@ -5,7 +5,8 @@ use super::setup::{
     coordinator, listed, node, set, start_node, until_refused, wait_voting, waiter,
 };
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::time::Duration;
 use tempfile::TempDir;
 use testkit::quorum_locking::{ask, held, take, token, wait_held, wait_held_by_most};
 use testkit::waiters::LONG;
@@ -174,5 +175,22 @@ on_servers! {
         wait_until("the line in the log", || host.log().contains(&line));
         let second = take(&host, "p");
         assert_eq!(held(&new, "p"), Some(second));
+    }
+
+    /// A listener that accepts nobody answers no login. Once its queue is full, it drops all packets.
+    fn the_second_address_of_a_name_is_tried_if_the_first_is_silent(flavour) needs(plaintext) {
+        for drops_packets in [false, true] {
+            let node = node(flavour);
+            let silent = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), node.port())).unwrap();
+            let first = silent.local_addr().unwrap();
+            while drops_packets && TcpStream::connect_timeout(&first, Duration::from_millis(200)).is_ok() {}
+            let resolver = SilentResolver::new();
+            resolver.point_at("127.0.0.2 127.0.0.1");
+            let host = coordinator(flavour, &format!("moving:{}", node.port()))
+                .config("quorum.node-timeout", "100")
+                .resolver(&resolver)
+                .start();
+            token(&host.call(("LOCK.QACQUIRE", "k", "o", LONG, "BLOCK", 0)));
+        }
     }
 }

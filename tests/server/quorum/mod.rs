@@ -12,5 +12,6 @@ mod restarts;
 mod settings;
 mod setup;
 mod sidecar;
+mod slow;
 mod ties;
 mod watching;

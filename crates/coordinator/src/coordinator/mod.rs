@@ -5,12 +5,14 @@
 //!
 //! * `job.rs`: what a client wants, and what becomes of it.
 //! * `running.rs`: a round that is under way.
+//! * `overdue.rs`: answers that are awaited beyond the node timeout.
 //! * `retry.rs`: when a request has another round.
 //! * `waiting.rs`: clients that wait for a lock.
 //! * `watch.rs`: which nodes vote, and what their clocks say.
 //! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
 
 mod job;
+mod overdue;
 mod retry;
 mod running;
 mod survey;
@@ -28,8 +30,9 @@ use quorum::attempt::Attempt;
 use quorum::clock::Clock;
 use quorum::health::Health;
 use quorum::node::{CHANNEL, Waiter};
+use quorum::patience::Patience;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Counts, Message, Nodes, Outcome, Request, Step};
+use quorum::round::{Answer, Counts, Message, Nodes, Outcome, Request, Step};
 use quorum::settings::{Address, Settings};
 use quorum::tie::Tie;
 use quorum::turn::Turn;
@@ -47,7 +50,7 @@ use watch::{Probe, status_request};
 const FOR_CLOCKS: Duration = Duration::from_millis(500);
 
 /// Names a message to a node when its answer comes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
     round: RoundId,
     pub(super) node: usize,
@@ -55,16 +58,16 @@ pub(super) struct Tag {
 }
 
 /// What a message is about.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
     Round(Message),
-    /// The status of a node that was too slow. It gets this vote only if it answers in time.
+    /// The status of a node that was out of reach. It gets this vote only if it answers in time.
     BeforeVote(Message),
     /// The status of a node, asked for at this moment.
     Probe(SteadyMicros),
     /// The two questions of a survey.
     Info,
-    Status,
+    Status(SteadyMicros),
     /// A request no longer waits. The answer to that does not matter.
     Leave,
 }
@@ -82,7 +85,7 @@ pub(super) struct Coordinator {
     nodes: Nodes,
     /// Where they listen.
     addresses: Vec<String>,
-    /// The longest time to wait for a node, in milliseconds.
+    /// The time after which an answer is late, in milliseconds.
     node_timeout_ms: u64,
     /// What follows [`CHANNEL`] in the name of the channel in which nodes call the requests that wait here.
     channel: Rc<[u8]>,
@@ -109,6 +112,9 @@ pub(super) struct Coordinator {
     moved: Vec<(Number, Pending)>,
     rounds: HashMap<RoundId, Running>,
     surveys: HashMap<RoundId, Survey>,
+    overdue: HashMap<RoundId, Overdue>,
+    /// How many votes came late, since that was last taken.
+    slow_votes: u64,
     due: BTreeSet<(SteadyMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
     done: Vec<Done>,
@@ -153,10 +159,20 @@ enum Stage {
     Pausing(SteadyMicros),
 }
 
+/// The overdue messages that a round or a survey still waits for.
+#[derive(Default)]
+struct Overdue {
+    /// Each with what it comes to if it is given up.
+    messages: Vec<(Tag, Sent)>,
+    /// When the next is given up, as the list of timers has it.
+    timer: Option<SteadyMicros>,
+}
+
 /// What to do at a moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
     EndRound(RoundId),
+    GiveUp(RoundId),
     Retry(Number),
 }
 
@@ -194,6 +210,8 @@ impl Coordinator {
             moved: Vec::new(),
             rounds: HashMap::new(),
             surveys: HashMap::new(),
+            overdue: HashMap::new(),
+            slow_votes: 0,
             due: BTreeSet::new(),
             outgoing: Vec::new(),
             done: Vec::new(),
@@ -232,6 +250,11 @@ impl Coordinator {
     /// What to tell clients since the last call.
     pub(super) fn take_done(&mut self) -> Vec<Done> {
         mem::take(&mut self.done)
+    }
+
+    /// How many votes came late since the last call.
+    pub(super) fn take_slow_votes(&mut self) -> u64 {
+        mem::take(&mut self.slow_votes)
     }
 
     /// When to call [`run_timers`](Self::run_timers).
@@ -312,27 +335,41 @@ impl Coordinator {
         }
     }
 
-    /// Notes what came of a message. To be called once for each that [`take_outgoing`](Self::take_outgoing) returned.
-    pub(super) fn answered(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
+    /// Notes what came of a message in the end. This happens once for each.
+    fn answered(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: SteadyMicros) {
         match tag.what {
             What::Round(message) => {
-                self.note_contact(tag.node, &sent);
-                self.round_answered(tag, message, sent, now);
+                if let Some(answer) = self.round_answered(tag, message, sent, now)
+                    && is_in_time
+                    && answer.is_stored()
+                    && let Some(pace) = self.health.pace(tag.node)
+                {
+                    pace.stored_in_time();
+                }
             }
-            What::BeforeVote(vote) => self.before_vote(tag, vote, sent, now),
-            What::Probe(asked) => self.probed(tag.node, sent, asked, now),
-            What::Info | What::Status => self.surveyed(tag, sent, now),
-            What::Leave => {}
+            What::BeforeVote(vote) if is_in_time => self.before_vote(tag, vote, sent, now),
+            What::BeforeVote(vote) => {
+                self.round_answered(tag, vote, sent, now);
+            }
+            What::Info | What::Status(_) => self.surveyed(tag, sent, now),
+            What::Probe(_) | What::Leave => {}
         }
     }
 
-    /// Notes what came of a message of a round.
-    fn round_answered(&mut self, tag: Tag, message: Message, sent: Sent, now: SteadyMicros) {
-        let Some(running) = self.rounds.get_mut(&tag.round) else {
-            return;
-        };
+    /// Notes what came of a message of a round, and returns that as an answer.
+    fn round_answered(
+        &mut self,
+        tag: Tag,
+        message: Message,
+        sent: Sent,
+        now: SteadyMicros,
+    ) -> Option<Answer> {
+        let running = self.rounds.get_mut(&tag.round)?;
         let number = running.number;
         let (answer, steps) = running.answered((tag.node, message), sent, now);
+        if !matches!(answer, Answer::Failed | Answer::Unknown) {
+            running.patience.answered(tag.node, &self.health, now);
+        }
         let is_vote = matches!(message, Message::Vote { .. });
         if is_vote && let Some(pending) = self.requests.get_mut(&number) {
             pending.turn.answered(tag.node, answer);
@@ -346,16 +383,13 @@ impl Coordinator {
             self.skip_nodes_that_are_down(number, now);
         }
         self.go_on(number, now);
+        Some(answer)
     }
 
     /// Sends a vote that was held back, if its node is in time again and its round still open.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: SteadyMicros) {
-        self.note_contact(tag.node, &sent);
         let open = self.rounds.get_mut(&tag.round);
-        match (
-            open.filter(|running| running.round.deadline().is_some()),
-            sent,
-        ) {
+        match (open.filter(|running| running.round.is_undecided()), sent) {
             (Some(running), Sent::Answered(_) | Sent::Failed(_)) => {
                 running.unanswered = running.unanswered.saturating_sub(1);
                 let (node, message) = (tag.node, vote);
@@ -379,6 +413,7 @@ impl Coordinator {
             self.due.pop_first();
             match due {
                 Due::Retry(number) => self.wake(number, now),
+                Due::GiveUp(round) => self.give_up_overdue(round, now),
                 Due::EndRound(round) => {
                     let Some(running) = self.rounds.get_mut(&round) else {
                         continue;
@@ -424,8 +459,12 @@ impl Coordinator {
         pending.stage = Stage::Asking;
         pending.round = round;
         let has_place = job.task.is_patient() || pending.tie.is_repeated();
-        let of = (number, job, has_place.then(|| self.queue(number)).flatten());
-        let (running, steps) = Running::begin(of, request, self.nodes, now);
+        let of = (
+            number,
+            job,
+            has_place.then(|| self.queue(number, now)).flatten(),
+        );
+        let (running, steps) = Running::begin(of, request, self.nodes, self.patience(now), now);
         self.rounds.insert(round, running);
         self.follow(round, steps, now);
     }
@@ -447,7 +486,8 @@ impl Coordinator {
                     continue;
                 };
                 running.unanswered += 1;
-                if matches!(message, Message::Vote { .. }) && self.health.is_vote_futile(node) {
+                if matches!(message, Message::Vote { .. }) && self.health.is_vote_futile(node, now)
+                {
                     let what = What::BeforeVote(message);
                     self.outgoing.push(status_request(round, node, what));
                     continue;
@@ -483,11 +523,11 @@ impl Coordinator {
             return;
         }
         running.waiter = None;
+        let number = running.number;
         let failures = match outcome {
-            Outcome::NoQuorum(_) => running.failures(&self.addresses),
+            Outcome::NoQuorum(_) => self.failures(round),
             _ => Vec::new(),
         };
-        let number = running.number;
         self.finish(number, outcome, failures);
     }
 
@@ -535,6 +575,15 @@ impl Coordinator {
         if is_over {
             self.rounds.remove(&round);
         }
+    }
+
+    /// For a round or a survey that begins now.
+    fn patience(&self, now: SteadyMicros) -> Patience {
+        Patience::new(
+            &self.health,
+            self.node_timeout_ms.saturating_mul(1_000),
+            now,
+        )
     }
 
     fn next_round(&mut self) -> RoundId {

@@ -46,7 +46,7 @@ impl Coordinator {
         let Some(pause) = pause else {
             return false;
         };
-        let waiter = self.queue(number);
+        let waiter = self.queue(number, now);
         if let Some(running) = self.rounds.get_mut(&round) {
             running.is_settled = true;
             running.waiter = match outcome {
@@ -81,7 +81,7 @@ impl Coordinator {
             }
             return;
         }
-        match pending.tie.next(self.health.down(), has_turn) {
+        match pending.tie.next(self.health.down(now), has_turn) {
             Next::Listen => {}
             Next::Again(pause) if !pause.is_zero() => {
                 // Chance decides between nodes that have no queue.
@@ -106,7 +106,7 @@ impl Coordinator {
         if pending.job.task.is_patient()
             || pending.round == RoundId::NONE
             || matches!(
-                pending.tie.next(self.health.down(), has_turn),
+                pending.tie.next(self.health.down(now), has_turn),
                 Next::Again(_)
             )
         {
@@ -141,7 +141,7 @@ impl Coordinator {
             return;
         };
         let round = pending.round;
-        let down = (pending.tie).not_worth_waiting_for(self.nodes, self.health.down());
+        let down = (pending.tie).not_worth_waiting_for(self.nodes, self.health.down(now));
         for node in (0..self.nodes.count()).filter(|node| down.contains(*node)) {
             if let Some(running) = self.rounds.get_mut(&round) {
                 let steps = running.round.answered(node, Answer::Unknown, now);
@@ -159,7 +159,7 @@ impl Coordinator {
             && let Stage::Pausing(until) = pending.stage
             && pending.round == round
         {
-            let (number, failures) = (running.number, running.failures(&self.addresses));
+            let (number, failures) = (running.number, self.failures(round));
             self.due.remove(&(until, Due::Retry(number)));
             self.finish(number, outcome, failures);
         }

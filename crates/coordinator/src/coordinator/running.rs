@@ -5,6 +5,7 @@ use crate::link::Sent;
 use crate::requests::{answer_to, rejects_request};
 use lock::time::SteadyMicros;
 use quorum::node::Waiter;
+use quorum::patience::Patience;
 use quorum::reasons::NodeFailure;
 use quorum::round::{Answer, Message, Nodes, Outcome, Request, Round, Step};
 use std::rc::Rc;
@@ -19,6 +20,7 @@ pub(super) struct Running {
     /// The place of the request in the queues of the nodes, as long as it waits.
     pub(super) waiter: Option<Rc<Waiter>>,
     pub(super) round: Round,
+    pub(super) patience: Patience,
     pub(super) outcome: Option<Outcome>,
     /// The deadline of the round, as the list of timers has it.
     pub(super) deadline: Option<SteadyMicros>,
@@ -35,6 +37,7 @@ impl Running {
         (number, job, waiter): (Number, Rc<Job>, Option<Rc<Waiter>>),
         request: Request,
         nodes: Nodes,
+        patience: Patience,
         now: SteadyMicros,
     ) -> (Self, Vec<Step>) {
         let (round, steps) = Round::new(request, nodes, now);
@@ -43,6 +46,7 @@ impl Running {
             job,
             waiter,
             round,
+            patience,
             outcome: None,
             deadline: None,
             unanswered: 0,
@@ -80,14 +84,19 @@ impl Running {
         2 * reasons.filter(|reason| rejects_request(reason)).count() >= self.reasons.len()
     }
 
-    /// The nodes that failed, and why.
-    pub(super) fn failures(&self, addresses: &[String]) -> Vec<NodeFailure> {
+    /// The nodes that failed, and why. `awaited` has the reasons of those whose answers are overdue.
+    pub(super) fn failures(
+        &self,
+        addresses: &[String],
+        awaited: impl Fn(usize) -> Option<String>,
+    ) -> Vec<NodeFailure> {
         let nodes = addresses.iter().zip(&self.reasons).enumerate();
         nodes
             .filter(|(node, _)| self.round.has_failed(*node))
-            .map(|(_, (address, reason))| NodeFailure {
+            .map(|(node, (address, reason))| NodeFailure {
                 address: address.clone(),
-                reason: reason.clone().unwrap_or_else(|| NO_REASON.to_owned()),
+                reason: (reason.clone().or_else(|| awaited(node)))
+                    .unwrap_or_else(|| NO_REASON.to_owned()),
             })
             .collect()
     }

@@ -4,10 +4,13 @@ use super::job::{Done, Finished, Job, Number};
 use super::watch::status_request;
 use super::{Coordinator, Tag, What};
 use crate::link::{Outbound, Sent};
-use crate::requests::{info_command, info_of};
+use crate::requests::{info_command, info_of, status_of};
 use lock::time::SteadyMicros;
 use quorum::health::{Status, faults};
-use quorum::info::NodeInfo;
+use quorum::info::{NodeInfo, State, state};
+use quorum::patience::Patience;
+use quorum::round::Nodes;
+use redis::Cmd;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,33 +18,55 @@ use std::time::Duration;
 pub(super) struct Survey {
     number: Number,
     start: SteadyMicros,
+    pub(super) patience: Patience,
+    /// The question about the lock.
+    command: Rc<Cmd>,
     infos: Vec<Option<NodeInfo>>,
     statuses: Vec<Option<Status>>,
+}
+
+impl Survey {
+    /// Whether the nodes that have not answered could change what is said of the lock. A client package takes that for
+    /// a coordinator that has lost its nodes.
+    pub(super) fn is_unclear(&self, nodes: Nodes) -> bool {
+        state(self.infos.iter().flatten(), nodes) == State::Unknown
+    }
 }
 
 impl Coordinator {
     /// Asks all nodes at once.
     pub(super) fn survey(&mut self, number: Number, job: &Job, now: SteadyMicros) {
         let round = self.next_round();
-        let command = Rc::new(info_command(job));
         let count = self.nodes.count();
-        for node in 0..count {
-            let what = What::Info;
-            self.outgoing.push(Outbound {
-                tag: Tag { round, node, what },
-                command: Rc::clone(&command),
-                may_repeat: true,
-            });
-            self.outgoing
-                .push(status_request(round, node, What::Status));
-        }
         let survey = Survey {
             number,
             start: now,
+            patience: self.patience(now),
+            command: Rc::new(info_command(job)),
             infos: (0..count).map(|_| None).collect(),
             statuses: vec![None; count],
         };
         self.surveys.insert(round, survey);
+        for node in 0..count {
+            for what in [What::Info, What::Status(now)] {
+                self.ask_for_survey(Tag { round, node, what });
+            }
+        }
+    }
+
+    /// Sends one of the two questions.
+    pub(super) fn ask_for_survey(&mut self, tag: Tag) {
+        let Some(survey) = self.surveys.get(&tag.round) else {
+            return;
+        };
+        self.outgoing.push(match tag.what {
+            What::Info => Outbound {
+                tag,
+                command: Rc::clone(&survey.command),
+                may_repeat: true,
+            },
+            what => status_request(tag.round, tag.node, what),
+        });
     }
 
     /// Notes one of the two answers of a node. The client is told when every node has answered, or will not.
@@ -49,14 +74,22 @@ impl Coordinator {
         let Some(mut survey) = self.surveys.remove(&tag.round) else {
             return;
         };
-        if matches!(tag.what, What::Status) {
-            if let Some(status) = survey.statuses.get_mut(tag.node) {
-                *status = Some(self.note_status(tag.node, sent, survey.start, now));
+        if matches!(tag.what, What::Status(_)) {
+            let status = status_of(sent, survey.start, now);
+            if !matches!(status, Status::Fails(_)) {
+                survey.patience.answered(tag.node, &self.health, now);
+            }
+            if let Some(slot) = survey.statuses.get_mut(tag.node) {
+                *slot = Some(status);
             }
         } else if let Some(info) = survey.infos.get_mut(tag.node) {
             *info = Some(NodeInfo {
                 address: self.addresses.get(tag.node).cloned().unwrap_or_default(),
                 latency: Duration::from_micros(now.0.saturating_sub(survey.start.0)),
+                slow_vote: self
+                    .health
+                    .slowness(tag.node, now)
+                    .map(Duration::from_micros),
                 lock: info_of(sent),
             });
         }

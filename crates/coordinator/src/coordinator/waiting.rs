@@ -7,6 +7,7 @@ use crate::requests::leave_command;
 use lock::fence::Token;
 use lock::time::SteadyMicros;
 use quorum::node::{Place, Waiter};
+use quorum::pace::LONGEST_WAIT;
 use redis::Cmd;
 use std::rc::Rc;
 
@@ -29,9 +30,14 @@ impl Coordinator {
     }
 
     /// The place of a request, which it gets now if it has none.
-    pub(super) fn queue(&mut self, number: Number) -> Option<Rc<Waiter>> {
+    pub(super) fn queue(&mut self, number: Number, now: SteadyMicros) -> Option<Rc<Waiter>> {
+        let keep_ms = self.keep_ms(now);
         let pending = self.requests.get_mut(&number)?;
-        if pending.waiter.is_none() {
+        if let Some(waiter) = &mut pending.waiter {
+            if waiter.keep_ms != keep_ms {
+                Rc::make_mut(waiter).keep_ms = keep_ms;
+            }
+        } else {
             let mut since = pending.since?;
             // A clock that was set back repeats itself.
             while self.waiting.contains_key(&since) {
@@ -42,10 +48,17 @@ impl Coordinator {
             let channel = Rc::clone(&self.channel);
             pending.waiter = Some(Rc::new(Waiter {
                 place: Place { since, channel },
-                keep_ms: self.node_timeout_ms,
+                keep_ms,
             }));
         }
         pending.waiter.clone()
+    }
+
+    /// For how long a node is to keep a place after its call. A slow majority delays both the call and the vote that
+    /// follows it.
+    fn keep_ms(&self, now: SteadyMicros) -> u64 {
+        let slowness = self.health.slowness_of_majority(now).unwrap_or(0);
+        self.node_timeout_ms + slowness.saturating_mul(2).min(LONGEST_WAIT) / 1_000
     }
 
     /// Gives up the place of a request on these nodes, if it still has one.

@@ -1,10 +1,11 @@
 //! Asks each node once a second whether it votes and what its clock says, also while no client asks for anything.
 
 use super::{Coordinator, RoundId, Tag, What};
-use crate::link::{Outbound, Sent};
+use crate::link::{Outbound, Report, Sent};
 use crate::requests::{status_command, status_of};
 use lock::time::SteadyMicros;
 use quorum::health::{Contact, Status};
+use quorum::pace::LONGEST_WAIT;
 use std::mem;
 use std::rc::Rc;
 
@@ -50,25 +51,49 @@ impl Coordinator {
         mem::take(&mut self.notes)
     }
 
-    /// Notes the answer to [`watch`](Self::watch).
-    pub(super) fn probed(
+    /// Notes what came of the question whether a node votes, be it of [`watch`](Self::watch) or of a survey.
+    pub(super) fn status_reported(
         &mut self,
-        node: usize,
-        sent: Sent,
+        tag: Tag,
+        report: &Report,
         asked: SteadyMicros,
         now: SteadyMicros,
     ) {
+        let node = tag.node;
+        let status = |sent: &Sent| status_of(sent.clone(), asked, now);
         // One late answer can be due to a stall of this very server.
-        let is_doubtful = matches!(sent, Sent::Unknown(_)) && !self.health.is_late(node);
-        let next = if is_doubtful {
-            self.health.contacted(node, Contact::Late);
-            Probe::DUE
-        } else {
-            self.note_status(node, sent, asked, now);
-            Probe::From(SteadyMicros(asked.0.saturating_add(EVERY)))
-        };
-        if let Some(probe) = self.probes.get_mut(node) {
-            *probe = next;
+        let is_doubtful = !self.health.is_late(node)
+            && matches!(report, Report::Overdue(_) | Report::Final(Sent::Unknown(_)));
+        match report {
+            _ if is_doubtful => {
+                self.health.contacted(node, Contact::Late);
+            }
+            Report::Final(sent) => {
+                let status = status(sent);
+                let is_old = status == Status::Answers;
+                let contact = if is_old {
+                    Contact::Answered
+                } else {
+                    contact_of(sent)
+                };
+                self.health.contacted(node, contact);
+                self.note_status(node, status, now);
+            }
+            Report::Overdue(sent) if self.health.is_out_of_reach(node, now) => {
+                self.note_status(node, status(sent), now);
+            }
+            Report::Late(sent, took) if *took <= LONGEST_WAIT => {
+                self.note_status(node, status(sent), now);
+            }
+            Report::Overdue(_) | Report::Late(..) => {}
+            Report::Unsent => self.probe_soon(node),
+        }
+        if matches!(tag.what, What::Probe(_))
+            && matches!(report, Report::Final(_) | Report::Overdue(_))
+            && let Some(probe) = self.probes.get_mut(node)
+        {
+            let next = Probe::From(SteadyMicros(asked.0.saturating_add(EVERY)));
+            *probe = if is_doubtful { Probe::DUE } else { next };
         }
         if !self.awaits_clocks() {
             for number in mem::take(&mut self.early) {
@@ -78,19 +103,14 @@ impl Coordinator {
     }
 
     /// Notes what a node has said of itself.
-    pub(super) fn note_status(
-        &mut self,
-        node: usize,
-        sent: Sent,
-        asked: SteadyMicros,
-        now: SteadyMicros,
-    ) -> Status {
-        let contact = contact_of(&sent);
-        let status = status_of(sent, asked, now);
-        let is_old = status == Status::Answers;
-        self.health
-            .contacted(node, if is_old { Contact::Answered } else { contact });
-        for change in self.health.heard(node, status.clone()) {
+    fn note_status(&mut self, node: usize, status: Status, now: SteadyMicros) {
+        // An earlier release answers with an error.
+        if status == Status::Answers
+            && let Some(pace) = self.health.pace(node)
+        {
+            pace.heard(None, now);
+        }
+        for change in self.health.heard(node, status) {
             self.notes.push(if change.is_fault {
                 Note::Warning(change.text)
             } else {
@@ -102,14 +122,17 @@ impl Coordinator {
             self.clock.compare(&self.health.clocks(), self.nodes);
         }
         self.report_clock();
-        status
     }
 
     /// Notes what came of a message of a round, and soon asks a node that seems to have failed or to be back.
-    pub(super) fn note_contact(&mut self, node: usize, sent: &Sent) {
-        if self.health.contacted(node, contact_of(sent))
-            && let Some(probe @ Probe::From(_)) = self.probes.get_mut(node)
-        {
+    pub(super) fn note_contact(&mut self, node: usize, contact: Contact) {
+        if self.health.contacted(node, contact) {
+            self.probe_soon(node);
+        }
+    }
+
+    fn probe_soon(&mut self, node: usize) {
+        if let Some(probe @ Probe::From(_)) = self.probes.get_mut(node) {
             *probe = Probe::DUE;
         }
     }
@@ -150,7 +173,7 @@ pub(super) fn status_request(round: RoundId, node: usize, what: What) -> Outboun
     }
 }
 
-fn contact_of(sent: &Sent) -> Contact {
+pub(super) fn contact_of(sent: &Sent) -> Contact {
     match sent {
         Sent::Answered(_) => Contact::Answered,
         Sent::Failed(_) => Contact::Failed,

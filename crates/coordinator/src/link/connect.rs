@@ -1,5 +1,5 @@
 //! The steps that lead to a connection: the look-up, TCP, and the login with the handshake of TLS. Each has its own
-//! time, so a node that answers within the timeout can also be connected to.
+//! time, so a node that answers within the timeout can also be connected to in time. A slower one takes longer.
 //!
 //! A connection ends when the name of its node stands for another address. Otherwise coordinators that connected at
 //! different times would take different servers for the same node.
@@ -7,8 +7,8 @@
 use super::super::transport::Transport;
 use super::host::Socket;
 use super::lookup::{Lookup, Route};
-use super::open::Open;
-use super::{Link, State};
+use super::open::{Open, at_the_latest};
+use super::{Link, Report, State};
 use lock::time::SteadyMicros;
 use std::io;
 use std::mem;
@@ -18,7 +18,7 @@ use std::rc::Rc;
 /// The time between two look-ups of the name of a node that is connected, in microseconds.
 const CHECK_NAME_EVERY: u64 = 2_000_000;
 
-impl<T> Link<T> {
+impl<T: Copy> Link<T> {
     /// Begins to connect.
     pub(super) fn open(&mut self, now: SteadyMicros) {
         if let (Some(ip), None) = (self.ip(), &self.login.tls) {
@@ -57,8 +57,11 @@ impl<T> Link<T> {
                 .and_then(|transport| Socket::new(transport, address, peer, Rc::clone(&self.host)));
             match socket {
                 Ok(socket) => {
-                    let addresses = addresses.collect();
-                    self.state = State::Connecting(socket, Route { addresses, tls }, until);
+                    let addresses: Vec<SocketAddr> = addresses.collect();
+                    let is_last = addresses.is_empty();
+                    let until = if is_last { at_the_latest(until) } else { until };
+                    self.others = (!is_last).then_some(Route { addresses, tls });
+                    self.state = State::Connecting(socket, until);
                     return;
                 }
                 Err(error) => reason = error.to_string(),
@@ -67,24 +70,34 @@ impl<T> Link<T> {
         self.failed(&reason, now);
     }
 
-    /// Tries the next address after one refused the connection.
-    pub(super) fn refused(&mut self, error: &io::Error, now: SteadyMicros) {
-        if let State::Connecting(_, rest, _) = &mut self.state
-            && !rest.addresses.is_empty()
-        {
-            let (addresses, tls) = (mem::take(&mut rest.addresses), rest.tls.take());
-            return self.resolved(Route { addresses, tls }, now);
+    /// Whether a connection is being made to an address, and the node has not let this server in yet.
+    pub(crate) fn is_connecting(&self) -> bool {
+        match &self.state {
+            State::Connecting(..) => true,
+            State::Open(open) => !open.is_logged_in(),
+            State::Closed { .. } | State::Resolving(..) => false,
         }
-        self.failed(&error.to_string(), now);
+    }
+
+    /// Leaves an address for the next. If there is none, the connection has failed for this reason.
+    pub(super) fn try_next_address(&mut self, reason: &str, now: SteadyMicros) {
+        let Some(others) = self.others.take() else {
+            return self.failed(reason, now);
+        };
+        self.state = State::closed(now);
+        self.resolved(others, now);
+    }
+
+    /// Leaves an address that has not answered. The wait for it was pause enough before the next attempt.
+    pub(super) fn leave_silent(&mut self, reason: &str, now: SteadyMicros) {
+        self.retry_after = 0;
+        self.try_next_address(reason, now);
     }
 
     /// Logs in over a new connection.
     pub(super) fn connected(&mut self, now: SteadyMicros) {
-        let closed = State::Closed {
-            retry: now,
-            reason: String::new(),
-        };
-        let State::Connecting(socket, ..) = mem::replace(&mut self.state, closed) else {
+        let State::Connecting(socket, ..) = mem::replace(&mut self.state, State::closed(now))
+        else {
             return;
         };
         let until = SteadyMicros(now.0.saturating_add(self.login.duration()));
@@ -99,6 +112,8 @@ impl<T> Link<T> {
 
     /// Sends the requests that have waited for the node to let this server in.
     pub(super) fn logged_in(&mut self, now: SteadyMicros) {
+        let unsent = self.overdue.drain(..).map(|(tag, _)| (tag, Report::Unsent));
+        self.reports.extend(unsent);
         self.wait_until(self.time_out(now));
         if let State::Open(open) = &mut self.state {
             for request in mem::take(&mut self.waiting) {

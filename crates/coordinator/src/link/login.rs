@@ -7,7 +7,7 @@ use redis::cmd;
 
 /// What all connections of the same settings have in common.
 pub(crate) struct Login {
-    /// The longest time to wait for a node, in microseconds.
+    /// The time after which an answer is late, in microseconds.
     pub(super) timeout: u64,
     /// The commands that come before all others: `HELLO` and `SUBSCRIBE`.
     pub(super) commands: Vec<u8>,
@@ -53,7 +53,7 @@ impl Login {
         }
     }
 
-    /// The longest time from the first byte over a connection to the answer to `HELLO`, in microseconds. The handshake
+    /// The time from the first byte over a connection until the answer to `HELLO` is due, in microseconds. The handshake
     /// of TLS 1.2 takes two round trips before that of the command.
     pub(super) fn duration(&self) -> u64 {
         let round_trips = if self.tls.is_some() { 3 } else { 1 };

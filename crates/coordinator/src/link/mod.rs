@@ -64,6 +64,18 @@ impl Sent {
     }
 }
 
+/// What a link says of a request: `Final`, or else `Overdue` and then one of the other two.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Report {
+    Final(Sent),
+    /// The node timeout is over. This is what the request comes to for a sender that waits no longer.
+    Overdue(Sent),
+    /// What came of it after all, and how many microseconds that took.
+    Late(Sent, u64),
+    /// The node has let this server in at last. The request has not gone out, because it may no longer be wanted.
+    Unsent,
+}
+
 /// A request to a node. The sender knows it by its `tag`.
 pub(super) struct Outbound<T> {
     pub(super) tag: T,
@@ -80,8 +92,12 @@ pub(super) struct Link<T> {
     state: State<T>,
     /// Requests that wait for a connection, or for their turn after a rejected name. The oldest is first.
     waiting: VecDeque<Unanswered<T>>,
+    /// Overdue requests that wait for the connection that is being made, and since when.
+    overdue: Vec<(T, SteadyMicros)>,
     /// What came of requests, until it is taken.
-    answers: Vec<(T, Sent)>,
+    reports: Vec<(T, Report)>,
+    /// The addresses of the host that have not been tried for this connection.
+    others: Option<Route>,
     /// The messages of the channel, until they are taken.
     messages: Vec<Vec<u8>>,
     /// The pause after the next failure to connect.
@@ -101,24 +117,31 @@ enum State<T> {
     },
     /// The addresses of the host are being looked up, until this moment.
     Resolving(Lookup, SteadyMicros),
-    /// The connection is being made, until this moment. The host has these other addresses.
-    Connecting(Socket, Route, SteadyMicros),
+    /// The connection is being made, until this moment.
+    Connecting(Socket, SteadyMicros),
     Open(Open<T>),
 }
 
-impl<T> Link<T> {
+impl<T> State<T> {
+    /// No connection, and no reason to wait with the next.
+    fn closed(retry: SteadyMicros) -> Self {
+        let reason = String::new();
+        Self::Closed { retry, reason }
+    }
+}
+
+impl<T: Copy> Link<T> {
     /// A link that has no connection yet.
     pub(super) fn new(address: Address, login: Rc<Login>, host: Rc<dyn Host>) -> Self {
         Self {
             address,
             login,
             host,
-            state: State::Closed {
-                retry: SteadyMicros(0),
-                reason: String::new(),
-            },
+            state: State::closed(SteadyMicros(0)),
             waiting: VecDeque::new(),
-            answers: Vec::new(),
+            overdue: Vec::new(),
+            reports: Vec::new(),
+            others: None,
             messages: Vec::new(),
             retry_after: 0,
             name_check: None,
@@ -154,8 +177,8 @@ impl<T> Link<T> {
     }
 
     /// What came of requests since the last call.
-    pub(super) fn take_answers(&mut self) -> Vec<(T, Sent)> {
-        mem::take(&mut self.answers)
+    pub(super) fn take_reports(&mut self) -> Vec<(T, Report)> {
+        mem::take(&mut self.reports)
     }
 
     /// The messages of the channel since the last call.
@@ -163,7 +186,7 @@ impl<T> Link<T> {
         mem::take(&mut self.messages)
     }
 
-    /// Accepts a request. [`flush`](Self::flush) sends it. It is given up when the node has not answered in time.
+    /// Accepts a request. [`flush`](Self::flush) sends it.
     pub(super) fn send(&mut self, request: Outbound<T>, now: SteadyMicros) {
         let due = match &self.state {
             State::Open(open) => open.login_due().unwrap_or(now).max(self.time_out(now)),
@@ -182,8 +205,9 @@ impl<T> Link<T> {
             }
             State::Closed { retry, reason } if *retry > request.due => {
                 let reason = reason.clone();
-                self.give_up(request, &reason);
+                self.give_up(&request, &reason);
             }
+            _ if !self.overdue.is_empty() => self.set_aside(&request, now),
             _ => self.waiting.push_back(request),
         }
     }
@@ -216,7 +240,7 @@ impl<T> Link<T> {
             State::Connecting(socket, ..) => match socket.transport.is_connected() {
                 Ok(false) => {}
                 Ok(true) => self.connected(now),
-                Err(error) => self.refused(&error, now),
+                Err(error) => self.try_next_address(&error.to_string(), now),
             },
             State::Open(open) => {
                 open.is_readable();
@@ -225,8 +249,13 @@ impl<T> Link<T> {
         }
     }
 
-    /// Gives up what has taken too long.
+    /// Reports what has taken too long.
     pub(super) fn run_timers(&mut self, now: SteadyMicros) {
+        if self.is_connecting() && self.waiting.front().is_some_and(|first| first.due <= now) {
+            for request in mem::take(&mut self.waiting) {
+                self.set_aside(&request, now);
+            }
+        }
         while let Some(request) = self.waiting.front()
             && request.due <= now
             && let Some(request) = self.waiting.pop_front()
@@ -235,33 +264,38 @@ impl<T> Link<T> {
                 State::Closed { reason, .. } if !reason.is_empty() => reason.clone(),
                 _ => TIMED_OUT.to_owned(),
             };
-            self.give_up(request, &reason);
+            self.give_up(&request, &reason);
         }
         match &mut self.state {
             // Nobody can stop the thread. Later requests wait for the same look-up.
             State::Resolving(_, until) if *until <= now => {
                 *until = SteadyMicros(now.0.saturating_add(self.login.timeout));
-                self.fail_waiting("its address could not be looked up in time");
+                self.fail_waiting("its address could not be looked up in time", now);
             }
-            State::Connecting(_, _, until) if *until <= now => {
-                self.failed("could not be connected to in time", now);
+            State::Connecting(_, until) if *until <= now => {
+                self.leave_silent("could not be connected to in time", now);
             }
             State::Open(open) => {
-                open.give_up_late(now, &mut self.answers);
-                if open.is_stalled(now) {
-                    self.broke(&ErrorKind::TimedOut.into(), now);
+                open.report_overdue(now, &mut self.reports);
+                match (open.is_stalled(now), open.is_logged_in()) {
+                    (true, true) => self.broke(&ErrorKind::TimedOut.into(), now),
+                    (true, false) => self.leave_silent(TIMED_OUT, now),
+                    (false, _) => {}
                 }
             }
             _ => {}
         }
     }
 
-    /// When to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush) at the latest.
+    /// When to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush) at the latest. While the link
+    /// [connects](Self::is_connecting), the first is also to be called several times a second. A timer for that would
+    /// keep the module from being unloaded for as long as a node is silent.
     pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
         let waiting = self.waiting.front().map(|request| request.due);
         let state = match &self.state {
             State::Closed { retry, .. } => waiting.map(|_| *retry),
-            State::Resolving(_, until) | State::Connecting(_, _, until) => Some(*until),
+            State::Resolving(_, until) => Some(*until),
+            State::Connecting(..) => None,
             State::Open(open) => open.next_wakeup(),
         };
         waiting.into_iter().chain(state).min()
@@ -313,7 +347,19 @@ impl<T> Link<T> {
                     self.retry_after = 0;
                     self.answered(request, Sent::of(value));
                 }
-                Some(Expected::Late(_)) => self.retry_after = 0,
+                Some(Expected::Late(tag, due)) => {
+                    self.retry_after = 0;
+                    let sent = match Sent::of(value) {
+                        // It is too late to send the request under its other name, and keep the order.
+                        Sent::Failed(error) if rejects_name(&error) => {
+                            Sent::Unknown(TIMED_OUT.to_owned())
+                        }
+                        sent => sent,
+                    };
+                    if let Some(tag) = tag {
+                        self.report_late(tag, due, sent, now);
+                    }
+                }
                 Some(Expected::Login(_)) => match Sent::of(value) {
                     Sent::Answered(_) => self.logged_in(now),
                     Sent::Failed(reason) | Sent::Unknown(reason) => {
@@ -345,7 +391,8 @@ impl<T> Link<T> {
                 sent = Sent::Failed(first);
             }
         }
-        self.answers.push((request.request.tag, sent));
+        self.reports
+            .push((request.request.tag, Report::Final(sent)));
     }
 
     /// Closes a connection that broke. Requests that may be repeated wait for the next one.
@@ -356,7 +403,7 @@ impl<T> Link<T> {
             return;
         };
         if !is_logged_in {
-            return self.fail_waiting(&reason);
+            return self.fail_waiting(&reason, now);
         }
         let mut again = VecDeque::new();
         for expected in open.expected {
@@ -364,7 +411,10 @@ impl<T> Link<T> {
                 Expected::Request(request) if request.request.may_repeat => {
                     again.push_back(request);
                 }
-                Expected::Request(request) => self.give_up(request, &reason),
+                Expected::Request(request) => self.give_up(&request, &reason),
+                Expected::Late(Some(tag), due) => {
+                    self.report_late(tag, due, Sent::Unknown(reason.clone()), now);
+                }
                 _ => {}
             }
         }
@@ -380,7 +430,7 @@ impl<T> Link<T> {
     /// Gives up what waits for a connection that could not be made.
     fn failed(&mut self, reason: &str, now: SteadyMicros) {
         self.close(now, reason);
-        self.fail_waiting(reason);
+        self.fail_waiting(reason, now);
     }
 
     /// Closes the connection, and returns the state before that.
@@ -391,19 +441,31 @@ impl<T> Link<T> {
         mem::replace(&mut self.state, State::Closed { retry, reason })
     }
 
-    fn fail_waiting(&mut self, reason: &str) {
+    fn fail_waiting(&mut self, reason: &str, now: SteadyMicros) {
+        for (tag, due) in mem::take(&mut self.overdue) {
+            self.report_late(tag, due, Sent::Unknown(reason.to_owned()), now);
+        }
         for request in mem::take(&mut self.waiting) {
-            self.give_up(request, reason);
+            self.give_up(&request, reason);
         }
     }
 
     /// Reports that a request has no answer.
-    fn give_up(&mut self, request: Unanswered<T>, reason: &str) {
-        let sent = if request.was_sent {
-            Sent::Unknown(reason.to_owned())
-        } else {
-            Sent::Failed(reason.to_owned())
-        };
-        self.answers.push((request.request.tag, sent));
+    fn give_up(&mut self, request: &Unanswered<T>, reason: &str) {
+        let report = Report::Final(request.without_answer(reason));
+        self.reports.push((request.request.tag, report));
+    }
+
+    /// Reports that a request is overdue because connecting takes long. Later ones need not wait to find that out.
+    fn set_aside(&mut self, request: &Unanswered<T>, now: SteadyMicros) {
+        let (tag, sent) = (request.request.tag, request.without_answer(TIMED_OUT));
+        self.overdue.push((tag, now));
+        self.reports.push((tag, Report::Overdue(sent)));
+    }
+
+    fn report_late(&mut self, tag: T, due: SteadyMicros, sent: Sent, now: SteadyMicros) {
+        let late = now.0.saturating_sub(due.0);
+        let took = late.saturating_add(self.login.timeout);
+        self.reports.push((tag, Report::Late(sent, took)));
     }
 }

@@ -4,12 +4,12 @@ use super::super::transport::Transport;
 use super::aliases::alias_of;
 use super::host::Socket;
 use super::login::Login;
-use super::{Outbound, Sent, TIMED_OUT};
+use super::{Outbound, Report, Sent, TIMED_OUT};
 use lock::time::SteadyMicros;
+use quorum::pace::LONGEST_WAIT;
 use redis::{Parser, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
-use std::mem;
 
 /// A connection is closed when an answer is late by so many microseconds. Otherwise, requests to a node that is stopped
 /// would pile up.
@@ -33,6 +33,17 @@ pub(super) struct Unanswered<T> {
     pub(super) is_alias: bool,
 }
 
+impl<T> Unanswered<T> {
+    /// What it comes to if it gets no answer.
+    pub(super) fn without_answer(&self, reason: &str) -> Sent {
+        if self.was_sent {
+            Sent::Unknown(reason.to_owned())
+        } else {
+            Sent::Failed(reason.to_owned())
+        }
+    }
+}
+
 /// What the next answer belongs to.
 pub(super) enum Expected<T> {
     /// `HELLO`, which says whether the node lets this server in.
@@ -40,15 +51,15 @@ pub(super) enum Expected<T> {
     /// `SUBSCRIBE`. A user that has no right to it gets an error, and goes without calls.
     Subscription(SteadyMicros),
     Request(Unanswered<T>),
-    /// A request that was given up.
-    Late(SteadyMicros),
+    /// An overdue request, or `SUBSCRIBE`.
+    Late(Option<T>, SteadyMicros),
 }
 
 impl<T> Expected<T> {
     /// When the answer should have come.
     fn due(&self) -> SteadyMicros {
         match self {
-            Self::Login(due) | Self::Subscription(due) | Self::Late(due) => *due,
+            Self::Login(due) | Self::Subscription(due) | Self::Late(_, due) => *due,
             Self::Request(request) => request.due,
         }
     }
@@ -80,8 +91,8 @@ pub(super) struct Open<T> {
     unfinished: usize,
 }
 
-impl<T> Open<T> {
-    /// Logs in, which has to be done by `until`.
+impl<T: Copy> Open<T> {
+    /// Logs in, which is due at `until`.
     pub(super) fn new(socket: Socket, login: &Login, until: SteadyMicros) -> Self {
         Self {
             socket,
@@ -103,7 +114,7 @@ impl<T> Open<T> {
         self.login_due().is_none()
     }
 
-    /// By when the node has to let this server in, if it has not yet.
+    /// When the node's answer to the login is due, if it has not come yet.
     pub(super) fn login_due(&self) -> Option<SteadyMicros> {
         match self.expected.front()? {
             Expected::Login(due) => Some(*due),
@@ -188,22 +199,26 @@ impl<T> Open<T> {
     /// What the answer belongs to that has just been read.
     pub(super) fn next_expected(&mut self) -> Option<Expected<T>> {
         let expected = self.expected.pop_front();
-        if let Some(Expected::Late(_)) = expected {
+        if let Some(Expected::Late(..)) = expected {
             self.late = self.late.saturating_sub(1);
         }
         expected
     }
 
-    /// Gives up requests whose answers are late.
-    pub(super) fn give_up_late(&mut self, now: SteadyMicros, answers: &mut Vec<(T, Sent)>) {
+    /// Reports the requests whose answers have become overdue.
+    pub(super) fn report_overdue(&mut self, now: SteadyMicros, reports: &mut Vec<(T, Report)>) {
         while let Some(expected) = self.expected.get_mut(self.late)
             && let due = expected.due()
             && due <= now
             && !matches!(expected, Expected::Login(_))
         {
-            if let Expected::Request(late) = mem::replace(expected, Expected::Late(due)) {
-                answers.push((late.request.tag, Sent::Unknown(TIMED_OUT.to_owned())));
-            }
+            let tag = match expected {
+                Expected::Request(late) => Some(late.request.tag),
+                _ => None,
+            };
+            *expected = Expected::Late(tag, due);
+            let report = || Report::Overdue(Sent::Unknown(TIMED_OUT.to_owned()));
+            reports.extend(tag.map(|tag| (tag, report())));
             self.late += 1;
         }
     }
@@ -211,7 +226,7 @@ impl<T> Open<T> {
     /// Whether the node has been silent for so long that the connection is of no use.
     pub(super) fn is_stalled(&self, now: SteadyMicros) -> bool {
         match self.expected.front() {
-            Some(Expected::Login(due)) => *due <= now,
+            Some(Expected::Login(due)) => at_the_latest(*due) <= now,
             Some(expected) => expected.due().0.saturating_add(STALLED_AFTER) <= now.0,
             None => false,
         }
@@ -222,8 +237,15 @@ impl<T> Open<T> {
         if self.left == 0 {
             return Some(SteadyMicros(0));
         }
-        self.expected.get(self.late).map(Expected::due)
+        let next = self.expected.get(self.late).map(Expected::due);
+        next.filter(|_| self.is_logged_in())
     }
+}
+
+/// When a step of connecting that is due at this moment is given up. A node that is slow but gets votes counted must
+/// also be connected to.
+pub(super) fn at_the_latest(due: SteadyMicros) -> SteadyMicros {
+    SteadyMicros(due.0.saturating_add(LONGEST_WAIT))
 }
 
 /// Where the parser reads from. It keeps the error that reading ended with, because the parser replaces it by another.

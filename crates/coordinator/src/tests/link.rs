@@ -1,7 +1,8 @@
 //! The connection to a node, over real sockets to a node that the test plays.
 
-use crate::link::{Host, Link, Login, Outbound, Sent};
+use crate::link::{Host, Link, Login, Outbound, Report, Sent};
 use lock::time::SteadyMicros;
+use quorum::pace::LONGEST_WAIT;
 use quorum::settings::{Address, Settings};
 use redis::{Cmd, Value, cmd};
 use std::cell::RefCell;
@@ -44,7 +45,10 @@ struct Play {
     host: Rc<Watched>,
     listener: TcpListener,
     now: SteadyMicros,
+    /// The first report of each request.
     answers: Vec<(u32, Sent)>,
+    /// The second, of those that were overdue.
+    late: Vec<(u32, Report)>,
 }
 
 impl Play {
@@ -67,6 +71,7 @@ impl Play {
             listener,
             now: SteadyMicros(1_000_000),
             answers: Vec::new(),
+            late: Vec::new(),
         }
     }
 
@@ -86,7 +91,12 @@ impl Play {
         self.link.flush(self.now);
         self.link.ready(self.now);
         self.link.flush(self.now);
-        self.answers.extend(self.link.take_answers());
+        for (tag, report) in self.link.take_reports() {
+            match report {
+                Report::Final(sent) | Report::Overdue(sent) => self.answers.push((tag, sent)),
+                report => self.late.push((tag, report)),
+            }
+        }
     }
 
     fn pass(&mut self, micros: u64) {
@@ -334,7 +344,7 @@ fn a_node_that_refuses_fails_requests_at_once_or_when_it_refuses_again() {
 }
 
 #[test]
-fn what_is_not_answered_in_time_is_given_up_and_its_answer_dropped() {
+fn what_is_not_answered_in_time_is_overdue_and_its_end_is_reported_too() {
     let mut play = Play::new("127.0.0.1", "");
     play.send(1, true);
     let mut node = play.logged_in();
@@ -349,6 +359,16 @@ fn what_is_not_answered_in_time_is_given_up_and_its_answer_dropped() {
     );
     node.write_all(b":1\r\n:2\r\n").expect("answers");
     assert_eq!(play.wait_for(2)[1], (2, int(2)));
+    assert_eq!(play.late, [(1, Report::Late(int(1), TIMEOUT))]);
+
+    play.send(3, true);
+    play.pass(TIMEOUT);
+    drop(node);
+    play.turn_until("end", |play| (play.late.len() == 2).then_some(()));
+    assert!(matches!(
+        play.late[1],
+        (3, Report::Late(Sent::Unknown(_), _))
+    ));
 }
 
 #[test]
@@ -377,6 +397,32 @@ fn a_node_that_does_not_even_log_one_in_is_given_up_in_time() {
     assert!(play.is_silent());
     play.pass(1);
     assert!(matches!(play.wait_for(1)[0], (1, Sent::Failed(_))));
+    play.pass(LONGEST_WAIT - 1);
+    assert!(play.link.fd().is_some() && play.late.is_empty());
+    assert_eq!(play.link.next_wakeup(), None, "a timer keeps the module");
+    play.pass(1);
+    assert!(play.link.fd().is_none());
+    assert!(matches!(
+        play.late[..],
+        [(1, Report::Late(Sent::Unknown(_), _))]
+    ));
+}
+
+#[test]
+fn a_slow_login_is_awaited_and_what_became_overdue_is_not_sent_unasked() {
+    let mut play = Play::new("127.0.0.1", "");
+    play.send(1, true);
+    let mut node = play.accept();
+    play.expect(&mut node, &format!("{HELLO}{SUBSCRIBE}"));
+    play.pass(TIMEOUT);
+    play.send(2, false);
+    assert_eq!(play.answers, [1, 2].map(|tag| (tag, failed("timed out"))));
+    play.pass(LONGEST_WAIT - 1);
+    node.write_all(b"%0\r\n-NOPERM no\r\n").expect("answers");
+    play.turn_until("login", |play| (!play.late.is_empty()).then_some(()));
+    assert_eq!(play.late, [1, 2].map(|tag| (tag, Report::Unsent)));
+    play.send(3, true);
+    play.expect(&mut node, &ping(3));
 }
 
 #[test]

@@ -1,3 +1,4 @@
-//! The connection to a node.
+//! The connection to a node, and what the coordinator does when nodes are slow.
 
 mod link;
+mod slow;

@@ -109,6 +109,16 @@ pub enum Answer {
     Unknown,
 }
 
+impl Answer {
+    /// Whether the node had to write something before it said so.
+    pub fn is_stored(self) -> bool {
+        matches!(
+            self,
+            Self::Granted(_) | Self::Renewed { .. } | Self::Released(_)
+        )
+    }
+}
+
 /// How many nodes gave which kind of answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {

@@ -169,9 +169,21 @@ impl Round {
         matches!(member, Some(Member::Said(Answer::Failed | Answer::Unknown)))
     }
 
+    /// Whether the outcome still depends on answers.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self.stage, Stage::Open | Stage::Settling(_))
+    }
+
+    /// Whether it is undecided, and about a lock that a majority has granted.
+    pub fn is_hold_at_stake(&self) -> bool {
+        let is_voting =
+            self.stage == Stage::Open && matches!(self.request, Request::Acquire { .. });
+        self.is_undecided() && !is_voting
+    }
+
     /// When to call [`Round::time_passed`]; `None`: never again.
     pub fn deadline(&self) -> Option<SteadyMicros> {
-        if !matches!(self.stage, Stage::Open | Stage::Settling(_)) {
+        if !self.is_undecided() {
             return None;
         }
         let longest = longest_validity(self.request.ttl()?).saturating_mul(1_000);

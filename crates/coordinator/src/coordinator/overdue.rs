@@ -1,0 +1,157 @@
+//! What the connections report of messages, and answers that are awaited beyond the node timeout.
+
+use super::watch::contact_of;
+use super::{Coordinator, Due, RoundId, Tag, What};
+use crate::link::{Report, Sent};
+use lock::time::SteadyMicros;
+use quorum::health::Contact;
+use quorum::reasons::NodeFailure;
+use quorum::round::{Message, Step};
+
+impl Coordinator {
+    /// Notes what a connection says of a message that [`take_outgoing`](Self::take_outgoing) returned.
+    pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
+        self.note_pace(tag, &report, now);
+        if let What::Probe(asked) | What::Status(asked) = tag.what {
+            self.status_reported(tag, &report, asked, now);
+        }
+        match report {
+            Report::Final(sent) => self.answered(tag, sent, true, now),
+            Report::Overdue(sent) if may_await(tag) => {
+                let overdue = self.overdue.entry(tag.round).or_default();
+                overdue.messages.push((tag, sent));
+            }
+            Report::Overdue(sent) => self.answered(tag, sent, false, now),
+            Report::Late(sent, _) => {
+                if self.take_overdue(tag).is_some() {
+                    self.answered(tag, sent, false, now);
+                }
+            }
+            Report::Unsent => {
+                if let Some(sent) = self.take_overdue(tag) {
+                    self.send_again(tag, sent, now);
+                }
+            }
+        }
+        self.give_up_overdue(tag.round, now);
+    }
+
+    /// Gives up the overdue messages of a round that are no longer worth waiting for, and sets the timer for the next.
+    pub(super) fn give_up_overdue(&mut self, round: RoundId, now: SteadyMicros) {
+        while let Some(overdue) = self.overdue.get(&round) {
+            let ends = overdue.messages.iter();
+            let first = ends
+                .map(|(tag, _)| (self.awaited_until(*tag, now), *tag))
+                .min_by_key(|(until, _)| *until);
+            if let Some(timer) = overdue.timer {
+                self.due.remove(&(timer, Due::GiveUp(round)));
+            }
+            match first {
+                None => drop(self.overdue.remove(&round)),
+                Some((until, tag)) if until <= now => {
+                    if let Some(sent) = self.take_overdue(tag) {
+                        self.answered(tag, sent, false, now);
+                    }
+                }
+                Some((until, _)) => {
+                    self.due.insert((until, Due::GiveUp(round)));
+                    self.overdue.entry(round).or_default().timer = Some(until);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The nodes that have failed in a round, and why. Its validity can end while some are still awaited.
+    pub(super) fn failures(&self, round: RoundId) -> Vec<NodeFailure> {
+        let awaited = |node| {
+            let messages = &self.overdue.get(&round)?.messages;
+            match messages.iter().find(|(tag, _)| tag.node == node)? {
+                (_, Sent::Failed(reason) | Sent::Unknown(reason)) => Some(reason.clone()),
+                (_, Sent::Answered(_)) => None,
+            }
+        };
+        let running = self.rounds.get(&round);
+        running.map_or_else(Vec::new, |running| {
+            running.failures(&self.addresses, awaited)
+        })
+    }
+
+    /// Notes what a report says of how quickly its node answers.
+    fn note_pace(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+        let is_of_round = matches!(tag.what, What::Round(_) | What::BeforeVote(_));
+        match report {
+            Report::Final(sent) if is_of_round => self.note_contact(tag.node, contact_of(sent)),
+            Report::Overdue(_) if is_of_round => self.note_contact(tag.node, Contact::Late),
+            _ => {}
+        }
+        let Some(pace) = self.health.pace(tag.node) else {
+            return;
+        };
+        match *report {
+            Report::Final(Sent::Answered(_)) | Report::Unsent => pace.heard(None, now),
+            Report::Overdue(_) => pace.missed(now),
+            Report::Late(Sent::Answered(_), took) => {
+                pace.heard(Some(took), now);
+                if matches!(tag.what, What::Round(message) if is_vote(message)) {
+                    pace.voted_late(took, now);
+                    self.slow_votes += 1;
+                }
+            }
+            Report::Final(_) | Report::Late(..) => {}
+        }
+    }
+
+    fn awaited_until(&self, tag: Tag, now: SteadyMicros) -> SteadyMicros {
+        let of_round = || {
+            let running = self.rounds.get(&tag.round)?;
+            Some((running.patience, running.round.is_hold_at_stake()))
+        };
+        let of_survey = || {
+            let survey = self.surveys.get(&tag.round)?;
+            Some((survey.patience, survey.is_unclear(self.nodes)))
+        };
+        (of_round().or_else(of_survey)).map_or(now, |(patience, is_at_stake)| {
+            patience.until(tag.node, is_at_stake, &self.health, now)
+        })
+    }
+
+    /// Stops waiting for a message. `None` if nobody did.
+    fn take_overdue(&mut self, tag: Tag) -> Option<Sent> {
+        let messages = &mut self.overdue.get_mut(&tag.round)?.messages;
+        let index = messages.iter().position(|(other, _)| *other == tag)?;
+        Some(messages.remove(index).1)
+    }
+
+    /// Sends a message that has waited for a slow login. Once its client no longer waits for the round, that could be
+    /// harmful: a vote would follow its `UNVOTE`, and a release without a token the next vote of its owner.
+    fn send_again(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
+        let What::Round(message) = tag.what else {
+            return self.ask_for_survey(tag);
+        };
+        match self.rounds.get_mut(&tag.round) {
+            Some(running)
+                if running.round.is_undecided() && self.requests.contains_key(&running.number) =>
+            {
+                running.unanswered = running.unanswered.saturating_sub(1);
+                let node = tag.node;
+                self.follow(tag.round, vec![Step::Send { node, message }], now);
+            }
+            _ => self.answered(tag, sent, false, now),
+        }
+    }
+}
+
+/// Whether the answer to a message can change anything.
+fn may_await(tag: Tag) -> bool {
+    match tag.what {
+        What::Round(message) => is_vote(message),
+        What::Info | What::Status(_) => true,
+        What::BeforeVote(_) | What::Probe(_) | What::Leave => false,
+    }
+}
+
+/// Whether a round counts the answers to a message.
+fn is_vote(message: Message) -> bool {
+    !matches!(message, Message::Unvote { .. } | Message::Relock { .. })
+}

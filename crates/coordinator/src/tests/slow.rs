@@ -1,0 +1,434 @@
+//! When a coordinator answers its clients, if nodes take their time. The test plays the nodes and their connections, and
+//! time is its own, in milliseconds.
+
+use crate::coordinator::{Coordinator, Finished, Job, Number, Tag, Task};
+use crate::link::{Report, Sent};
+use lock::engine::Timeout;
+use lock::lease::Ttl;
+use lock::time::{SteadyMicros, UnixMicros};
+use quorum::info::{State, state};
+use quorum::round::Outcome;
+use quorum::settings::{Settings, parse_nodes};
+use redis::{Arg, Value};
+use std::collections::BTreeMap;
+
+const TIMEOUT: u64 = 100;
+const LONGEST: u64 = 1_900;
+
+/// What a node does with messages.
+#[derive(Clone, Copy)]
+enum Node {
+    /// Says yes after so long.
+    Yes(u64),
+    /// The same, but with a lower token than the others.
+    Behind(u64),
+    /// Somebody else has the lock there.
+    No(u64),
+    /// Stores votes after so long, and answers the rest at once.
+    Disk(u64),
+    /// Lets the coordinator in at this moment, and says yes at once from then on.
+    Login(u64),
+    Frozen,
+    Dead,
+}
+
+use Node::{Behind, Dead, Disk, Frozen, Login, No, Yes};
+
+struct Play {
+    coordinator: Coordinator,
+    nodes: [Node; 3],
+    timeout: u64,
+    now: u64,
+    reports: BTreeMap<u64, Vec<(Tag, Report)>>,
+    /// The commands that have reached each node.
+    sent: [Vec<Vec<String>>; 3],
+    requests: u64,
+}
+
+impl Play {
+    /// A coordinator that has just heard of three healthy nodes, which become these.
+    fn new(nodes: [Node; 3]) -> Self {
+        Self::with_timeout(nodes, TIMEOUT)
+    }
+
+    fn with_timeout(nodes: [Node; 3], node_timeout_ms: u64) -> Self {
+        let settings = Settings {
+            node_timeout_ms,
+            retry_delay_ms: 50,
+            ..Settings::default()
+        };
+        let addresses = parse_nodes("a:1,b:1,c:1").expect("nodes");
+        let mut play = Self {
+            coordinator: Coordinator::new(&settings, &addresses, None).expect("nodes"),
+            nodes: [Yes(0); 3],
+            timeout: node_timeout_ms,
+            now: 0,
+            reports: BTreeMap::new(),
+            sent: Default::default(),
+            requests: 0,
+        };
+        play.turn();
+        play.nodes = nodes;
+        play
+    }
+
+    fn clocks(&self) -> (SteadyMicros, UnixMicros) {
+        (
+            SteadyMicros(self.now * 1_000),
+            UnixMicros(1_000_000 + self.now * 1_000),
+        )
+    }
+
+    /// Does all that happens in this millisecond.
+    fn turn(&mut self) {
+        let (now, wall) = self.clocks();
+        if self.now.is_multiple_of(100) {
+            self.coordinator.watch(now);
+        }
+        for _ in 0..1_000 {
+            for (tag, report) in self.reports.remove(&self.now).unwrap_or_default() {
+                self.coordinator.reported(tag, report, now);
+            }
+            self.coordinator.run_timers(now, wall);
+            let outgoing = self.coordinator.take_outgoing();
+            if outgoing.is_empty() {
+                return;
+            }
+            for message in outgoing {
+                let words = message.command.args_iter().filter_map(|arg| match arg {
+                    Arg::Simple(word) => Some(String::from_utf8_lossy(word).into_owned()),
+                    _ => None,
+                });
+                self.carry(message.tag, words.collect());
+            }
+        }
+        panic!("messages without end, which would stop the server");
+    }
+
+    fn carry(&mut self, tag: Tag, words: Vec<String>) {
+        let node = self.nodes[tag.node];
+        let overdue = Report::Overdue(Sent::Unknown("timed out".to_owned()));
+        let took = match node {
+            Dead => return self.report(0, tag, Report::Final(Sent::Failed("refused".to_owned()))),
+            Frozen => return self.report(self.timeout, tag, overdue),
+            Login(at) if self.now < at => {
+                let overdue = Report::Overdue(Sent::Failed("timed out".to_owned()));
+                self.report(0, tag, overdue);
+                return self.report(at - self.now, tag, Report::Unsent);
+            }
+            Disk(_) if words[1] == "STATUS" => 0,
+            Login(_) => 0,
+            Yes(took) | Behind(took) | No(took) | Disk(took) => took,
+        };
+        let answer = Sent::Answered(self.answer(tag.node, &words));
+        self.sent[tag.node].push(words);
+        if took < self.timeout {
+            self.report(took, tag, Report::Final(answer));
+        } else {
+            self.report(self.timeout, tag, overdue);
+            self.report(took, tag, Report::Late(answer, took * 1_000));
+        }
+    }
+
+    fn answer(&self, node: usize, words: &[String]) -> Value {
+        let text = |text: &str| Value::BulkString(text.into());
+        let time = self.clocks().1.0.cast_signed();
+        match (words[1].as_str(), self.nodes[node]) {
+            ("STATUS", _) => Value::Array(vec![Value::Int(time), text(&node.to_string())]),
+            ("VOTE", No(_)) => Value::Nil,
+            ("VOTE", Behind(_)) => Value::Int(1),
+            ("VOTE", _) => text(&words[5]),
+            ("SETTLE", _) => text(&words[7]),
+            ("EXTEND" | "END", No(_)) => Value::Int(0),
+            ("EXTEND", _) => Value::Array(vec![Value::Int(5), Value::Int(7), text("exclusive")]),
+            ("END" | "UNVOTE", _) => Value::Int(7),
+            (_, node) => Value::Map(vec![
+                (
+                    text("state"),
+                    text(if matches!(node, No(_)) {
+                        "free"
+                    } else {
+                        "held"
+                    }),
+                ),
+                (text("owners"), Value::Map(Vec::new())),
+                (text("ttl"), Value::Int(9)),
+            ]),
+        }
+    }
+
+    fn report(&mut self, after: u64, tag: Tag, report: Report) {
+        self.reports
+            .entry(self.now + after)
+            .or_default()
+            .push((tag, report));
+    }
+
+    fn pass(&mut self, ms: u64) {
+        for _ in 0..ms {
+            self.now += 1;
+            self.turn();
+        }
+    }
+
+    /// What a client is told, and after how long.
+    fn ask(&mut self, task: Task) -> (&'static str, u64) {
+        self.requests += 1;
+        let (number, start, (now, wall)) = (Number(self.requests), self.now, self.clocks());
+        self.coordinator
+            .ask(number, Job::new(b"k", b"o", task), now, wall);
+        self.turn();
+        let done = loop {
+            if let Some(done) = self.coordinator.take_done().pop() {
+                break done;
+            }
+            assert!(self.now < start + 20_000, "no answer");
+            self.pass(1);
+        };
+        self.coordinator.client_told(number);
+        let told = match done.result {
+            Finished::Round(
+                Outcome::Acquired { .. } | Outcome::Renewed { .. } | Outcome::Released,
+                _,
+            ) => "yes",
+            Finished::Round(Outcome::NoQuorum(_), _) => "no quorum",
+            Finished::Info { infos, nodes, .. } => match state(&infos, nodes) {
+                State::Held(_) => "yes",
+                State::Free => "no",
+                State::Unknown => "no quorum",
+            },
+            _ => "no",
+        };
+        (told, self.now - start)
+    }
+
+    fn slow_nodes(&self) -> usize {
+        self.coordinator.health().slow(self.clocks().0)
+    }
+
+    /// The last command of this name that has reached a node.
+    fn last(&self, node: usize, name: &str) -> Option<&[String]> {
+        let found = self.sent[node].iter().rfind(|words| words[1] == name);
+        found.map(Vec::as_slice)
+    }
+}
+
+fn ttl() -> Ttl {
+    Ttl::from_millis(30_000).expect("a ttl")
+}
+
+fn acquire() -> Task {
+    Task::Acquire {
+        ttl: ttl(),
+        timeout: None,
+    }
+}
+
+/// An acquire that ends with its first round.
+fn one_round() -> Task {
+    let timeout = Some(Timeout::Millis(1.try_into().expect("not 0")));
+    Task::Acquire {
+        ttl: ttl(),
+        timeout,
+    }
+}
+
+fn renew() -> Task {
+    Task::Renew {
+        ttl: ttl(),
+        token: None,
+    }
+}
+
+const RELEASE: Task = Task::Release { token: None };
+
+#[test]
+fn late_answers_count_while_no_majority_has_answered() {
+    for nodes in [
+        [Yes(0), Yes(500), Yes(550)],
+        [Yes(500), Yes(500), Yes(500)],
+        [Yes(0), Yes(500), Dead],
+        [Yes(0), Yes(500), Frozen],
+    ] {
+        let mut play = Play::new(nodes);
+        for _ in 0..5 {
+            assert_eq!(play.ask(acquire()), ("yes", 500));
+            assert_eq!(play.ask(renew()), ("yes", 500));
+            assert_eq!(play.ask(Task::Info).0, "yes");
+            assert_eq!(play.ask(RELEASE), ("yes", 500));
+            play.pass(1_700);
+        }
+        assert!(play.coordinator.health().voting() >= 2);
+        assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
+    }
+}
+
+#[test]
+fn a_round_ends_one_timeout_after_a_majority_has_answered() {
+    let ask = |third| Play::new([Yes(0), No(500), third]).ask(one_round());
+    assert_eq!(ask(Yes(599)), ("yes", 599));
+    assert_eq!(ask(Yes(601)), ("no", 600));
+    assert_eq!(ask(Frozen), ("no", 600));
+}
+
+#[test]
+fn nodes_that_refuse_or_have_been_silent_are_not_awaited() {
+    for task in [acquire(), renew(), RELEASE, Task::Info] {
+        assert_eq!(Play::new([Yes(0), Dead, Dead]).ask(task), ("no quorum", 0));
+        let mut play = Play::new([Yes(0), Frozen, Frozen]);
+        assert_eq!(play.ask(task), ("no quorum", LONGEST));
+        assert_eq!(play.ask(task), ("no quorum", TIMEOUT));
+
+        let mut idle = Play::new([Yes(0), Dead, Frozen]);
+        idle.pass(LONGEST);
+        assert_eq!(idle.ask(task), ("no quorum", TIMEOUT));
+        idle.nodes[2] = Yes(500);
+        idle.pass(2_000);
+        assert_eq!(idle.ask(task), ("yes", 500));
+    }
+}
+
+#[test]
+fn a_longer_node_timeout_is_waited_out() {
+    let mut play = Play::with_timeout([Yes(0), Yes(4_000), Frozen], 5_000);
+    assert_eq!(play.ask(renew()), ("yes", 4_000));
+    play.nodes[1] = Frozen;
+    assert_eq!(play.ask(renew()), ("no quorum", 5_000));
+}
+
+#[test]
+fn a_minority_delays_split_votes_by_one_timeout_at_most() {
+    for third in [Yes(500), Disk(500), Frozen] {
+        let mut play = Play::new([Yes(30), Yes(30), third]);
+        assert_eq!(play.ask(renew()), ("yes", 30));
+        play.pass(500);
+        play.nodes[1] = No(30);
+        for _ in 0..5 {
+            assert_eq!(play.ask(one_round()), ("no", TIMEOUT));
+            assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
+            assert_eq!(play.ask(RELEASE), ("no quorum", TIMEOUT));
+        }
+    }
+    let mut play = Play::new([Yes(30), No(30), Login(10_000)]);
+    play.pass(1_000);
+    assert_eq!(play.ask(one_round()), ("no", 30));
+}
+
+/// The node that lacks the lock has nothing to store, and answers at once.
+#[test]
+fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
+    let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);
+    assert_eq!(play.ask(acquire()), ("yes", 500));
+    play.nodes[1] = No(0);
+    for task in [renew(), Task::Info, renew(), RELEASE] {
+        assert_eq!(play.ask(task), ("yes", 500));
+    }
+}
+
+#[test]
+fn a_slow_majority_has_time_to_settle_on_a_token() {
+    let mut play = Play::new([Yes(0), Behind(500), No(400)]);
+    assert_eq!(play.ask(acquire()), ("yes", 1_000));
+}
+
+#[test]
+fn nodes_that_answer_after_every_round_has_ended_are_not_asked_for_votes() {
+    let mut play = Play::new([Yes(2_500); 3]);
+    play.pass(3_000);
+    for _ in 0..50 {
+        assert_eq!(play.ask(acquire()), ("no quorum", TIMEOUT));
+    }
+    assert_eq!(play.last(0, "VOTE"), None);
+    assert_eq!(play.coordinator.health().voting(), 0);
+}
+
+#[test]
+fn a_message_that_waited_for_a_login_goes_out_only_while_its_round_is_undecided() {
+    let mut play = Play::new([Yes(0), Login(700), Login(750)]);
+    assert_eq!(play.ask(RELEASE), ("yes", 700));
+    play.pass(1_000);
+    assert_eq!(play.last(2, "END"), None);
+    assert_eq!(
+        Play::new([Yes(0), Login(700), Dead]).ask(Task::Info),
+        ("yes", 700)
+    );
+}
+
+/// The client may have released its lock elsewhere, and acquired it again.
+#[test]
+fn a_release_that_waited_for_a_login_does_not_go_out_after_its_client() {
+    let mut play = Play::new([Yes(0), Login(700), Login(700)]);
+    let (now, wall) = play.clocks();
+    play.coordinator
+        .ask(Number(0), Job::new(b"k", b"o", RELEASE), now, wall);
+    play.pass(500);
+    play.coordinator.client_gone(Number(0), play.clocks().0);
+    play.pass(1_000);
+    assert_eq!(play.last(1, "END"), None);
+}
+
+#[test]
+fn a_majority_that_lets_nobody_in_is_given_up() {
+    let mut play = Play::new([Yes(0), Login(60_000), Login(60_000)]);
+    assert_eq!(play.ask(acquire()), ("no quorum", LONGEST));
+    assert_eq!(play.ask(acquire()), ("no quorum", 0));
+}
+
+#[test]
+fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut play = Play::new([Yes(0); 3]);
+    for _ in 0..400 {
+        let ms = [0, 50, 150, 700, 1_850, 2_500][random.usize(..6)];
+        let kinds = [
+            Yes(ms),
+            Behind(ms),
+            No(ms),
+            Disk(ms),
+            Login(play.now + 2 * ms),
+            Frozen,
+            Dead,
+        ];
+        play.nodes[random.usize(..3)] = kinds[random.usize(..kinds.len())];
+        let task = [one_round(), renew(), RELEASE, Task::Info][random.usize(..4)];
+        let (_, took) = play.ask(task);
+        // A round that ends at once leaves `one_round` time for a second.
+        assert!(took <= LONGEST + TIMEOUT + 1, "{task:?} took {took} ms");
+    }
+    play.pass(6_000);
+    assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
+}
+
+#[test]
+fn places_are_kept_for_longer_only_while_the_majority_is_slow() {
+    for (second, keep) in [(Disk(500), "1100:"), (Disk(0), "100:")] {
+        let mut play = Play::new([Yes(0), second, Disk(500)]);
+        play.ask(renew());
+        play.pass(500);
+        play.ask(one_round());
+        let place = play.last(0, "VOTE").and_then(<[_]>::last).expect("a vote");
+        assert!(place.starts_with(keep), "{place}");
+    }
+}
+
+#[test]
+fn a_node_is_slow_by_its_votes_until_it_stores_some_in_time_or_a_minute_has_passed() {
+    let mut play = Play::new([Yes(0), Disk(200), Disk(200)]);
+    play.pass(3_000);
+    assert_eq!(play.slow_nodes(), 0);
+    play.ask(renew());
+    assert_eq!(
+        (play.slow_nodes(), play.coordinator.take_slow_votes()),
+        (2, 2)
+    );
+    play.nodes = [Yes(0), Yes(0), No(0)];
+    for slow in [2, 2, 2, 1, 1] {
+        play.ask(renew());
+        assert_eq!(play.slow_nodes(), slow);
+    }
+    play.pass(60_000);
+    assert_eq!(
+        (play.slow_nodes(), play.coordinator.take_slow_votes()),
+        (0, 0)
+    );
+}

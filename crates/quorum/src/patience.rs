@@ -1,0 +1,67 @@
+//! For how long a round waits for an answer that has not come within the node timeout.
+//!
+//! A [`Round`](crate::round::Round) is safe however late its answers are, because the validity counts from its start.
+//! So this only weighs two costs. Giving up on a slow majority refuses and loses locks. Waiting for a minority delays
+//! rounds whose other votes are split.
+
+use crate::health::Health;
+use crate::pace::LONGEST_WAIT;
+use crate::round::NodeSet;
+use lock::time::SteadyMicros;
+
+/// See the [module](self).
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    start: SteadyMicros,
+    /// The node timeout, in microseconds.
+    timeout: u64,
+    /// The nodes that were late before the round began.
+    late: NodeSet,
+    answered: NodeSet,
+    /// When they became a majority.
+    majority_at: Option<SteadyMicros>,
+}
+
+impl Patience {
+    /// For a round that begins now.
+    pub fn new(health: &Health, timeout: u64, now: SteadyMicros) -> Self {
+        Self {
+            start: now,
+            timeout,
+            late: health.late(now),
+            answered: NodeSet::default(),
+            majority_at: None,
+        }
+    }
+
+    /// Notes that a node has said yes or no. An error is neither.
+    pub fn answered(&mut self, node: usize, health: &Health, now: SteadyMicros) {
+        self.answered.insert(node);
+        if self.answered.count() >= health.nodes().majority() {
+            self.majority_at.get_or_insert(now);
+        }
+    }
+
+    /// When to give up on a node whose answer is overdue. `is_at_stake` says that the round is about a lock which a
+    /// majority has granted, and is not decided yet.
+    pub fn until(
+        &self,
+        node: usize,
+        is_at_stake: bool,
+        health: &Health,
+        now: SteadyMicros,
+    ) -> SteadyMicros {
+        if health.is_out_of_reach(node, self.start) {
+            return self.start;
+        }
+        let after = |moment: SteadyMicros, micros| SteadyMicros(moment.0.saturating_add(micros));
+        let longest = after(self.start, LONGEST_WAIT);
+        match self.majority_at {
+            None => longest,
+            // A node that lacks the lock says so without a sync, and would always be ahead of one that has it.
+            Some(_) if is_at_stake && health.is_in_slow_majority(node, now) => longest,
+            Some(at) if self.late.contains(node) && at <= after(self.start, self.timeout) => at,
+            Some(at) => after(at, self.timeout).min(longest),
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Random histories in which nodes are slow, and rounds wait for late answers as a coordinator does.
+//!
+//! Rounds, their patience and the nodes are the real ones. Each client has a coordinator of its own. It acquires the lock,
+//! renews it a few times, and releases it or lets it expire. Messages keep their order. How long they take, there and
+//! back, changes now and then, up to far beyond the node timeout and the lease.
+
+use super::node::{Fault, Node, Sender};
+use crate::attempt::Attempt;
+use crate::health::{Contact, Health};
+use crate::pace::LONGEST_WAIT;
+use crate::patience::Patience;
+use crate::round::{Answer, Message, NodeSet, Outcome, Request, Round, Step};
+use lock::fence::Token;
+use lock::lease::Ttl;
+use lock::time::SteadyMicros;
+use proptest::prelude::RngExt;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use std::collections::VecDeque;
+
+/// Times are in milliseconds, and pass in ticks.
+const TICK: u32 = 10;
+const TIMEOUT: u32 = 100;
+const TTL: u32 = 3_000;
+const DELAYS: [u32; 8] = [0, 0, 30, 150, 250, 500, 900, 3_500];
+
+/// The nodes tell so many attempts apart.
+const ATTEMPTS: u64 = 63;
+const CLIENTS: usize = 2;
+
+/// A message to a node, and then the answer to it.
+struct Mail {
+    round: usize,
+    message: Message,
+    sent: u32,
+    arrives: u32,
+    answer: Option<(Answer, u32)>,
+}
+
+struct Running {
+    round: Round,
+    patience: Patience,
+    overdue: NodeSet,
+}
+
+struct Client {
+    health: Health,
+    rounds: Vec<Running>,
+    /// What is under way to and from each node, and how long each way takes.
+    links: Vec<(VecDeque<Mail>, [u32; 2])>,
+    /// When it asks next, unless it waits for an answer.
+    next: Option<u32>,
+    /// The token of its lock, and until when it relies on that.
+    hold: Option<(Token, u32)>,
+}
+
+struct World {
+    now: u32,
+    random: TestRng,
+    nodes: Vec<Node>,
+    clients: Vec<Client>,
+    fault: Option<Fault>,
+    attempts: u64,
+    highest: Option<Token>,
+    /// Grants and renewals that needed an answer which came after the node timeout.
+    late_grants: usize,
+}
+
+fn micros(ms: u32) -> SteadyMicros {
+    SteadyMicros(u64::from(ms) * 1_000)
+}
+
+impl World {
+    fn new(seed: u8, fault: Option<Fault>) -> Self {
+        let count = if seed.is_multiple_of(3) { 5 } else { 3 };
+        let addresses = || (0..count).map(|node| node.to_string()).collect();
+        let client = |_| Client {
+            health: Health::new(addresses(), None).expect("a few"),
+            rounds: Vec::new(),
+            links: (0..count).map(|_| Default::default()).collect(),
+            next: Some(0),
+            hold: None,
+        };
+        let mut nodes = vec![Node::default(); count];
+        // It is ahead of all clocks, so tokens have to be settled.
+        nodes[0].highest = 1 << 30;
+        Self {
+            now: 0,
+            random: TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]),
+            nodes,
+            clients: (0..CLIENTS).map(client).collect(),
+            fault,
+            attempts: 0,
+            highest: None,
+            late_grants: 0,
+        }
+    }
+
+    /// Returns how many grants needed late answers, or what went wrong.
+    fn run(mut self) -> Result<usize, &'static str> {
+        while self.attempts < ATTEMPTS {
+            self.now += TICK;
+            for node in &mut self.nodes {
+                if node.until().is_some_and(|until| until < self.now) {
+                    node.lapse(self.now);
+                }
+            }
+            for client in 0..CLIENTS {
+                self.begin(client)?;
+                for node in 0..self.nodes.len() {
+                    self.carry(client, node)?;
+                }
+                self.give_up(client)?;
+            }
+        }
+        Ok(self.late_grants)
+    }
+
+    fn begin(&mut self, client: usize) -> Result<(), &'static str> {
+        let (state, now) = (&mut self.clients[client], self.now);
+        if self.attempts == ATTEMPTS || state.next.take_if(|next| *next <= now).is_none() {
+            return Ok(());
+        }
+        let ttl = Ttl::from_millis(TTL.into()).expect("short");
+        let request = match state.hold.filter(|(_, until)| *until > now) {
+            Some((token, _)) if self.random.random_ratio(2, 3) => Request::Renew {
+                ttl,
+                token: Some(token),
+            },
+            Some((token, _)) => {
+                state.hold = None;
+                Request::Release { token: Some(token) }
+            }
+            None => {
+                self.attempts += 1;
+                let token = Token::new(now.into()).expect("small");
+                Request::Acquire {
+                    ttl,
+                    token,
+                    attempt: Attempt(self.attempts),
+                }
+            }
+        };
+        let (round, steps) = Round::new(request, state.health.nodes(), micros(now));
+        state.rounds.push(Running {
+            round,
+            patience: Patience::new(&state.health, micros(TIMEOUT).0, micros(now)),
+            overdue: NodeSet::default(),
+        });
+        let round = state.rounds.len() - 1;
+        self.follow(client, round, steps)
+    }
+
+    /// Lets messages and answers between a client and a node arrive, or become overdue.
+    fn carry(&mut self, client: usize, node: usize) -> Result<(), &'static str> {
+        let (state, now) = (&mut self.clients[client], self.now);
+        let (mails, delays) = &mut state.links[node];
+        if self.random.random_ratio(1, 300) {
+            *delays = [(); 2].map(|()| DELAYS[self.random.random_range(0..DELAYS.len())]);
+        }
+        let sender = Sender {
+            owner: u8::try_from(client).expect("a few"),
+            ttl: TTL,
+            is_shared: false,
+            waiter: None,
+        };
+        let unanswered = mails.iter_mut().filter(|mail| mail.answer.is_none());
+        for mail in unanswered.take_while(|mail| mail.arrives <= now) {
+            let answer = self.nodes[node].handle(mail.message, sender, now, self.fault);
+            mail.answer = Some((answer, now + delays[1]));
+        }
+        for mail in mails.iter().filter(|mail| mail.sent + TIMEOUT == now) {
+            state.rounds[mail.round].overdue.insert(node);
+            state.health.contacted(node, Contact::Late);
+            state.health.pace(node).expect("a node").missed(micros(now));
+        }
+        while let state = &mut self.clients[client]
+            && let Some(&Mail {
+                round,
+                sent,
+                answer: Some((answer, back)),
+                ..
+            }) = state.links[node].0.front()
+            && back <= now
+        {
+            state.links[node].0.pop_front();
+            let took = (now >= sent + TIMEOUT).then(|| micros(now - sent).0);
+            let pace = state.health.pace(node).expect("a node");
+            pace.heard(took, micros(now));
+            if let Some(took) = took {
+                pace.voted_late(took, micros(now));
+            } else {
+                pace.stored_in_time();
+                state.health.contacted(node, Contact::Answered);
+            }
+            let running = &mut state.rounds[round];
+            running.overdue.remove(node);
+            running.patience.answered(node, &state.health, micros(now));
+            let steps = running.round.answered(node, answer, micros(now));
+            let is_grant = |step: &Step| {
+                matches!(
+                    step,
+                    Step::Answer(Outcome::Acquired { .. } | Outcome::Renewed { .. })
+                )
+            };
+            self.late_grants += usize::from(took.is_some() && steps.iter().any(is_grant));
+            self.follow(client, round, steps)?;
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, client: usize) -> Result<(), &'static str> {
+        let (state, now) = (&mut self.clients[client], micros(self.now));
+        let (round, Some(running)) = (
+            state.rounds.len().saturating_sub(1),
+            state.rounds.last_mut(),
+        ) else {
+            return Ok(());
+        };
+        let mut steps = Vec::new();
+        for node in 0..self.nodes.len() {
+            let is_at_stake = running.round.is_hold_at_stake();
+            if running.overdue.contains(node)
+                && running
+                    .patience
+                    .until(node, is_at_stake, &state.health, now)
+                    <= now
+            {
+                running.overdue.remove(node);
+                steps.extend(running.round.answered(node, Answer::Unknown, now));
+            }
+        }
+        let longest = LONGEST_WAIT + micros(TIMEOUT).0;
+        if running.round.is_undecided() && now.0 >= running.round.start.0 + longest {
+            return Err("a round that takes too long");
+        }
+        self.follow(client, round, steps)
+    }
+
+    fn follow(
+        &mut self,
+        client: usize,
+        round: usize,
+        steps: Vec<Step>,
+    ) -> Result<(), &'static str> {
+        for step in steps {
+            match step {
+                Step::Answer(outcome) => self.tell(client, outcome)?,
+                Step::Send { node, message } => {
+                    let (mails, delays) = &mut self.clients[client].links[node];
+                    let (sent, arrives) = (self.now, self.now + delays[0]);
+                    mails.push_back(Mail {
+                        round,
+                        message,
+                        sent,
+                        arrives,
+                        answer: None,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn tell(&mut self, client: usize, outcome: Outcome) -> Result<(), &'static str> {
+        // Some holders pause for longer than their lease.
+        let longest = if self.random.random_ratio(1, 4) {
+            2 * TTL
+        } else {
+            TTL / 6
+        };
+        self.clients[client].next = Some(self.now + self.random.random_range(0..longest));
+        let (Outcome::Acquired { token, validity } | Outcome::Renewed { token, validity }) =
+            outcome
+        else {
+            return Ok(());
+        };
+        let is_trusting = self.fault == Some(Fault::IgnoresValidity);
+        let validity = if is_trusting {
+            TTL
+        } else {
+            u32::try_from(validity).expect("short")
+        };
+        self.clients[client].hold = Some((token, self.now + validity));
+        let holds = self.clients.iter().filter_map(|client| client.hold);
+        if holds.filter(|(_, until)| *until > self.now).count() > 1 {
+            return Err("two holders");
+        }
+        let last = self.highest.replace(token);
+        let is_new = matches!(outcome, Outcome::Acquired { .. });
+        if Some(token) < last || is_new && Some(token) == last {
+            return Err("a token that does not rise");
+        }
+        Ok(())
+    }
+}
+
+const SEEDS: u8 = 30;
+
+#[test]
+fn late_answers_leave_one_holder_and_rising_tokens() {
+    let run = |seed| {
+        World::new(seed, None)
+            .run()
+            .unwrap_or_else(|what| panic!("{what}, seed {seed}"))
+    };
+    let late_grants: usize = (0..SEEDS).map(run).sum();
+    assert!(late_grants > 5 * usize::from(SEEDS), "{late_grants}");
+}
+
+#[test]
+fn the_time_that_late_answers_took_has_to_come_off_the_validity() {
+    let run = |seed| World::new(seed, Some(Fault::IgnoresValidity)).run();
+    assert!((0..SEEDS).any(|seed| run(seed) == Err("two holders")));
+}

@@ -1,0 +1,81 @@
+//! Nodes whose disks take longer for a sync than `quorum.node-timeout`.
+
+use super::setup::{coordinator, listed, set, start_node, wait_voting, waiter};
+use testkit::quorum_locking::{take, token, wait_held};
+use testkit::waiters::LONG;
+use testkit::{Flavour, Server, on_servers, wait_until};
+
+const SYNC_MS: i64 = 300;
+
+/// Three nodes and a coordinator with the default timeout.
+fn quorum(flavour: Flavour) -> ([Server; 3], Server) {
+    let nodes = [(); 3].map(|()| start_node(Server::build(flavour).aof()));
+    let host = coordinator(flavour, &listed(&nodes))
+        .config("quorum.node-timeout", "100")
+        .start();
+    wait_voting(&host, 3);
+    (nodes, host)
+}
+
+fn syncs_take(nodes: &[Server], ms: i64) {
+    for node in nodes {
+        assert_eq!(node.call(("DEBUG", "AOF-FLUSH-SLEEP", ms * 1_000)), "OK");
+    }
+}
+
+on_servers! {
+    [redis_7_0, redis_8_8, valkey_9_1]
+
+    fn a_slow_majority_grants_renews_and_hands_over_and_is_reported(flavour) {
+        let (nodes, host) = quorum(flavour);
+        let figure = |name| host.info_number("quorum", name);
+        syncs_take(&nodes[1..], SYNC_MS);
+        let grant = host.call(("LOCK.QACQUIRE", "k", "holder", LONG));
+        let first = token(&grant);
+        assert!(grant.items()[1].as_int() <= LONG - LONG / 100 - SYNC_MS, "{grant:?}");
+        wait_held(&nodes, "holder", first);
+        assert!(host.call(("LOCK.QRENEW", "k", "holder", LONG)).as_int() > 0);
+        let mut next = waiter(&host, "next", &nodes);
+        assert_eq!(host.call("LOCK.QRELEASE k holder"), 1);
+        assert!(token(&next.read()) > first);
+
+        let info = host.call("LOCK.QINFO k");
+        for node in &info.field("nodes").items()[1..] {
+            assert!(node.field("slow-vote-ms").as_int() >= 100, "{info:?}");
+        }
+        assert!(figure("quorum_slow_nodes") >= 2 && figure("quorum_slow_votes") >= 6);
+        assert_eq!(figure("quorum_voting_nodes"), 3);
+
+        syncs_take(&nodes[1..], 0);
+        wait_until("votes in time", || {
+            host.call(("LOCK.QACQUIRE", "other", "*", LONG, "SHARED"));
+            let info = host.call("LOCK.QINFO k");
+            info.field("nodes").items()[1].field("slow-vote-ms").is_nil() && figure("quorum_slow_nodes") == 0
+        });
+    }
+
+    fn a_waiter_outlasts_a_majority_that_is_frozen_before_the_login(flavour) {
+        let (nodes, host) = quorum(flavour);
+        let frozen = [nodes[1].pause(), nodes[2].pause()];
+        set(&host, "quorum.retry-delay", "51");
+        let mut client = host.raw();
+        client.send(("LOCK.QACQUIRE", "k", "o", LONG, "BLOCK", 0));
+        wait_voting(&host, 1);
+        let reply = host.call(("LOCK.QACQUIRE", "other", "o", LONG));
+        assert!(format!("{reply:?}").contains("timed out"), "{reply:?}");
+        drop(frozen);
+        token(&client.read());
+    }
+
+    /// New settings mean new connections.
+    fn a_majority_that_is_slow_to_let_the_coordinator_in_still_renews(flavour) {
+        let (nodes, host) = quorum(flavour);
+        wait_held(&nodes, "o", take(&host, "o"));
+        let mut busy = [nodes[1].raw(), nodes[2].raw()];
+        for client in &mut busy {
+            client.send("DEBUG SLEEP 0.6");
+        }
+        set(&host, "quorum.retry-delay", "51");
+        assert!(host.call(("LOCK.QRENEW", "k", "o", LONG)).as_int() > 0);
+    }
+}
