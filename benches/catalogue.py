@@ -5,7 +5,7 @@ from collections.abc import Callable
 import cargo
 from clients import conformance
 from clients import measure as clients
-from quorum import distant
+from quorum import distant, shipped
 from quorum import measure as quorum
 from server import bus, count_instructions, failover, free_lock, handover, joining, memory, stalls
 from testkit import MODULE
@@ -24,6 +24,7 @@ BY_SERVER: dict[str, Callable[[str], object]] = {
     "expiry": handover.after_expiry,
     "quorum": quorum.beside_redlock,
     "distant-quorum": distant.measure,
+    "shipped-quorum": shipped.measure,
     "stores": clients.beside_stores,
     "others": lambda _: count_instructions.measure_others(MODULE),
 }
@@ -54,4 +55,5 @@ def servers_of(part: str, chosen: list[str]) -> list[str]:
     if part == "others":
         return [count_instructions.flavour()]
     # These compare clients, for which one server is enough.
-    return chosen[:1] if part in ("quorum", "distant-quorum", "stores") else chosen
+    compares_clients = part in ("quorum", "distant-quorum", "shipped-quorum", "stores")
+    return chosen[:1] if compares_clients else chosen

@@ -72,6 +72,7 @@ def rendered(results: Results) -> dict[Path, str]:
             "others": tables.others(results),
             "quorum": tables.by_library(results, "quorum", ["rate", "cpu_us"]),
             "distant-quorum": tables.distant_quorum(results),
+            "shipped-quorum": tables.shipped_quorum(results),
             "stores": tables.by_library(results, "stores", ["rate"]),
         },
     }

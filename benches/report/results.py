@@ -73,10 +73,10 @@ def software(part: str, subject: str) -> list[str]:
     commands: dict[str, Any] = {}
     if subject in LANGUAGES:
         commands[subject] = LANGUAGES[subject].version
-    if part == "stores":
-        for name, (_, _, is_installed, version) in stores.STORES.items():
-            if is_installed():
-                commands[name] = version()
+    for name in {"stores": list(stores.STORES), "shipped-quorum": ["etcd"]}.get(part, []):
+        _, _, is_installed, version = stores.STORES[name]
+        if is_installed():
+            commands[name] = version()
     number = re.compile(r"\d+(?:\.\d+)+")
     return [f"{name} {number.findall(output(*command))[0]}" for name, command in commands.items()]
 

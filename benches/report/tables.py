@@ -171,6 +171,17 @@ def distant_quorum(results: Results) -> str:
     return table(header, rows)
 
 
+def shipped_quorum(results: Results) -> str:
+    if not (entries := list(results.get("shipped-quorum", {}).values())):
+        return table([], [])
+    by_load, sync_ms = (entries[0]["figures"][name] for name in ("races", "sync_ms"))
+    rows = [
+        [name, *(digits(figure(race, name, "rate")) for race in by_load.values())]
+        for name in next(iter(by_load.values()))
+    ]
+    return f"{table(['', *by_load], rows)}\n\nA sync of that disk took {digits(sync_ms)} ms."
+
+
 def others(results: Results) -> str:
     base, states = "without the module", ["with the module", "a client waits for a lock"]
     rows = [

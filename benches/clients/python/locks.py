@@ -42,6 +42,13 @@ def quorum(port: int, lock: str = "Lock", module: str = "redis") -> Locks:
     return functools.partial(getattr(ours, lock), coordinators, ttl=QUORUM_TTL_S)
 
 
+def shipped_quorum(port: int) -> Locks:
+    """As the user that packaging/quorum.conf has for applications."""
+    ours, redis = import_module("redis_lock_client"), import_module("redis")
+    host = redis.Redis("127.0.0.1", port, username="application", password="bench")
+    return functools.partial(ours.Lock, ours.Quorum([host]), ttl=QUORUM_TTL_S)
+
+
 class BareLock:
     """The two commands of a package's free lock, and nothing else."""
 
@@ -93,24 +100,36 @@ def block(port: int) -> Locks:
     return lock
 
 
-def etcd(port: int) -> Locks:
-    """JSON over HTTP, on one connection. All locks share a lease, as those of a session do."""
-    connection = http.client.HTTPConnection("127.0.0.1", port)
+class EtcdSession:
+    """JSON over HTTP, on one connection. All its locks share a lease."""
 
-    def post(path: str, **fields: object) -> Any:
-        connection.request("POST", path, json.dumps(fields))
-        reply = connection.getresponse()
+    def __init__(self, port: int) -> None:
+        self.connection = http.client.HTTPConnection("127.0.0.1", port)
+        self.lease = self.post("/v3/lease/grant", TTL=600)["ID"]
+
+    def post(self, path: str, **fields: object) -> Any:
+        self.connection.request("POST", path, json.dumps(fields))
+        reply = self.connection.getresponse()
         text = reply.read()
         assert reply.status == 200, text
         return json.loads(text)
 
-    lease = post("/v3/lease/grant", TTL=600)["ID"]
+
+def etcd(port: int) -> Locks:
+    """Callers with the same lease would not exclude each other, so each has a session."""
+    idle: list[EtcdSession] = []
 
     @contextlib.contextmanager
     def lock(key: str) -> Iterator[None]:
-        held = post("/v3/lock/lock", name=base64.b64encode(key.encode()).decode(), lease=lease)
+        try:
+            session = idle.pop()
+        except IndexError:
+            session = EtcdSession(port)
+        name = base64.b64encode(key.encode()).decode()
+        held = session.post("/v3/lock/lock", name=name, lease=session.lease)
         yield
-        post("/v3/lock/unlock", key=held["key"])
+        session.post("/v3/lock/unlock", key=held["key"])
+        idle.append(session)
 
     return lock
 
@@ -137,6 +156,7 @@ def postgresql(port: int) -> Locks:
 LIBRARIES: dict[str, Callable[[int], Locks]] = {
     "redis-lock": package,
     "quorum": quorum,
+    "quorum.conf": shipped_quorum,
     "bare-commands": bare,
     "redis-py": redis_py,
     "redis-lock (asyncio)": lambda port: package(port, "AsyncLock", "redis.asyncio"),
