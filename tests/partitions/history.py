@@ -20,7 +20,7 @@ import sandbox
 from replicated import Monitored, Sharded
 from stage import Stage
 
-from quorum import Quorum
+from quorum import Quorum, slow_majority
 
 # Each opening with its lease in milliseconds. Seeds take them in turn.
 OPENINGS = [
@@ -72,11 +72,11 @@ def with_quorum(size, home, seed, is_short):
     stage.tell(f"{delay=}, {is_durable=}")
     workers = ["roaming", "fixed"]
     if not is_short:
-        steps = chance.sample([*changes.ALL, *[strike] * 3], len(changes.ALL) + 3)
+        steps = chance.sample([*changes.ALL, slow_majority, *[strike] * 3], len(changes.ALL) + 4)
     elif size == 3:
-        steps = changes.ALL
+        steps = [*changes.ALL, slow_majority]
     else:
-        steps = [functools.partial(faults.strike_each, seconds=3)]
+        steps = [functools.partial(faults.strike_each, seconds=3), slow_majority]
     for step in steps:
         stage.serve_waiters(["busy"], workers, QUORUM_PATIENCE_S)
         step(stage)
