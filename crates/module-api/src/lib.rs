@@ -30,6 +30,7 @@ mod in_script;
 mod incoming;
 mod info;
 mod key;
+mod library;
 mod load;
 mod log;
 mod main_thread;

@@ -4,6 +4,7 @@ use super::api::{ERR, OK, api, first_missing, is_valkey};
 use super::args::Args;
 use super::context::Context;
 use super::event::Topic;
+use super::library::check_is_current;
 use super::module::Module;
 use super::panic::{guard, install_hook, remove_hook};
 use super::spec::{add_category, register};
@@ -129,6 +130,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
             server_version()
         ));
     }
+    check_is_current()?;
     let options = OPTIONS | if is_valkey() { VALKEY_OPTIONS } else { 0 };
     // SAFETY: the context is alive.
     unsafe { api!(RedisModule_SetModuleOptions(ctx.as_raw(), options)) };

@@ -9,10 +9,10 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 use tempfile::TempDir;
 use testkit::quorum_locking::{ask, held, take, token, wait_held, wait_held_by_most};
-use testkit::waiters::LONG;
+use testkit::waiters::{LONG, unload_module};
 use testkit::{
-    Flavour, Reply, Server, SilentResolver, certify, free_port, on_every_server, on_servers, path,
-    wait_until,
+    Flavour, Reply, Server, SilentResolver, certify, coordinator_path, free_port, on_every_server,
+    on_servers, path, wait_until,
 };
 
 /// A node that demands a certificate of the authority `ours`, and its port for TLS.
@@ -192,5 +192,32 @@ on_servers! {
                 .start();
             token(&host.call(("LOCK.QACQUIRE", "k", "o", LONG, "BLOCK", 0)));
         }
+    }
+
+    /// The thread that looks up a name keeps the library in memory.
+    fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext) {
+        let node = node(flavour);
+        let host = Server::build(flavour).without_coordinator().start();
+        let dir = tempfile::tempdir().unwrap();
+        let install = |name| {
+            fs::copy(coordinator_path(), dir.path().join("next")).unwrap();
+            fs::rename(dir.path().join("next"), dir.path().join(name)).unwrap();
+        };
+        let load = |name| host.call(("MODULE", "LOAD", path(&dir, name)));
+        let serves = |name| {
+            assert_eq!(load(name), "OK");
+            set(&host, "quorum.nodes", &format!("localhost:{}", node.port()));
+            token(&host.call(("LOCK.QACQUIRE", "k", "o", LONG, "BLOCK", 0)));
+            node.call("DEL k");
+            unload_module(&host, "quorum");
+        };
+        install("module.so");
+        serves("module.so");
+        serves("module.so");
+        install("module.so");
+        assert_eq!(load("module.so").error_code(), Some("ERR"));
+        assert!(host.log().contains("load a copy of the new file under another name"));
+        install("copy.so");
+        serves("copy.so");
     }
 }
