@@ -324,6 +324,18 @@ impl Group {
         self.add_replicas();
     }
 
+    /// A server on which Sentinels listen. The primary alone would not do: a failover closes their connections there.
+    fn watched_server(&self) -> Result<Option<&Node>> {
+        let reachable = self.servers.iter().filter(|known| known.outage().is_none());
+        let mut answers = in_parallel(reachable, |known| {
+            let is_watched = sentinels::are_watching(&mut Server::new(known.node.clone()))?;
+            Ok(is_watched.then_some(&known.node))
+        });
+        // Without a yes, the primary's answer counts.
+        answers.sort_by_key(|answer| !matches!(answer, Ok(Some(_))));
+        answers.into_iter().next().unwrap_or(Ok(None))
+    }
+
     /// The Sentinel that the user named, or any that a server hears, and its name for the primary.
     fn find_sentinel(&self, target: &Target) -> std::result::Result<(Node, String), Supervisor> {
         let unknown = |is_watched| {
@@ -336,12 +348,8 @@ impl Group {
         let service = if let Some(service) = target.service.clone() {
             service
         } else {
-            // Sentinels announce themselves on the replicas too.
-            let mut reachable = self.servers.iter().filter(|known| known.outage().is_none());
-            let node = &reachable.next().ok_or(Supervisor::Nobody)?.node;
-            if !sentinels::are_watching(&mut Server::new(node.clone())).map_err(unknown(false))? {
-                return Err(Supervisor::Nobody);
-            }
+            let node = self.watched_server().map_err(unknown(false))?;
+            let node = node.ok_or(Supervisor::Nobody)?;
             let (address, service) = sentinels::overhear(node).map_err(unknown(true))?;
             target.seeds = vec![node.at(&address)];
             service

@@ -122,7 +122,9 @@ on_servers! {
         await_replicas(&primary, 2);
         let sentinels = Sentinels::watch(flavour, primary.port(), &replicas.each_ref().map(Server::port));
         let mut sentinel = Raw::connect(sentinels.ports()[0]).unwrap();
-        sentinel.call(format!("ACL SETUSER operator on >secret {}", documented_rules("operator", "Sentinel")));
+        for role in ["application", "job", "viewer", "operator", "maintainer"] {
+            assert_eq!(sentinel.call(format!("ACL SETUSER {role} on >secret {}", documented_rules(role, "Sentinel"))), "OK");
+        }
         for server in replicas.iter().chain([&primary]) {
             add_documented_user(server, "operator");
         }

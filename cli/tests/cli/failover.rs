@@ -84,7 +84,8 @@ on_servers! {
         redis_lock(&primary, "failover").fails(1, "has not loaded");
         redis_lock(&primary, "failover --to").arg(address(&primary)).fails(1, "is not a replica");
         redis_lock(&bare, "failover").fails(1, &format!("its primary is {}", address(&primary)));
-        let mut sentinel = primary.raw();
+        // Just after a failover, Sentinels may listen only on the replicas.
+        let mut sentinel = bare.raw();
         sentinel.call("SUBSCRIBE __sentinel__:hello");
         redis_lock(&primary, "failover").fails(64, "--sentinel");
         assert_eq!(primary.call("SET a 1"), "OK");
