@@ -119,18 +119,20 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
         .within(lock.ttl())
         .kill_at(end)
         .min(Instant::now() + TIMEOUT);
-    let release = async {
-        // After an operator's release without REQID, the server would confirm ours as a copy.
-        if !options.quorum && matches!(lock.extend(lock.ttl()).await, Err(Error::Lost)) {
-            return Err(Error::Lost);
-        }
-        lock.release().await
-    };
-    let cause = match timeout_at(deadline.into(), release).await {
+    // After an operator's release without REQID, the server would confirm ours as a copy.
+    if !options.quorum
+        && let Ok(Err(Error::Lost)) = timeout_at(deadline.into(), lock.extend(lock.ttl())).await
+    {
+        return Err(lost());
+    }
+    let last_failure = lock.last_failure().map(Failure::from);
+    let cause = match timeout_at(deadline.into(), lock.release()).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(Error::Lost)) => return Err(lost()),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "no reply in time".to_owned(),
+        Err(_) => {
+            last_failure.map_or_else(|| "no reply in time".to_owned(), |last| last.to_string())
+        }
     };
     let key = &options.key;
     report(format!(

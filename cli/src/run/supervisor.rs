@@ -53,12 +53,14 @@ impl<'a> Supervisor<'a> {
             let term_at = match self.follow_lease() {
                 Ok(term_at) => term_at,
                 Err(cause) => {
+                    let last = self.lock.last_failure().map(Failure::from);
+                    let last = last.map(|last| format!(": {last}")).unwrap_or_default();
                     if status.is_none() {
                         self.stop(signals).await;
                     }
                     return Err(Failure::new(
                         status::LOST,
-                        format!("the lock was lost, and the job stopped: {cause}"),
+                        format!("the lock was lost, and the job stopped: {cause}{last}"),
                     ));
                 }
             };

@@ -1,7 +1,8 @@
 //! `redis-lock run` on a server that cannot grant, for a moment or for good.
 
 use crate::support::{
-    Expect, Wrapper, add_documented_user, login, redis_lock, redis_lock_at, urls, wait_for_waiters,
+    Expect, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
+    wait_for_waiters,
 };
 use std::thread;
 use testkit::{Proxy, Quorum, Server, on_servers, wait_until};
@@ -63,11 +64,24 @@ on_servers! {
             show().envs(login("operator")).fails(69, cause);
         }
         let all = urls([full.port(), busy.port(), loading.port(), quorum[0].port()]);
-        redis_lock_at(&all, "run --quorum -n job:1 -- sh -c").arg("exit 3").exits(3);
+        redis_lock_at(&all, "run --quorum -n job:1 -- sh -c").arg("exit 3").envs(login("job")).exits(3);
         for _ in 0..5 {
             assert!(redis_lock_at(&all, "show --quorum job:held").succeeds().contains("alice"));
         }
         redis_lock_at(&all, &format!("release --quorum job:held --token {token}")).envs(login("operator")).succeeds();
+    }
+
+    fn a_renewal_or_release_that_runs_out_of_time_names_its_last_failure(flavour) needs(own_config) {
+        thread::scope(|scope| {
+            for (rest, status, outcome) in [("sleep 600", 76, "the job stopped"), ("true", 0, "could not be released")] {
+                scope.spawn(move || {
+                    let server = Server::build(flavour).without_follower().start();
+                    let job = format!("redis-cli -p {} CONFIG SET min-replicas-to-write 1; {rest}", server.port());
+                    let (_, error) = redis_lock(&server, "run --ttl 4s job -c").arg(job).exits(status);
+                    assert!(has_line(&error, &[outcome, "NOREPLICAS"]), "{error}");
+                });
+            }
+        });
     }
 
     fn the_time_for_a_failover_is_an_option(flavour) needs(own_config) {
