@@ -1,8 +1,9 @@
 //! `redis-lock show`
 
-use crate::connect::{Address, Connection, Target, cluster};
+use crate::connect::{Connection, Target, cluster};
+use crate::deployment::coordinator;
 use crate::failure::{Result, report, status};
-use crate::inspect::quorum::{self, Part, UNCOUNTED};
+use crate::inspect::quorum::{self, Part};
 use crate::inspect::slowlog::SlowLog;
 use crate::inspect::{Lock, table, waiters_of};
 use crate::key;
@@ -42,9 +43,9 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         return show_quorum(server, key, options);
     }
     let (mut lock, slowlog) = read(&mut server, key, options)?;
-    if part == Part::OldNode {
+    if let Some(doubt) = part.doubt() {
         lock.doubt_waiters();
-        report(format!("{}: {UNCOUNTED}", server.node));
+        report(format!("{}: {doubt}", server.node));
     }
     if options.json {
         let mut fields = json!(lock);
@@ -107,22 +108,10 @@ impl Vote {
     }
 }
 
-/// The nodes that take part in grants, and so have a queue.
-fn voters(info: &Value) -> Vec<Address> {
-    let nodes = list_field(info, "nodes").iter();
-    let is_well = |node: &&Value| {
-        text_field(node, "error")
-            .or(text_field(node, "vote-error"))
-            .is_none()
-    };
-    let address = |node| text_field(node, "node")?.parse().ok();
-    nodes.filter(is_well).filter_map(address).collect()
-}
-
 fn show_quorum(mut server: Connection, key: &[u8], options: &Options) -> Result<u8> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
     // The coordinator's reply is worth showing to a user who may not ask the nodes.
-    let (lock, slowlog) = quorum::connect_to_node(server, &voters(&info))
+    let (lock, slowlog) = quorum::connect_to_node(server, &coordinator::listed(&info))
         .and_then(|mut node| read(&mut node, key, options))
         .inspect_err(|failure| report(format!("cannot tell who waits: {failure}")))
         .ok()

@@ -32,7 +32,11 @@ pub(crate) fn has_nodes(info: &Value) -> bool {
 
 /// Has the coordinator ask each of its nodes afresh.
 pub(crate) fn nodes(coordinator: &mut Server) -> Result<Vec<Listed>> {
-    let reply = coordinator.call(("LOCK.QINFO", PROBE_KEY))?;
+    Ok(listed(&coordinator.call(("LOCK.QINFO", PROBE_KEY))?))
+}
+
+/// The nodes in a reply of `LOCK.QINFO`.
+pub(crate) fn listed(reply: &Value) -> Vec<Listed> {
     let listed = |node| {
         Some(Listed {
             address: text_field(node, "node")?.parse().ok()?,
@@ -44,6 +48,6 @@ pub(crate) fn nodes(coordinator: &mut Server) -> Result<Vec<Listed>> {
             slow_vote_ms: number_field(node, "slow-vote-ms"),
         })
     };
-    let nodes = list_field(&reply, "nodes").iter();
-    Ok(nodes.filter_map(listed).collect())
+    let nodes = list_field(reply, "nodes").iter();
+    nodes.filter_map(listed).collect()
 }

@@ -1,7 +1,8 @@
 //! A quorum's locks are on its nodes. Each node has all queues, so one of them stands for the quorum.
 
 use crate::connect::{Address, Connection, Node};
-use crate::deployment::{Server, coordinator};
+use crate::deployment::Server;
+use crate::deployment::coordinator::{self, Listed};
 use crate::failure::{Failure, Result};
 use crate::reply::{error, info_field, info_lines};
 use redis::{Value, cmd};
@@ -12,9 +13,11 @@ use std::time::{Duration, Instant};
 /// How long nodes may take. A firewall can drop what does not come from a coordinator.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Why a server's count of waiters cannot be trusted.
-pub(crate) const UNCOUNTED: &str =
-    "its module is too old to tell who waits for a lock of the quorum";
+/// What [`Part::of`] reads.
+pub(super) const SECTIONS: [&str; 2] = ["lock", "quorum"];
+
+const NO_MAJORITY: &str =
+    "no majority of the nodes votes, and meanwhile clients wait without a place in a queue";
 
 /// What a server has to do with a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,15 +26,19 @@ pub(crate) enum Part {
     #[default]
     None,
     Node,
-    /// A node that leaves the quorum's waiters out of its counts.
+    /// A node whose module leaves the quorum's waiters out of its counts.
     OldNode,
+    /// A node that does not vote yet, and so hears of no grant and no waiter.
+    StartingNode,
+    /// A node whose own coordinator finds no majority.
+    CutOffNode,
     /// A coordinator without the lock module.
     OnlyCoordinator,
 }
 
 impl Part {
     pub(crate) fn read(server: &mut Connection) -> Result<Self> {
-        let info = server.send(cmd("INFO").arg("lock"))?;
+        let info = server.send(cmd("INFO").arg(&SECTIONS))?;
         let has_module = info_lines(&info).any(|(name, _)| name.starts_with("lock_"));
         if server.is_coordinator && !has_module && error(&info).is_none() {
             return Ok(Self::OnlyCoordinator);
@@ -39,15 +46,37 @@ impl Part {
         Ok(Self::of(&info))
     }
 
-    /// By a reply of `INFO lock`.
+    /// By a reply of `INFO`.
     pub(super) fn of(info: &Value) -> Self {
-        let has_risen = |name| info_field(info, name).is_some_and(|count| count != "0");
-        if !has_risen("lock_votes") && !has_risen("lock_refused_votes") {
+        let number = |name| info_field(info, name)?.parse::<usize>().ok();
+        let is_set = |name| number(name) > Some(0);
+        // Any server without a complete file has this wait, so it says something only beside a coordinator.
+        if is_set("quorum_nodes") && is_set("lock_quorum_votes_in_ms") {
+            Self::StartingNode
+        } else if !is_set("lock_votes") && !is_set("lock_refused_votes") {
             Self::None
-        } else if info_field(info, "lock_node_waiters").is_some() {
-            Self::Node
-        } else {
+        } else if number("lock_node_waiters").is_none() {
             Self::OldNode
+        } else if is_set("quorum_nodes")
+            && number("quorum_voting_nodes") <= number("quorum_nodes").map(|all| all / 2)
+        {
+            Self::CutOffNode
+        } else {
+            Self::Node
+        }
+    }
+
+    /// Why clients may wait that the server does not count.
+    pub(crate) fn doubt(self) -> Option<&'static str> {
+        match self {
+            Self::OldNode => {
+                Some("its module is too old to tell who waits for a lock of the quorum")
+            }
+            Self::StartingNode => {
+                Some("it does not vote yet, so only the other nodes know the quorum's locks")
+            }
+            Self::CutOffNode => Some(NO_MAJORITY),
+            Self::None | Self::Node | Self::OnlyCoordinator => None,
         }
     }
 }
@@ -59,27 +88,37 @@ fn node_at(coordinator: &Node, address: &Address) -> Node {
     Node(node.set_redis_settings(login))
 }
 
+/// The nodes that have the queues.
+fn voters(coordinator: &Node, listed: &[Listed]) -> Result<Vec<Node>> {
+    let voters = listed.iter().filter(|node| node.fault.is_none());
+    let voters: Vec<Node> = voters
+        .map(|voter| node_at(coordinator, &voter.address))
+        .collect();
+    if voters.len() <= listed.len() / 2 {
+        return Err(Failure::failed(NO_MAJORITY));
+    }
+    Ok(voters)
+}
+
 /// The first node that gives a coordinator its votes.
 pub(super) fn first_voter(coordinator: &Node) -> Result<Node> {
     let listed = coordinator::nodes(&mut Server::new(coordinator.clone()))?;
-    let voter = listed.iter().find(|node| node.fault.is_none());
-    voter
-        .map(|voter| node_at(coordinator, &voter.address))
-        .ok_or_else(|| Failure::failed("none of them votes"))
+    let mut voters = voters(coordinator, &listed)?.into_iter();
+    voters.next().ok_or_else(|| Failure::failed(NO_MAJORITY))
 }
 
-/// Connects to a node that knows who waits: the coordinator itself if it is one, or else the quickest of `voters`.
+/// Connects to a node that knows who waits: the coordinator itself if it is one, or else the quickest of the others.
 pub(crate) fn connect_to_node(
     mut coordinator: Connection,
-    voters: &[Address],
+    listed: &[Listed],
 ) -> Result<Connection> {
     let db = coordinator.node.0.redis_settings().db();
     if db == 0 && Part::read(&mut coordinator)? == Part::Node {
         return Ok(coordinator);
     }
     let (sender, outcomes) = mpsc::channel();
-    for address in voters {
-        let (node, sender) = (node_at(&coordinator.node, address), sender.clone());
+    for node in voters(&coordinator.node, listed)? {
+        let sender = sender.clone();
         thread::spawn(move || drop(sender.send(open_if_it_counts(&node))));
     }
     drop(sender);
@@ -98,8 +137,9 @@ pub(crate) fn connect_to_node(
 
 fn open_if_it_counts(node: &Node) -> Result<Connection> {
     let mut server = node.open()?;
-    if Part::of(&server.call(cmd("INFO").arg("lock"))?) == Part::OldNode {
-        return Err(Failure::failed(UNCOUNTED).context(node));
+    let part = Part::of(&server.call(cmd("INFO").arg(&SECTIONS))?);
+    match part.doubt() {
+        Some(doubt) => Err(Failure::failed(doubt).context(node)),
+        None => Ok(server),
     }
-    Ok(server)
 }

@@ -1,7 +1,7 @@
 //! Finds the locks of one server.
 
 use super::lock::{Lock, Watch, waiters_of, watches_of};
-use super::quorum::Part;
+use super::quorum::{Part, SECTIONS};
 use super::slowlog::SlowLog;
 use super::snapshot::Snapshot;
 use crate::connect::{Connection, Node};
@@ -98,9 +98,7 @@ impl Scanner {
         snapshot.scan.is_complete = self.is_complete;
         snapshot.nodes.push(self.node.to_string());
         snapshot.locks = pass.locks.into_values().collect();
-        if snapshot.part == Part::OldNode {
-            snapshot.doubt_waiters();
-        }
+        snapshot.apply_doubt();
         for (command, refusal) in pass.refusals {
             let problem = format!("{}: {command} failed: {refusal}", self.node);
             match command {
@@ -172,7 +170,7 @@ impl Pass<'_> {
 
     /// Returns the keys of contended and watched locks.
     fn read_activity(&mut self) -> Result<Vec<Key>> {
-        let info = self.send("INFO", ("server", "lock"))?;
+        let info = self.send("INFO", ("server", &SECTIONS))?;
         self.snapshot.server = server_of(&info);
         self.snapshot.figures = figures_of(&info);
         self.snapshot.part = Part::of(&info);

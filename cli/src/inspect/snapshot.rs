@@ -1,7 +1,7 @@
 //! What is to be seen at one moment.
 
 use super::lock::Lock;
-use super::quorum::{Part, UNCOUNTED};
+use super::quorum::Part;
 use super::slowlog::SlowLog;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -74,8 +74,15 @@ impl Snapshot {
         self.problems.push(problem);
     }
 
-    /// Drops each 0 that leaves out the waiters of a quorum.
-    pub(super) fn doubt_waiters(&mut self) {
+    /// Drops each 0 that a node gives for what it does not know of its quorum.
+    pub(super) fn apply_doubt(&mut self) {
+        if self.part.doubt().is_none() {
+            return;
+        }
+        if self.part == Part::StartingNode {
+            self.scan.is_complete = false;
+            self.scan.has_gaps = true;
+        }
         let of_waiters = [
             "waiters",
             "waiters_peak",
@@ -87,10 +94,9 @@ impl Snapshot {
         self.locks.iter_mut().for_each(Lock::doubt_waiters);
     }
 
-    /// Why there are question marks in place of waiters. The locks are all there, so it is none of the `problems`.
+    /// Why there are question marks for a node. The server has told all it knows, so this is none of the `problems`.
     pub(crate) fn remark(&self) -> Option<String> {
-        let node = self.nodes.first().filter(|_| self.part == Part::OldNode)?;
-        Some(format!("{node}: {UNCOUNTED}"))
+        Some(format!("{}: {}", self.nodes.first()?, self.part.doubt()?))
     }
 
     /// A line of `INFO lock`.

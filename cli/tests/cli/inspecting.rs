@@ -70,6 +70,26 @@ on_servers! {
         separate.call("ACL SETUSER local -lock.qinfo");
         let text = redis_lock(&separate, "top --once").envs(login("local")).succeeds();
         assert!(has_line(&text, &["held ?", "waiters ?"]) && has_line(&text, &["on its nodes", "NOPERM"]), "{text}");
+
+        quorum.kill_last();
+        wait_until("the majority to be lost", || quorum[0].info_number("quorum", "quorum_voting_nodes") == 1);
+        wait_until("the place to be given up", || quorum[0].info_number("lock", "lock_waiters") == 0);
+        for server in [&quorum[0], &separate] {
+            wait_until("top to doubt the count", || {
+                let text = redis_lock(server, "top --once").succeeds();
+                text.contains("waiters ?") && text.contains("no majority")
+            });
+        }
+    }
+
+    fn a_node_that_does_not_vote_yet_does_not_claim_that_there_are_no_locks(flavour) needs(own_config) {
+        let node = Server::start(flavour);
+        node.call(("CONFIG", "SET", "quorum.nodes", address(&node)));
+        let text = redis_lock(&node, "top --once").succeeds();
+        assert!(has_line(&text, &["held ?", "waiters ?"]) && text.contains("does not vote yet"), "{text}");
+        assert!(redis_lock(&node, "show k --json").json(0)["waiters"].is_null());
+        node.call("LOCK.QUIET END");
+        assert!(has_line(&redis_lock(&node, "top --once").succeeds(), &["held 0", "waiters 0"]));
     }
 
     fn release_frees_one_grant_and_no_other(flavour) {
