@@ -293,7 +293,7 @@ on_every_server! {
         let _stopped = gone.shutdown();
         for (password, arguments, problem) in [
             ("wrong", vec![url(&server)], "Password authentication failed"),
-            ("", vec![format!("redis://:secret@127.0.0.1:{port}")], "REDISCLI_AUTH"),
+            ("", vec![format!("redis://:secret@127.0.0.1:{port}")], "REDIS_LOCK_AUTH"),
             ("", vec![gone_url], "refused"),
             ("secret", vec![url(&server), "--limit".to_owned(), "0".to_owned()], "--limit"),
         ] {
