@@ -5,7 +5,7 @@ Each uses only those after it.
 """
 
 from ._adapter.database import follow_select
-from ._adapter.quorum import Quorum
+from ._adapter.quorum import LockClient, Quorum
 from ._api.tasks import AsyncLock, AsyncMultiLock, aclose
 from ._api.threads import Lock, MultiLock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
@@ -20,6 +20,7 @@ __all__ = [
     "Grant",
     "Lock",
     "LockBusy",
+    "LockClient",
     "LockClosed",
     "LockError",
     "LockInfo",

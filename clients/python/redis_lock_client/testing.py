@@ -4,8 +4,9 @@ import math
 import os
 import weakref
 from collections.abc import Hashable
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any
 
+from ._adapter.library import Client
 from ._adapter.memory import UNSUPPORTED, Memory, MemoryTopology
 from ._lease.lease import Lease
 from ._protocol.commands import random_id
@@ -20,18 +21,26 @@ from ._transport.subscriber import Subscriber
 __all__ = ["MemoryServer"]
 
 
-class MemoryServer(SessionSource):
+if TYPE_CHECKING:
+    # Lets a `MemoryServer` be passed where a program has annotated its own class of client.
+    _AnyClient: Any
+else:
+    _AnyClient = object
+
+
+class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
     """Takes the place of a client or a `Quorum`, for threads and for asyncio.
 
         server = MemoryServer()
         with Lock(server, "order:17"):
             assert server.held_keys() == ["order:17"]
 
-    It keeps locks and nothing else, and needs no closing.
+    It keeps locks and nothing else, and needs no closing. It passes all other commands, guarded
+    ones too, on to `data`: a client such as `fakeredis.FakeRedis()`.
     """
 
-    def __init__(self) -> None:
-        self._memory = Memory()
+    def __init__(self, data: Client | None = None) -> None:
+        self._memory = Memory(data)
         self._holders = _Holders(self._memory)
         self._sessions: weakref.WeakValueDictionary[Hashable, ServerSession]
         self._sessions = weakref.WeakValueDictionary()
@@ -64,16 +73,53 @@ class MemoryServer(SessionSource):
         self, name: str | bytes, *arguments: Any, lock_class: Any = None, **options: Any
     ) -> Any:
         """`client.lock()`, for the classes of `redis_lock_client.compat`."""
-        if not hasattr(lock_class, "renewed_ttl"):
-            raise NotImplementedError(UNSUPPORTED.format("lock() without a lock_class of compat"))
-        return lock_class(self, name, *arguments, **options)
+        if hasattr(lock_class, "renewed_ttl"):
+            return lock_class(self, name, *arguments, **options)
+        data = self._data("lock() without a lock_class of compat")
+        return data.lock(name, *arguments, lock_class=lock_class, **options)
 
-    def execute_command(self, *args: Any, **options: Any) -> NoReturn:
-        """Raises `NotImplementedError`."""
-        raise NotImplementedError(UNSUPPORTED.format("execute_command"))
+    def execute_command(self, *args: Any, **options: Any) -> Any:
+        """Passes a command on to `data`, or raises `NotImplementedError`."""
+        return self._memory.pass_on(*args, **options)
 
-    def __getattr__(self, name: str) -> NoReturn:
-        raise AttributeError(UNSUPPORTED.format(f"{name}()"))
+    def __getattr__(self, name: str) -> Any:
+        # A copy looks for private names before it has any state.
+        if name.startswith("_") or self._memory.data is None:
+            raise AttributeError(UNSUPPORTED.format(f"{name}()"))
+        return getattr(self._memory.data, name)
+
+    # Python looks for special methods in the class alone.
+
+    def __getitem__(self, key: str | bytes) -> Any:
+        return self._data("[key]")[key]
+
+    def __setitem__(self, key: str | bytes, value: Any) -> None:
+        self._data("[key]")[key] = value
+
+    def __delitem__(self, key: str | bytes) -> None:
+        del self._data("[key]")[key]
+
+    def __contains__(self, key: str | bytes) -> bool:
+        return key in self._data("in")
+
+    def __enter__(self) -> "MemoryServer":
+        self._data("with").__enter__()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._memory.data.__exit__(*error)
+
+    async def __aenter__(self) -> "MemoryServer":
+        await self._data("async with").__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._memory.data.__aexit__(*error)
+
+    def _data(self, use: str) -> Any:
+        if self._memory.data is None:
+            raise NotImplementedError(UNSUPPORTED.format(use))
+        return self._memory.data
 
     def _session(self, kind: type[Runtime]) -> ServerSession:
         key = os.getpid(), kind.domain()

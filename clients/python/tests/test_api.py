@@ -6,6 +6,7 @@ import os
 import pathlib
 import pickle
 import re
+import types
 
 import redis_lock_client
 from redis_lock_client import compat, testing
@@ -49,6 +50,9 @@ def describe_api():
     for prefix, module in ("", redis_lock_client), ("compat.", compat), ("testing.", testing):
         for name in module.__all__:
             value = getattr(module, name)
+            if isinstance(value, types.UnionType):
+                yield f"{name} = {' | '.join(each.__name__ for each in value.__args__)}"
+                continue
             describe = describe_class if inspect.isclass(value) else describe_function
             for line in describe(prefix + name, value):
                 yield re.sub(r"redis_lock_client[.\w]*\.|typing\.|collections\.abc\.", "", line)

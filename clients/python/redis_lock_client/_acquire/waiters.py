@@ -4,7 +4,7 @@ import weakref
 
 from .._adapter.library import pool_of
 from .._protocol.constants import GRACE
-from .._transport.session import Session
+from .._transport.session import Session, SessionSource
 from .acquisition import Acquisition
 
 POLL_INTERVAL = 0.01
@@ -40,5 +40,6 @@ _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary
 
 def waiters_of(client: object) -> Waiters:
     """The clients of one pool count as one."""
-    pool = pool_of(client)
+    # A `MemoryServer` would show the pool of its data, which others may share.
+    pool = client if isinstance(client, SessionSource) else pool_of(client)
     return _waiters.get(pool) or _waiters.setdefault(pool, Waiters())

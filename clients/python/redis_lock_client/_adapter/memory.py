@@ -1,5 +1,6 @@
 """The adapter for locks in memory: it answers the package's requests from a table."""
 
+import inspect
 import math
 import threading
 import types
@@ -15,19 +16,28 @@ from .connection import Connection
 from .library import Library
 from .topology import Address, Topology
 
-UNSUPPORTED = "MemoryServer only keeps locks: {} needs a real server"
+UNSUPPORTED = "MemoryServer only keeps locks: {} needs a real server, or a client for the data"
 
 # The limits of a server with default settings.
 MAX_OWNER = 512
 MAX_KEEP = 60.0
 MAX_LIMIT = 2**32 - 1
+# The usual ones of the commands that a server does not guard: they block, or are not for scripts.
+UNGUARDABLE = frozenset(
+    b"BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN"
+    b" EVAL EVALSHA FCALL MULTI EXEC WATCH SELECT SUBSCRIBE".split()
+)
 
 
 class Memory:
     """What the connections of one `MemoryServer` share, across threads and event loops."""
 
-    def __init__(self) -> None:
-        # Nothing else is locked while this is held.
+    def __init__(self, data: Any = None) -> None:
+        if data is not None and (isinstance(data, type) or not hasattr(data, "execute_command")):
+            raise TypeError(f"data must be a Redis client, such as FakeRedis(), not {data!r}")
+        # The client for all other commands, if there is one.
+        self.data = data
+        # Nothing else of the package is locked while this is held.
         self.mutex = threading.RLock()
         self.table = Table(self._publish)
         self.is_reachable = True
@@ -45,7 +55,26 @@ class Memory:
                 return table.renew(key, owner, _token(options), 0, now)
             case b"LOCK.INFO", []:
                 return _info(table.row(key, now), now)
+            case b"LOCK.GUARD", [token, *guarded] if self.data is not None:
+                return self._guard(table.row(key, now), int(token), guarded)
         return NotImplementedError(UNSUPPORTED.format(name.decode()))
+
+    def pass_on(self, *command: Any, **options: Any) -> Any:
+        if self.data is None:
+            raise NotImplementedError(UNSUPPORTED.format("execute_command"))
+        return self.data.execute_command(*command, **options)
+
+    def _guard(self, row: Row, token: int, command: list[bytes]) -> object:
+        """Returns an awaitable if the client of the data does."""
+        if command[0].upper() in UNGUARDABLE:
+            raise Refusal(f"ERR command '{command[0].decode()}' can't run under LOCK.GUARD")
+        if all(share.token != token for share in row.shares.values()):
+            raise Refusal("NOTHELD the token does not hold this lock")
+        try:
+            # With a name in bytes, redis-py converts no reply, and neither does a server's guard.
+            return self.pass_on(*command)
+        except Exception as error:
+            return error
 
     def _publish(self, channel: bytes, message: bytes) -> None:
         if subscriber := self.subscribers.get(channel):
@@ -67,7 +96,19 @@ class MemoryConnection(Connection):
     async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
         with self._memory.mutex:
             self._check_reachable()
-            return [self._execute(command) for command in commands]
+            replies = [self._execute(command) for command in commands]
+        return [await self._settled(reply) for reply in replies]
+
+    async def _settled(self, reply: object) -> object:
+        if not inspect.iscoroutine(reply):
+            return reply
+        if not self._runtime.is_async:
+            reply.close()
+            return TypeError("MemoryServer has an asyncio client for its data: use AsyncLock")
+        try:
+            return await reply
+        except Exception as error:
+            return error
 
     async def write(self, commands: Sequence[Command]) -> None:
         """Only the subscriber's PING comes this way."""
@@ -106,7 +147,7 @@ class MemoryConnection(Connection):
         return self._messages.popleft() if self._messages else None
 
     async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
-        raise NotImplementedError(UNSUPPORTED.format("a blocking command"))
+        raise NotImplementedError("MemoryServer has no blocking commands")
 
 
 class MemoryTopology(Topology):

@@ -1,7 +1,7 @@
 """The clients of a quorum's coordinators."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 from .library import Client, Library, library_of
 
@@ -28,3 +28,7 @@ class Quorum:
         if any(other.name != first.name for other in others):
             raise TypeError("the clients of a quorum must be from one library")
         return first
+
+
+# What a lock is made from. A `MemoryServer` counts as a client.
+LockClient: TypeAlias = Client | Quorum
