@@ -16,7 +16,7 @@ from redis_lock_client import Deadlock, LockBusy, LockError, LockLost, QueueFull
 from redis_lock_client._adapter.direct import DirectStream
 
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
-TIMES = "ttl", "wait", "keep", "hold_at_least", "failover_timeout"
+TIMES = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
 ERRORS = {Deadlock: "deadlock", LockBusy: "busy", QueueFull: "queue-full", LockLost: "lost"}
 # For the rounding of floats, in seconds.
 EPSILON = 1e-6

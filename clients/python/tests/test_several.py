@@ -28,7 +28,7 @@ from testkit import wait_until
         (["a"], {"ttl": 0}, ValueError, "ttl"),
         *[
             (["a"], {name: 1}, TypeError, f"^MultiLock has no setting {name}: ")
-            for name in ("shared", "limit", "renew", "hold_at_least", "reentrant")
+            for name in ("shared", "limit", "renew", "hold_at_least", "hold_at_most", "reentrant")
         ],
     ],
 )

@@ -25,6 +25,7 @@ from .._protocol.settings import (
     check_name,
     check_try_wait,
     check_wait,
+    limit_hold,
 )
 from .._runtime.base import Runtime
 from .._transport.session import QuorumSession, ServerSession, SessionSource, session_of
@@ -52,6 +53,7 @@ class BaseLock:
         limit: int | None = None,
         renew: bool = True,
         hold_at_least: float | timedelta = 0,
+        hold_at_most: float | timedelta | None = None,
         reentrant: bool = False,
         failover_timeout: float | timedelta | None = None,
     ) -> None:
@@ -79,6 +81,8 @@ class BaseLock:
             is_default_ttl=ttl is DEFAULT_TTL,
             failover_timeout=check_failover_timeout(failover_timeout),
         )
+        if hold_at_most is not None:
+            limit_hold(self._settings, hold_at_most)
         self._holds = Holds(self._runtime, self._settings)
         self._has_exported = False
 

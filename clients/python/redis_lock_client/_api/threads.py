@@ -42,6 +42,7 @@ class Lock(BaseLock):
     end of the `with`. With `renew=False` the lease is fixed, and the lock is lost after `ttl`.
 
     `hold_at_least` keeps others out for so many seconds after the grant, even after a release.
+    `hold_at_most` ends the lock so many seconds after the grant, even if the work hangs.
     `reentrant` lets the thread or task that holds the lock acquire it again. A `Quorum` in place of
     the client makes it a lock over several independent servers.
 

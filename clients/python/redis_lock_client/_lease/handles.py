@@ -1,8 +1,9 @@
 """A held lock as a string, which the packages of all languages can resume."""
 
+import math
 import re
 
-from .._errors import LockLost
+from .._errors import LockError, LockLost
 from .._protocol.commands import Name
 from .._protocol.constants import MAX_NUMBER
 from .._transport.calls import call
@@ -16,6 +17,8 @@ FORMAT = re.compile(
 
 
 async def export(lease: Lease) -> str:
+    if lease.term.latest < math.inf:
+        raise LockError(f"{lease.holder.name!r} cannot be exported: it has hold_at_most")
     await lease.detach()
     holder, term = lease.holder, lease.term
     kinds = "q" if holder.is_quorum else "s", "f" if term.is_fixed else "r"

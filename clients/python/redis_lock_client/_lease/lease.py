@@ -183,6 +183,8 @@ class Lease:
                 self._wake_at(self.term.end)
 
     def _why_expired(self) -> str:
+        if self.term.end >= self.term.latest:
+            return "its maximum hold ended"
         if not self.term.needs_renewal:
             return "its fixed lease ended"
         return "no renewal succeeded in time" + (
@@ -240,6 +242,7 @@ class Lease:
     def _begin_renewal(self, new_ttl_ms: int | None) -> Request:
         term, now = self.term, self.session.runtime.now()
         ms = max(new_ttl_ms, term.hold_ms(now)) if new_ttl_ms else term.renewal_ms(now)
+        ms = term.allowed_ms(now, ms)
         term.shorten(now, ms)
         self._renewal = Request(
             self.holder,
@@ -269,6 +272,7 @@ class Lease:
                     self.term.start(renewal.sent, granted_ms)
                 else:
                     self.term.confirm(renewal.sent, granted_ms)
+                self.term.note_reach(renewal.sent, asked_ms)
             else:
                 self.lose()
             self._schedule()

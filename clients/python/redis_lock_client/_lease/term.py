@@ -9,6 +9,9 @@ from dataclasses import dataclass
 
 from .._protocol.constants import CLAIM_DELAY, MIN_BACKOFF
 
+# More than the error of adding floats, in seconds.
+ROUNDING = 1e-6
+
 
 @dataclass(slots=True)
 class Term:
@@ -25,10 +28,26 @@ class Term:
     target: float = math.inf
     renew_at: float = 0.0
     is_claimed: bool = True
+    # The end of the maximum hold, beyond which no lease is asked for.
+    latest: float = math.inf
 
     @property
     def needs_renewal(self) -> bool:
-        return self.end < self.target or not self.is_claimed
+        return self.end < min(self.target, self.latest) or not self.is_claimed
+
+    def limit(self, now: float, most_ms: int | None) -> None:
+        """Starts the maximum hold, if there is one."""
+        if most_ms:
+            self.latest = now + most_ms / 1000
+
+    def allowed_ms(self, now: float, ms: int) -> int:
+        """As much of a lease as the maximum hold has room for."""
+        return max(math.ceil(min((self.latest - now) * 1000, ms)), 1)
+
+    def note_reach(self, sent: float, asked_ms: int) -> None:
+        """A confirmed request for the whole rest is the last, though a quorum grants less."""
+        if sent + self._capped(asked_ms) / 1000 + ROUNDING >= self.latest:
+            self.latest = self.end
 
     def start(self, sent: float, granted_ms: int) -> None:
         """Notes the reply to an acquisition or an extension."""
@@ -47,7 +66,7 @@ class Term:
     def confirm(self, sent: float, granted_ms: int) -> None:
         """Notes the reply to a renewal."""
         span = self._capped(granted_ms) / 1000
-        self.end, self.is_claimed = min(sent + span, self.target), True
+        self.end, self.is_claimed = min(sent + span, self.target, self.latest), True
         self.renew_at = _round_down(sent + span / 3, self._capped(self.ttl_ms) / 30_000)
 
     def shorten(self, now: float, asked_ms: int) -> None:

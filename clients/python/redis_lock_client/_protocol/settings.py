@@ -30,6 +30,8 @@ class Settings:
     limit: int | None = None
     renew: bool = True
     hold_ms: int = 0
+    # The maximum hold. `ttl_ms` is no longer than this.
+    most_ms: int | None = None
     reentrant: bool = False
     is_default_ttl: bool = False
     failover_timeout: float | None = None
@@ -94,6 +96,17 @@ def check_hold(value: object, ttl_ms: int) -> int:
             f"hold_at_least must be from 0 to ttl ({ttl_ms / 1000} seconds), not {value!r}"
         )
     return round(seconds * 1000)
+
+
+def limit_hold(settings: Settings, value: object) -> None:
+    """Checks `hold_at_most` against the other settings, and adds it to them."""
+    most_ms = check_milliseconds("hold_at_most", value)
+    if not settings.renew:
+        raise ValueError("hold_at_most needs a renewed lock: with renew=False, set ttl")
+    if most_ms < settings.hold_ms:
+        raise ValueError(f"hold_at_most must not be below hold_at_least, as {value!r} is")
+    # The first lease too, since the nodes of a quorum never shorten one.
+    settings.most_ms, settings.ttl_ms = most_ms, min(settings.ttl_ms, most_ms)
 
 
 def check_flag(setting: str, value: object) -> bool:

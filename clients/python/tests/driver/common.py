@@ -107,7 +107,7 @@ def result_of_work(request):
 
 
 def settings_of(request):
-    names = "ttl", "wait", "keep", "hold_at_least", "failover_timeout"
+    names = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
     times = [name for name in names if request.get(name) is not None]
     others = {
         name: request[name] for name in ("shared", "limit", "renew", "reentrant") if name in request
