@@ -70,3 +70,12 @@ def test_silence_after_a_handshake_is_not_blamed_on_tls():
 def test_a_full_node_of_a_cluster_is_tried_again():
     error = redis.ResponseError("max number of clients + cluster connections reached")
     assert Library("redis", is_async=False).is_transient(error)
+
+
+@pytest.mark.parametrize("kind", ["quorum", "asyncio quorum"])
+def test_a_full_coordinator_that_answers_the_login_is_no_wrong_password(server, kind):
+    server.call("CONFIG", "SET", "requirepass", "secret")
+    server.call("CONFIG", "SET", "maxclients", 1)
+    with pytest.raises(redis.ConnectionError) as failure:
+        attempt(kind, server.port, password="secret")
+    assert Library("redis", is_async=False).is_transient(failure.value)
