@@ -107,14 +107,14 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._memory.data.__exit__(*error)
+        self._data("with").__exit__(*error)
 
     async def __aenter__(self) -> "MemoryServer":
         await self._data("async with").__aenter__()
         return self
 
     async def __aexit__(self, *error: object) -> None:
-        await self._memory.data.__aexit__(*error)
+        await self._data("async with").__aexit__(*error)
 
     def _data(self, use: str) -> Any:
         if self._memory.data is None:

@@ -11,10 +11,10 @@ from redis_lock_client.testing import MemoryServer
 def test_work_that_hangs_is_cancelled_and_a_reentry_moves_no_limit():
     async def main():
         memory = MemoryServer()
-        async with AsyncLock(memory, "k", hold_at_most=0.5, reentrant=True):
-            async with AsyncLock(memory, "k", hold_at_most=600, reentrant=True):
-                await asyncio.sleep(20)
-                pytest.fail("the work went on")
+        outer, inner = (AsyncLock(memory, "k", hold_at_most=s, reentrant=True) for s in (0.5, 600))
+        async with outer, inner:
+            await asyncio.sleep(20)
+            pytest.fail("the work went on")
 
     with pytest.raises(LockLost):
         asyncio.run(main())
