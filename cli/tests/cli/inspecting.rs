@@ -92,6 +92,33 @@ on_servers! {
         assert!(has_line(&redis_lock(&node, "top --once").succeeds(), &["held 0", "waiters 0"]));
     }
 
+    fn doctor_names_slow_nodes_and_fails_for_a_slow_majority(flavour) needs(own_config) {
+        let quorum = Quorum::start_all([(); 3].map(|()| Server::build(flavour).aof().without_follower()));
+        let asked = &quorum[0];
+        asked.call("CONFIG SET quorum.node-timeout 500");
+        for (slow, status) in [(&quorum[2..], 0), (&quorum[1..], 1)] {
+            wait_until("slow votes", || {
+                for node in slow {
+                    node.call("CLIENT PAUSE 800 WRITE");
+                }
+                asked.call("LOCK.QRENEW k alice 60000");
+                asked.call("LOCK.QACQUIRE k alice 60000 BLOCK 5000");
+                // A write returns when the pause is over.
+                for node in slow {
+                    node.call("DEL none");
+                }
+                asked.info_number("quorum", "quorum_slow_nodes") == slow.len() as u64
+            });
+            wait_until("all nodes to vote", || *asked.call("LOCK.QINFO k").field("voting") == 3);
+            // Another coordinator knows nothing of those votes, and the doctor asks them all.
+            let (text, _) = redis_lock(&quorum[1], "doctor").exits(status);
+            for node in slow {
+                let finding = format!("slow votes from {}", address(node));
+                assert!(has_line(&text, &[&format!("{}: ", address(asked)), &finding]), "{text}");
+            }
+        }
+    }
+
     fn release_frees_one_grant_and_no_other(flavour) {
         let server = Server::start(flavour);
         let release = |key: &str, token: i64| redis_lock(&server, &format!("release {key} --token {token} --json"));
