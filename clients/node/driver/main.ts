@@ -52,6 +52,7 @@ interface Request extends Omit<Connect, "kind">, Churn {
   try: boolean;
   renew: boolean;
   hold_at_least: number;
+  hold_at_most: number;
   handle: string;
   command: string;
   args: string[];
@@ -100,7 +101,15 @@ const operations = {
     const { signal } = cancellation;
     const times = { ttl, wait: wait ?? Infinity, keep, failoverTimeout: request.failover_timeout };
     const given = Object.fromEntries(Object.entries(times).filter(([, time]) => time !== null));
-    const options = { ...given, shared, limit, renew, holdAtLeast, signal };
+    const options = {
+      ...given,
+      shared,
+      limit,
+      renew,
+      holdAtLeast,
+      holdAtMost: request.hold_at_most,
+      signal,
+    };
     if (request.keys) {
       const all = await (request.try ? tryAcquireAll : acquireAll)(client, request.keys, options);
       if (all) locks.set(id, all);

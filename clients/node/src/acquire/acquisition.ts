@@ -56,6 +56,8 @@ export abstract class Acquisition<S extends Session> {
       const lease = await this.obtain();
       this.throwIfCancelled();
       this.token = lease.token;
+      const { holdAtMost } = this.settings;
+      if (holdAtMost) lease.term.limit = this.clock.now() + holdAtMost;
       return lease;
     } catch (error) {
       // The program may end at once, and the background with it.

@@ -10,6 +10,7 @@ export interface Settings {
   readonly keep: number;
   readonly renew: boolean;
   readonly holdAtLeast: number;
+  readonly holdAtMost: number | undefined;
   /** The options of LOCK.ACQUIRE that share the lock: none for an exclusive one. */
   readonly mode: readonly string[];
 }

@@ -25,12 +25,17 @@ export interface AcquireOptions {
   readonly renew?: boolean;
   /** Keeps others out for this long after the grant, even after a release. At most `ttl`. */
   readonly holdAtLeast?: number;
+  /** Loses the lock this long after the grant, even if the work hangs. Default: no limit. */
+  readonly holdAtMost?: number;
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /** A lock of several keys is exclusive and renewed. */
-export type AcquireAllOptions = Omit<AcquireOptions, "shared" | "limit" | "renew" | "holdAtLeast">;
+export type AcquireAllOptions = Omit<
+  AcquireOptions,
+  "shared" | "limit" | "renew" | "holdAtLeast" | "holdAtMost"
+>;
 
 /** Checks the arguments of `acquire`, and fills in the defaults. */
 export function settingsOf(key: string, options: AcquireOptions, defaultWait: number): Settings {
@@ -39,7 +44,7 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
     throw new TypeError("options must be an object, such as { ttl: milliseconds }");
   }
   const { ttl = DEFAULT_TTL, wait = defaultWait, keep = 10_000, owner = defaultOwner() } = options;
-  const { shared, limit, signal, renew = true, holdAtLeast = 0 } = options;
+  const { shared, limit, signal, renew = true, holdAtLeast = 0, holdAtMost } = options;
   if (typeof owner !== "string") throw new TypeError("owner must be a string");
   if (signal && typeof signal.addEventListener !== "function") {
     throw new TypeError("signal must be an AbortSignal");
@@ -61,6 +66,10 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
   if (typeof renew !== "boolean") {
     throw new TypeError(`renew must be true or false, not ${inspect(renew)}`);
   }
+  if (holdAtMost !== undefined) {
+    checkMillis("holdAtMost", holdAtMost, Math.max(holdAtLeast, 1));
+    if (!renew) throw new TypeError("holdAtMost is for a renewed lock: a fixed one ends after ttl");
+  }
   // "false" from an environment variable is truthy, and would let several holders in.
   if (shared && typeof shared === "string") {
     throw new TypeError(`shared must be true or false, not ${inspect(shared)}`);
@@ -75,14 +84,26 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
     mode.push("LIMIT", `${limit}`);
   }
   const followsLimit = renew && options.ttl === undefined;
-  return { key, owner, ttl, followsLimit, wait, failoverTimeout, keep, renew, holdAtLeast, mode };
+  return {
+    key,
+    owner,
+    ttl: Math.min(ttl, holdAtMost ?? ttl),
+    followsLimit,
+    wait,
+    failoverTimeout,
+    keep,
+    renew,
+    holdAtLeast,
+    holdAtMost,
+    mode,
+  };
 }
 
 /** The same for `acquireAll`, with an empty key. */
 export function multiSettingsOf(options: AcquireOptions, defaultWait: number): Settings {
   const settings = settingsOf("", options, defaultWait);
-  const { shared, limit, renew, holdAtLeast } = options;
-  const given = { shared, limit, "renew: false": renew === false, holdAtLeast };
+  const { shared, limit, renew, holdAtLeast, holdAtMost } = options;
+  const given = { shared, limit, "renew: false": renew === false, holdAtLeast, holdAtMost };
   for (const [name, isGiven] of Object.entries(given)) {
     if (isGiven) {
       throw new TypeError(`${name} is for one key: a lock of several is exclusive and renewed`);

@@ -76,6 +76,9 @@ export class Lease {
 
   /** Ends the lease in this process, and leaves it whole on the server for another one. */
   async detach(): Promise<void> {
+    if (this.term.limit < Infinity) {
+      throw new TypeError(`${this.#name} cannot be exported: a handle would not keep holdAtMost`);
+    }
     await this.#inTurn(async () => {
       if (this.#holds > 1)
         throw new Error(`${this.#name} cannot be exported while it is re-entered`);
@@ -160,7 +163,9 @@ export class Lease {
   async #renew(newTtl: number | undefined): Promise<Reply | undefined> {
     const { holder, term } = this;
     const now = this.session.clock.now();
-    const asked = newTtl ? Math.max(newTtl, term.holdLeft(now)) : term.renewalLength(now);
+    const asked = newTtl
+      ? term.withinLimit(Math.max(newTtl, term.holdLeft(now)), now)
+      : term.renewalLength(now);
     term.shorten(now, asked);
     const renewal = new Request(holder.renew(this.token, asked), "renewal", term.end, "single");
     renewal.lease = Math.min(asked, term.ttl);
@@ -193,7 +198,10 @@ export class Lease {
     this.#cause = undefined;
     if (granted === 0) {
       this.lose();
-    } else if (isExtension) {
+      return;
+    }
+    if (holder.isQuorum) term.noteValidity(reply.sent, asked, granted);
+    if (isExtension) {
       term.ttl = asked;
       term.followsLimit = false;
       term.start(reply.sent, granted);
@@ -218,7 +226,7 @@ export class Lease {
 
   #expire(): void {
     if (this.term.needsRenewal) this.lose("no renewal succeeded in time", this.#cause);
-    else this.lose("its fixed lease ended");
+    else this.lose(this.term.isFixed ? "its fixed lease ended" : "holdAtMost is over");
   }
 
   #noteLoss(reason: string, cause?: unknown): void {

@@ -14,6 +14,8 @@ export class Term {
   cap = Infinity;
   /** When a fixed lease is meant to end. */
   #target = Infinity;
+  /** When a maximum hold is over. No lease reaches beyond that. */
+  limit = Infinity;
 
   constructor(
     public ttl: number,
@@ -24,7 +26,7 @@ export class Term {
   ) {}
 
   get needsRenewal(): boolean {
-    return this.end < this.#target || !this.isClaimed;
+    return this.end < Math.min(this.#target, this.limit) || !this.isClaimed;
   }
 
   /** Notes the reply to an acquisition or an extension. */
@@ -44,7 +46,7 @@ export class Term {
   /** Notes the reply to a renewal. */
   confirm(sent: number, granted: number): void {
     const span = Math.min(granted, this.cap);
-    this.end = Math.min(sent + span, this.#target);
+    this.end = Math.min(sent + span, this.#target, this.limit);
     this.isClaimed = true;
     this.renewAt = roundDown(sent + span / 3, Math.min(this.ttl, this.cap) / 30);
   }
@@ -63,13 +65,26 @@ export class Term {
   }
 
   renewalLength(now: number): number {
-    return Math.min(Math.max(Math.ceil(this.#target - now), 1), this.ttl);
+    return this.withinLimit(Math.min(timeUntil(this.#target, now), this.ttl), now);
+  }
+
+  withinLimit(length: number, now: number): number {
+    return Math.min(length, timeUntil(this.limit, now));
+  }
+
+  /** A quorum confirms less than it is asked for, so that no lease would ever reach the limit. */
+  noteValidity(sent: number, asked: number, granted: number): void {
+    if (sent + asked >= this.limit) this.limit = Math.min(this.limit, sent + granted);
   }
 
   /** What is left of the minimum hold. */
   holdLeft(now: number): number {
     return Math.min(Math.max(Math.ceil(this.holdUntil - now), 0), this.ttl);
   }
+}
+
+function timeUntil(instant: number, now: number): number {
+  return Math.max(Math.ceil(instant - now), 1);
 }
 
 /** Lets leases of about the same age share a timer and a pipeline. */

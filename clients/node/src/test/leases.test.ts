@@ -11,9 +11,20 @@ process.removeAllListeners("warning");
 for (const { name, settings, opening, steps, quorum, subscription, ...rest } of table.cases) {
   test(name, () => {
     const all = { ...table.settings, ...settings };
-    const { hold_at_least: holdAtLeast, failover_timeout: failoverTimeout, ...others } = all;
+    const {
+      hold_at_least: holdAtLeast,
+      hold_at_most: holdAtMost,
+      failover_timeout: failoverTimeout,
+      ...others
+    } = all;
     const given = Object.entries(others).filter(([, value]) => value !== null);
-    const options = { owner: "o", holdAtLeast, failoverTimeout, ...Object.fromEntries(given) };
+    const options = {
+      owner: "o",
+      holdAtLeast,
+      holdAtMost,
+      failoverTimeout,
+      ...Object.fromEntries(given),
+    };
     const coordinators = quorum ? (rest.coordinators ?? 1) : 0;
     const script = new Script(options, rest.keys, coordinators, subscription === "refused");
     return script.run([...(opening ? table.openings[opening] : []), ...steps]);

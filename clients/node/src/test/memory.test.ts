@@ -89,7 +89,13 @@ test("several keys refuse what is no list of keys, and the options of other kind
   for (const keys of ["ab", ["a", 1], new Array(2), undefined]) {
     await assert.rejects(acquireAll(server, keys as string[]), /keys must be an array of strings/);
   }
-  for (const options of [{ shared: true }, { limit: 2 }, { renew: false }, { holdAtLeast: 5 }]) {
+  for (const options of [
+    { shared: true },
+    { limit: 2 },
+    { renew: false },
+    { holdAtLeast: 5 },
+    { holdAtMost: 5 },
+  ]) {
     const error = new RegExp(`^TypeError: ${Object.keys(options)}.* is for one key`);
     await assert.rejects(tryAcquireAll(server, ["a"], options as object), error);
   }
