@@ -77,9 +77,21 @@ impl Sentinel {
         shard.ensure_none_promoted().map_err(|failure| {
             failure.context("Sentinel goes on with the failover, and the quiet time will apply")
         })?;
+        self.note_new_peers();
         reset(&mut self.server, &self.service)?;
         self.progress = Progress::Cancelled;
         Ok(())
+    }
+
+    /// A Sentinel that this one has met since the checks may have voted too.
+    fn note_new_peers(&mut self) {
+        for peer in self.view().iter().flat_map(|view| &view.peers) {
+            let node = self.server.node.at(&peer.address());
+            let is_known = |known: &Server| known.node.to_string() == node.to_string();
+            if !self.peers.iter().any(is_known) {
+                self.peers.push(Server::new(node));
+            }
+        }
     }
 
     /// After a cancelled failover, waits until the Sentinels could replace a crashed primary again.
