@@ -224,6 +224,22 @@ async fn readme_redlock() -> Outcome {
 }
 
 #[tokio::test]
+async fn readme_maximum_hold() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+
+    let job = Lock::new("order:17").hold_at_most(Duration::from_secs(600));
+    let lock = job.acquire(&locks).await?;
+    tokio::select! {
+        () = ship(17, lock.token()) => lock.release().await?,
+        () = lock.lost() => println!("stopped"),
+    }
+
+    assert!(!locks.inspect("order:17").await?.is_locked());
+    Ok(())
+}
+
+#[tokio::test]
 async fn readme_job_and_force_release() -> Outcome {
     let server = Server::start();
     let locks = connect(&server).await?;
@@ -334,7 +350,7 @@ fn the_code_of_the_readme_is_tested() {
         .skip(1)
         .filter_map(|rest| rest.split("```").next())
         .collect();
-    assert_eq!(pieces.len(), 12);
+    assert_eq!(pieces.len(), 13);
     for piece in pieces {
         assert!(
             lines(concat!(include_str!("locks.rs"), include_str!("memory.rs")))

@@ -217,3 +217,29 @@ async fn a_guard_tells_why_its_renewals_fail() -> Outcome {
     assert!(!guard.is_held());
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_moves_a_maximum_hold() -> Outcome {
+    let server = MemoryServer::new();
+    let (locks, lock) = (server.locks(), Lock::new("k").hold_at_most(100 * SECOND));
+    let guard = lock.acquire(&locks).await?;
+    tokio::time::sleep(99 * SECOND).await;
+    let inner = guard.reenter()?;
+    inner.extend(1000 * SECOND).await?;
+    tokio::time::sleep(SECOND).await;
+    assert!(!inner.is_held() && server.held_keys().is_empty());
+
+    let exported = lock.acquire(&locks).await?.export().await;
+    let mut errors = vec![exported.unwrap_err()];
+    for wrong in [
+        lock.clone().fixed(),
+        lock.clone().hold_at_most(Duration::from_micros(999)),
+        lock.hold_at_most(SECOND).hold_at_least(2 * SECOND),
+    ] {
+        errors.push(wrong.acquire(&locks).await.unwrap_err());
+    }
+    for error in errors {
+        assert!(matches!(error, Error::Invalid(text) if text.contains("hold_at_most")));
+    }
+    Ok(())
+}

@@ -309,6 +309,7 @@ impl<'a> Attempt<'a> {
         if term.end <= Instant::now() {
             return Err(slow_link());
         }
+        let term = term.limited(*settings, Instant::now());
         self.is_pending = false;
         Ok(Lease::new(route, self.holder.clone(), token, term))
     }

@@ -32,6 +32,7 @@ enum Phase {
 struct Grant {
     token: u64,
     sent: Instant,
+    arrived: Instant,
 }
 
 /// Dropping it gives up its place or its grant in the background.
@@ -169,7 +170,14 @@ impl<'a> Acquisition<'a> {
                 }
                 Err(error) => return Err(error.into()),
                 Ok(Reply::Granted(token)) => {
-                    if let Some(lease) = self.accept(Grant { token, sent }).await? {
+                    if let Some(lease) = self
+                        .accept(Grant {
+                            token,
+                            sent,
+                            arrived: Instant::now(),
+                        })
+                        .await?
+                    {
                         return Ok(lease);
                     }
                 }
@@ -301,7 +309,8 @@ impl<'a> Acquisition<'a> {
         let settings = self.holder.settings;
         self.lease_for(
             grant.token,
-            Term::confirmed(settings, grant.sent, settings.ttl, None),
+            Term::confirmed(settings, grant.sent, settings.ttl, None)
+                .limited(settings, grant.arrived),
         )
     }
 

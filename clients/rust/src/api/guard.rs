@@ -124,7 +124,7 @@ impl LockGuard {
     }
 
     /// Makes the lease end `ttl` from now, which may be sooner than before, but not within the
-    /// minimum hold. A renewed lock goes on with this `ttl`.
+    /// minimum hold, nor beyond the maximum. A renewed lock goes on with this `ttl`.
     ///
     /// # Errors
     ///
@@ -162,8 +162,8 @@ impl LockGuard {
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`], [`Error::Redis`], and [`Error::Invalid`] while the lock has other guards.
-    /// This guard is dropped then.
+    /// [`Error::Lost`], [`Error::Redis`], and [`Error::Invalid`] while the lock has other guards,
+    /// or if it has a maximum hold. This guard is dropped then.
     pub async fn export(self) -> Result<String, Error> {
         let mut hold = Arc::into_inner(self.hold)
             .ok_or(Error::Invalid("a re-entered lock cannot be exported"))?;

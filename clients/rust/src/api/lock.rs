@@ -9,7 +9,7 @@ use super::guard::LockGuard;
 use super::locks::Locks;
 use crate::acquire::{Acquisition, QuorumAcquisition};
 use crate::lease::Lease;
-use crate::protocol::{Error, GRACE, Holder, Mode, Settings, random_id, round_down};
+use crate::protocol::{Error, GRACE, Holder, MAX_TIME, Mode, Settings, random_id, round_down};
 use crate::transport::Route;
 
 /// A lock to acquire: its name, and how it is held and waited for.
@@ -43,6 +43,7 @@ impl Lock {
                 is_fixed: false,
                 follows_limit: true,
                 min_hold: Duration::ZERO,
+                max_hold: None,
             },
             wait: None,
             failover_timeout: GRACE,
@@ -79,6 +80,16 @@ impl Lock {
     #[must_use]
     pub fn hold_at_least(mut self, time: Duration) -> Self {
         self.settings.min_hold = round_down(time);
+        self
+    }
+
+    /// Ends the lock this long after the grant, even if the work or the process hangs. It is
+    /// renewed until then, and then lost. Neither an extension nor a re-entry moves the limit.
+    ///
+    /// Such a lock cannot be [`fixed`](Self::fixed) or exported.
+    #[must_use]
+    pub fn hold_at_most(mut self, time: Duration) -> Self {
+        self.settings.max_hold = Some(round_down(time.min(MAX_TIME)));
         self
     }
 
@@ -201,6 +212,30 @@ impl Lock {
         self.owner.clone().unwrap_or_else(default_owner)
     }
 
+    fn checked_settings(&self) -> Result<Settings, Error> {
+        let Settings {
+            ttl,
+            min_hold,
+            is_fixed,
+            ..
+        } = self.settings;
+        Err(Error::Invalid(match self.settings.max_hold {
+            _ if min_hold > ttl => "hold_at_least must not exceed ttl",
+            Some(Duration::ZERO) => "hold_at_most must be at least a millisecond",
+            Some(_) if is_fixed => {
+                "hold_at_most is for renewed locks: a fixed one ends with its ttl"
+            }
+            Some(max_hold) if min_hold > max_hold => "hold_at_least must not exceed hold_at_most",
+            max_hold => {
+                let ttl = ttl.min(max_hold.unwrap_or(ttl));
+                return Ok(Settings {
+                    ttl,
+                    ..self.settings
+                });
+            }
+        }))
+    }
+
     /// Acquires any key with the settings of this lock. On a server, `unfinished` is kept until
     /// the place is given up, also if this future is dropped.
     pub(super) async fn lease_for(
@@ -211,16 +246,14 @@ impl Lock {
         wait: Duration,
         unfinished: Option<watch::Receiver<()>>,
     ) -> Result<Arc<Lease>, Error> {
-        if self.settings.min_hold > self.settings.ttl {
-            return Err(Error::Invalid("hold_at_least must not exceed ttl"));
-        }
+        let settings = self.checked_settings()?;
         let session = &locks.session;
         let holder = Holder {
             key: key.to_owned(),
             owner,
             settings: Settings {
-                ttl: session.route.ttl_limit().first_ttl(self.settings),
-                ..self.settings
+                ttl: session.route.ttl_limit().first_ttl(settings),
+                ..settings
             },
         };
         let mut is_closed = session.is_closed.subscribe();

@@ -45,6 +45,7 @@ impl Handle {
                     is_fixed: lease == "f",
                     follows_limit: false,
                     min_hold: time(hold).filter(|hold| *hold <= ttl)?,
+                    max_hold: None,
                 },
             },
             token: parse_number(token).filter(|token| *token > 0)?,

@@ -87,7 +87,9 @@ impl Lease {
         if !state.is_over && Instant::now() < state.term.end {
             return Some(state);
         }
-        if state.term.due.is_none() {
+        if state.term.limit == Some(state.term.end) {
+            self.lose(state, "its maximum hold is over");
+        } else if state.term.due.is_none() {
             self.lose(state, "its fixed lease expired");
         } else {
             let cause = self.route.explain(&self.holder.key, state.cause.clone());
@@ -232,6 +234,7 @@ impl Lease {
             Renewal::Extension(ttl) => ttl.max(self.hold_left()),
             Renewal::Due | Renewal::Claim => before.renewal(sent),
         };
+        let length = length.min(before.rest(sent));
         match self.kept() {
             None => return Ok(()),
             // The nodes of a quorum never shorten a lease.
@@ -259,14 +262,27 @@ impl Lease {
         match (validity, renewal) {
             (Some(validity), Renewal::Extension(_)) => state.term.extend(length, sent, validity),
             (Some(validity), _) => state.term.confirm(sent, validity),
-            (None, _) => self.lose(state, NOT_HELD),
+            (None, _) => {
+                self.lose(state, NOT_HELD);
+                self.changed.notify_waiters();
+                return Ok(());
+            }
         }
+        if self.route.is_quorum() && length == before.rest(sent) {
+            state.term.make_last();
+        }
+        drop(state);
         self.changed.notify_waiters();
         Ok(())
     }
 
     /// Ends this process's part in the lease, and leaves it on the server.
     pub(crate) async fn export(&self) -> Result<Handle, Error> {
+        if self.holder.settings.max_hold.is_some() {
+            return Err(Error::Invalid(
+                "a lock with hold_at_most cannot be exported",
+            ));
+        }
         self.while_held(self.renew(Renewal::Claim)).await??;
         let _turn = self.while_held(self.turn.lock()).await?;
         let term = self.term().ok_or(Error::Lost)?;

@@ -13,10 +13,12 @@ pub(crate) struct Term {
     pub(crate) follows_limit: bool,
     /// By this process's clock, and no later than on the server.
     pub(crate) end: Instant,
-    /// The next renewal. None for a fixed lease that is confirmed up to its target.
+    /// The next renewal. None for a lease that is confirmed up to its target or its limit.
     pub(crate) due: Option<Instant>,
     /// When a fixed lease is meant to end.
     pub(crate) target: Option<Instant>,
+    /// The end of the maximum hold.
+    pub(crate) limit: Option<Instant>,
     /// The shortest renewal without a reply. It may still arrive, and replace a longer lease.
     pub(crate) cap: Option<Duration>,
     /// False from a grant by message to the first renewal.
@@ -37,6 +39,7 @@ impl Term {
             end: sent,
             due: None,
             target: settings.is_fixed.then(|| sent + validity),
+            limit: None,
             cap,
             is_claimed: true,
         };
@@ -62,12 +65,39 @@ impl Term {
             end,
             due: Some(now + CLAIM_DELAY.min(left / 3)),
             target: settings.is_fixed.then_some(target),
+            limit: settings.max_hold.map(|hold| notice.arrived + hold),
             cap: None,
             is_claimed: false,
         })
     }
 
-    /// The lease that a renewal asks for.
+    /// Starts the maximum hold, if there is one, at the arrival of a reply.
+    pub(crate) fn limited(mut self, settings: Settings, arrived: Instant) -> Self {
+        self.limit = settings.max_hold.map(|hold| arrived + hold);
+        self.stop_at_limit();
+        self
+    }
+
+    /// The longest lease that may be asked for.
+    pub(crate) fn rest(&self, now: Instant) -> Duration {
+        self.limit.map_or(Duration::MAX, |limit| {
+            round_up(limit.saturating_duration_since(now))
+        })
+    }
+
+    /// Makes the present end the limit. A quorum confirms less than it was asked for, so its leases
+    /// would approach the limit for ever.
+    pub(crate) fn make_last(&mut self) {
+        (self.limit, self.due) = (Some(self.end), None);
+    }
+
+    fn stop_at_limit(&mut self) {
+        if let Some(limit) = self.limit.filter(|limit| *limit <= self.end) {
+            (self.end, self.due) = (limit, None);
+        }
+    }
+
+    /// The lease that a renewal asks for, apart from the limit.
     pub(crate) fn renewal(&self, now: Instant) -> Duration {
         self.target.map_or(self.ttl, |target| {
             round_up(target.saturating_duration_since(now))
@@ -91,6 +121,7 @@ impl Term {
             Some(target) if target <= sent + validity => (target, None),
             _ => (sent + validity, Some(sent + validity / 3)),
         };
+        self.stop_at_limit();
     }
 
     pub(crate) fn extend(&mut self, ttl: Duration, sent: Instant, validity: Duration) {
@@ -117,6 +148,7 @@ mod tests {
         is_fixed: true,
         follows_limit: false,
         min_hold: ms(0),
+        max_hold: None,
     };
 
     #[test]

@@ -30,6 +30,7 @@ pub(crate) struct Settings {
     /// The caller has set no `ttl`, and the lease is renewed: a shorter one serves as well.
     pub(crate) follows_limit: bool,
     pub(crate) min_hold: Duration,
+    pub(crate) max_hold: Option<Duration>,
 }
 
 /// What every command about one hold repeats.

@@ -377,6 +377,9 @@ fn lock(key: &str, request: &Value) -> Lock {
     if let Some(time) = duration("hold_at_least") {
         lock = lock.hold_at_least(time);
     }
+    if let Some(time) = duration("hold_at_most") {
+        lock = lock.hold_at_most(time);
+    }
     if request["renew"] == false {
         lock = lock.fixed();
     }

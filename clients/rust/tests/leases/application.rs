@@ -42,6 +42,7 @@ impl Application {
                 "wait" => lock.wait(time()),
                 "keep" => lock.keep(time()),
                 "hold_at_least" => lock.hold_at_least(time()),
+                "hold_at_most" => lock.hold_at_most(time()),
                 "failover_timeout" => lock.failover_timeout(time()),
                 "limit" => lock.limit(value.as_u64().unwrap().try_into().unwrap()),
                 "renew" if value == false => lock.fixed(),
