@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.redislock.internal.protocol.Errors;
 
 import org.junit.jupiter.api.AutoClose;
-import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -15,6 +14,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 import redis.clients.jedis.Connection;
+import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.UnifiedJedis;
 
 import java.nio.file.Path;
@@ -43,20 +43,40 @@ class ConnectFailureTest {
         assertNames("certification path", port, isQuorum, 1500);
     }
 
-    @Test
-    void aFullCoordinatorIsLeftForTheNext() throws Exception {
+    /** With a password, the refusal is the reply to the login. */
+    @ParameterizedTest
+    @ValueSource(strings = {"", "secret"})
+    void aFullCoordinatorIsLeftForTheNext(String password) throws Exception {
         try (ServerProcess full = server.startCoordinator();
                 ServerProcess next = server.startCoordinator();
-                Connection last = new Connection(ServerProcess.HOST, full.port);
-                RedisLocks quorum =
-                        RedisLocks.quorum(
-                                List.of(
-                                        Connections.open("jedis", full.port),
-                                        Connections.open("jedis", next.port)))) {
-            last.sendCommand(redis.clients.jedis.Protocol.Command.CONFIG, "SET", "maxclients", "1");
+                Connection last = new Connection(ServerProcess.HOST, full.port)) {
+            last.sendCommand(
+                    redis.clients.jedis.Protocol.Command.CONFIG,
+                    "SET",
+                    "maxclients",
+                    "1",
+                    "requirepass",
+                    password);
             last.getOne();
-            quorum.get("k")
-                    .run(Duration.ofSeconds(30), () -> assertEquals(":1", server.call("EXISTS k")));
+            var config =
+                    DefaultJedisClientConfig.builder()
+                            .password(password.isEmpty() ? null : password)
+                            .build();
+            try (UnifiedJedis first =
+                            redis.clients.jedis.RedisClient.builder()
+                                    .hostAndPort(ServerProcess.HOST, full.port)
+                                    .clientConfig(config)
+                                    .build();
+                    RedisLocks quorum =
+                            RedisLocks.quorum(
+                                    List.of(
+                                            new JedisConnector(first),
+                                            Connections.open("jedis", next.port)))) {
+                quorum.get("k")
+                        .run(
+                                Duration.ofSeconds(30),
+                                () -> assertEquals(":1", server.call("EXISTS k")));
+            }
             assertTrue(next.call("INFO commandstats").toLowerCase().contains("lock.qacquire"));
         }
     }

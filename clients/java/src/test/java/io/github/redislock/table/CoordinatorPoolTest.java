@@ -67,9 +67,14 @@ class CoordinatorPoolTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void aConnectionThatOwesAReplyIsNotUsedAgain(boolean isClientClosed) throws Exception {
+        // The timeout falls between two of the ticks that close the idle connections.
         send(renew, 1);
+        answerOldest();
+        pass(100);
+        send(renew, 1);
+        pass(1950);
         adapter.isClosed = isClientClosed;
-        pass(2001);
+        pass(51);
         send(acquire, 1);
 
         assertEquals(2, adapter.requests.size());

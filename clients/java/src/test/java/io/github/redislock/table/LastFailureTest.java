@@ -1,6 +1,7 @@
 package io.github.redislock.table;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -13,6 +14,9 @@ import io.github.redislock.internal.transport.Transport;
 
 import org.junit.jupiter.api.Test;
 
+import java.io.UncheckedIOException;
+import java.net.SocketTimeoutException;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 
@@ -32,5 +36,23 @@ class LastFailureTest {
         Throwable failure = assertThrows(CompletionException.class, call::join).getCause();
         assertEquals(LockException.class, failure.getClass());
         assertEquals("the request timed out: LOADING the dataset", failure.getMessage());
+    }
+
+    @Test
+    void aTimeoutOfTheRedisClientDoesNotHideTheRefusalBefore() throws Exception {
+        FakeScheduler scheduler = new FakeScheduler();
+        ScriptedAdapter adapter = new ScriptedAdapter(scheduler, false);
+        RedisLocks locks = Sessions.locksOn(new ServerSession(new Transport(adapter, scheduler)));
+        CompletableFuture<?> call =
+                CompletableFuture.supplyAsync(locks.get("k")::tryAcquire, scheduler.threads::start);
+        RuntimeException refusal = new RuntimeException("LOADING the dataset");
+        for (Throwable failure :
+                List.of(refusal, new UncheckedIOException(new SocketTimeoutException()))) {
+            assertTrue(scheduler.passUntil(Protocol.GRACE, () -> !adapter.requests.isEmpty()));
+            adapter.requests.remove().attempt().fail(failure);
+        }
+        assertTrue(scheduler.passUntil(Protocol.CALL_TIMEOUT, call::isDone));
+
+        assertSame(refusal, assertThrows(CompletionException.class, call::join).getCause());
     }
 }

@@ -2,6 +2,7 @@ package io.github.redislock.internal.protocol;
 
 import io.github.redislock.LockException;
 
+import java.net.SocketTimeoutException;
 import java.util.Objects;
 import java.util.OptionalLong;
 import java.util.Set;
@@ -85,14 +86,24 @@ public final class Errors {
     }
 
     /**
-     * Gives a timeout of the package's own the failure before it as its cause, if there is one. Any
-     * other failure is returned as it is.
+     * Returns what to report of two failures in a row: the later one, unless it says only that no
+     * reply came. A timeout of the package's own then gets the earlier failure as its cause, and
+     * one of a Redis client gives way to it.
      */
     public static Throwable after(Throwable earlier, Throwable failure) {
         Throwable cause = earlier instanceof TimeoutException ? earlier.getCause() : earlier;
-        return failure instanceof TimeoutException && failure.getCause() == null && cause != null
-                ? new TimeoutException(failure.getMessage()).initCause(cause)
-                : failure;
+        if (cause == null) {
+            return failure;
+        }
+        if (failure instanceof TimeoutException && failure.getCause() == null) {
+            return new TimeoutException(failure.getMessage()).initCause(cause);
+        }
+        boolean isClientsTimeout =
+                failure.getCause() instanceof SocketTimeoutException
+                        || failure.getClass()
+                                .getSimpleName()
+                                .equals("RedisCommandTimeoutException");
+        return isClientsTimeout ? cause : failure;
     }
 
     /** Returns whether a subscription failed for a reason that a new connection does not change. */

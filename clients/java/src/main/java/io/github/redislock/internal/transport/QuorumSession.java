@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** Locks over a quorum. Requests go to one coordinator until it fails, and then to the next. */
@@ -91,6 +92,9 @@ public final class QuorumSession extends Session {
 
     @Override
     public Throwable realCause(Throwable failure) {
+        if (!(failure instanceof TimeoutException)) {
+            return failure;
+        }
         Throwable explained = failure;
         for (Transport coordinator : coordinators) {
             explained = Errors.after(coordinator.adapter.connectFailure(), explained);

@@ -112,8 +112,9 @@ public final class Transport {
      * known.
      */
     public Throwable realCause(Throwable failure) {
-        Throwable explained = Errors.after(adapter.connectFailure(), failure);
-        return failure instanceof TimeoutException ? lookup.failure().orElse(explained) : failure;
+        return failure instanceof TimeoutException
+                ? lookup.failure().orElse(Errors.after(adapter.connectFailure(), failure))
+                : failure;
     }
 
     public synchronized void keepConnectedUntil(CompletableFuture<?> done) {

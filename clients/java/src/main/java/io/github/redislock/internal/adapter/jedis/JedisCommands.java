@@ -45,7 +45,7 @@ public record JedisCommands(Function<String, byte[]> keyEncoder) {
             return new JedisConnectionException(broken.getMessage(), reasons[0]);
         }
         return JedisLink.isTimeout(broken)
-                ? new JedisConnectionException(Dialer.STALLED, broken.getCause())
+                ? new JedisConnectionException(Dialer.STALLED, broken)
                 : broken;
     }
 
