@@ -50,7 +50,7 @@ public final class LockHandle implements AutoCloseable {
 
     /**
      * Makes the lease end this long from now, which may be sooner than before, but not within the
-     * minimum hold. A renewed lock goes on with this ttl.
+     * minimum hold, nor after the maximum hold. A renewed lock goes on with this ttl.
      *
      * @throws LockException.Lost if the lock is no longer held
      */
@@ -85,8 +85,14 @@ public final class LockHandle implements AutoCloseable {
      * RedisLocks#resume} once, before the lease ends. Closing this handle afterwards does nothing.
      *
      * @throws LockException.Lost if the lock is no longer held
+     * @throws IllegalStateException if the lock has a maximum hold
      */
     public String export() {
+        if (lease.grant.term().hasMaximumHold) {
+            throw new IllegalStateException(
+                    "a lock with holdAtMost cannot be exported: the receiver would not know its"
+                            + " limit");
+        }
         session.requireBlockingAllowed();
         Futures.await(session, lease::export);
         return ExportedLock.format(session, lease.grant);

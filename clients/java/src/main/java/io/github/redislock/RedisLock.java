@@ -46,7 +46,7 @@ public final class RedisLock implements Lock {
     }
 
     private final RedisLocks locks;
-    private final String key;
+    final String key;
     private final Settings settings;
     private final LockOptions options;
 
@@ -77,6 +77,19 @@ public final class RedisLock implements Lock {
      */
     public RedisLock withHoldAtLeast(Duration time) {
         return new RedisLock(locks, key, options, settings.withMinimumHold(time));
+    }
+
+    /**
+     * Returns this lock with a maximum hold: it is renewed as usual, but is lost this long after
+     * each grant, even if the work or the process hangs. Neither {@link #extend} nor re-entry moves
+     * that time, and the lock cannot be exported.
+     *
+     * @throws IllegalArgumentException if the time is below a millisecond or below the minimum
+     *     hold, or if the lease is fixed
+     */
+    public RedisLock withHoldAtMost(Duration time) {
+        LockOptions.requireMillisecond("holdAtMost", time);
+        return new RedisLock(locks, key, options, settings.withMaximumHold(time));
     }
 
     /**

@@ -7,11 +7,9 @@ import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigureOrder;
-import org.springframework.boot.autoconfigure.condition.AnyNestedCondition;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandidate;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Lazy;
@@ -23,23 +21,8 @@ import org.springframework.core.Ordered;
 @AutoConfiguration(after = RedisLocksAutoConfiguration.class)
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @ConditionalOnClass(ExtensibleLockProvider.class)
-@Conditional(ShedLockAutoConfiguration.HasLocks.class)
+@Conditional(HasLocks.class)
 public class ShedLockAutoConfiguration {
-    static final class HasLocks extends AnyNestedCondition {
-        HasLocks() {
-            super(ConfigurationPhase.REGISTER_BEAN);
-        }
-
-        @ConditionalOnSingleCandidate(RedisLocks.class)
-        interface OneCandidate {}
-
-        /**
-         * A test's locks take the place of a primary bean only after the conditions are checked.
-         */
-        @ConditionalOnBean(name = "io.github.redislock.memoryLocks")
-        interface InMemory {}
-    }
-
     @Bean("io.github.redislock.lockProvider")
     @Lazy
     @ConditionalOnMissingBean(LockProvider.class)

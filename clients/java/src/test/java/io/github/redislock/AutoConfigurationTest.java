@@ -27,6 +27,8 @@ import org.springframework.context.annotation.Primary;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 
+import reactor.core.publisher.Mono;
+
 import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.List;
@@ -71,6 +73,11 @@ class AutoConfigurationTest {
         start();
         RedisLocks locks = context.getBean(RedisLocks.class);
         locks.get("k").run(() -> assertEquals(":1", server.call("EXISTS k")));
+        assertEquals(
+                ":1",
+                context.getBean(ReactorLocks.class)
+                        .mono("k", held -> Mono.fromCallable(() -> server.call("EXISTS k")))
+                        .block());
 
         Jobs jobs = context.getBean(Jobs.class);
         String key = "job-lock:default:report";
@@ -143,6 +150,11 @@ class AutoConfigurationTest {
         MemoryServer memory = context.getBean(MemoryServer.class);
         memory.occupy("k");
         assertFalse(context.getBean(RedisLocks.class).get("k").tryLock());
+        assertTrue(
+                context.getBean(ReactorLocks.class)
+                        .mono("r", held -> Mono.just(memory.heldKeys()))
+                        .block()
+                        .contains("r"));
         AtomicInteger runs = new AtomicInteger();
         context.getBean(Jobs.class).report(runs::incrementAndGet);
         context.getBean(Jobs.class).report(runs::incrementAndGet);

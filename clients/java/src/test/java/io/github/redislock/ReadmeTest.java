@@ -30,6 +30,7 @@ class ReadmeTest {
             import java.util.stream.Stream;
             import java.util.concurrent.TimeUnit;
             import org.springframework.integration.support.locks.LockRegistry;
+            import reactor.core.publisher.Mono;
             import static org.junit.jupiter.api.Assertions.*;
 
             public class Example implements java.util.concurrent.Callable<String> {
@@ -77,7 +78,7 @@ class ReadmeTest {
                     .run(null, null, null, "-cp", classPath, "-d", folder.toString(), source.toString()));
             Callable<?> example = (Callable<?>) loader.loadClass("Example").getConstructor().newInstance();
             assertEquals(
-                    "17 shipped, 18 shipped, report written, 17 shipped, transferred, 17 shipped, report written, "
+                    "17 shipped, 18 shipped, report written, 17 shipped, transferred, 22 shipped, 17 shipped, report written, 23 shipped, "
                             + "report written, 21 shipped, 20 shipped, report written, 19 shipped, 17 shipped, ",
                     example.call());
         }

@@ -1,5 +1,6 @@
 package io.github.redislock.testing;
 
+import io.github.redislock.ReactorLocksAutoConfiguration;
 import io.github.redislock.RedisConnector;
 import io.github.redislock.RedisLocks;
 import io.github.redislock.ShedLockAutoConfiguration;
@@ -19,9 +20,9 @@ import java.util.stream.Stream;
  * application's: {@code @Import(MemoryServerConfiguration.class)}.
  *
  * <p>It is no {@code @Configuration}, so that no component scan finds it. It brings ShedLock's
- * provider along, because test slices leave that out.
+ * provider and {@code ReactorLocks} along, because test slices leave those out.
  */
-@ImportAutoConfiguration(ShedLockAutoConfiguration.class)
+@ImportAutoConfiguration({ShedLockAutoConfiguration.class, ReactorLocksAutoConfiguration.class})
 public class MemoryServerConfiguration {
     private static final String SERVER = "io.github.redislock.memoryServer";
     private static final String LOCKS = "io.github.redislock.memoryLocks";

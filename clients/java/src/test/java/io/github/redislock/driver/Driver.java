@@ -255,6 +255,9 @@ public final class Driver {
         if (!request.isNull("failover_timeout")) {
             lock = lock.withFailoverTimeout(Duration.ofMillis(request.getLong("failover_timeout")));
         }
+        if (!request.isNull("hold_at_most")) {
+            lock = lock.withHoldAtMost(Duration.ofMillis(request.getLong("hold_at_most")));
+        }
         return request.optBoolean("renew", true) ? lock : lock.withFixedLease(options.ttl());
     }
 
@@ -318,6 +321,10 @@ public final class Driver {
             throws InterruptedException {
         List<String> keys =
                 request.getJSONArray("keys").toList().stream().map(String::valueOf).toList();
+        if (!request.isNull("hold_at_most")) {
+            throw new UnsupportedOperationException(
+                    "a RedisMultiLock has no withHoldAtMost, so this would not compile");
+        }
         RedisMultiLock lock = locks.getMultiLock(keys, options(request));
         if (!request.isNull("failover_timeout")) {
             lock = lock.withFailoverTimeout(Duration.ofMillis(request.getLong("failover_timeout")));

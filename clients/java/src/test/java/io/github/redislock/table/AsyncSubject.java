@@ -79,6 +79,9 @@ final class AsyncSubject implements Subject {
                     settings.withFailoverTimeout(
                             Duration.ofMillis(options.getLong("failover_timeout")));
         }
+        if (!options.isNull("hold_at_most")) {
+            settings = settings.withMaximumHold(Duration.ofMillis(options.getLong("hold_at_most")));
+        }
         if (!options.getBoolean("renew")) {
             return settings.withFixedLease(ttl);
         }

@@ -59,7 +59,7 @@ abstract class BlockingSubject implements Subject {
         return isTold;
     }
 
-    private static Optional<Duration> duration(JSONObject settings, String name) {
+    static Optional<Duration> duration(JSONObject settings, String name) {
         return settings.isNull(name)
                 ? Optional.empty()
                 : Optional.of(Duration.ofMillis(settings.getLong(name)));

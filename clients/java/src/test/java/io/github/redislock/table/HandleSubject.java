@@ -21,7 +21,9 @@ final class HandleSubject extends BlockingSubject {
         RedisLock held =
                 locks.get("k", options)
                         .withHoldAtLeast(Duration.ofMillis(settings.getLong("hold_at_least")));
-        RedisLock patient = failoverTimeout.map(held::withFailoverTimeout).orElse(held);
+        RedisLock limited =
+                duration(settings, "hold_at_most").map(held::withHoldAtMost).orElse(held);
+        RedisLock patient = failoverTimeout.map(limited::withFailoverTimeout).orElse(limited);
         lock = settings.getBoolean("renew") ? patient : patient.withFixedLease(options.ttl());
     }
 

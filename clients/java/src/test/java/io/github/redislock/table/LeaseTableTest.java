@@ -69,6 +69,7 @@ class LeaseTableTest {
                 && settings.getLong("hold_at_least") == 0
                 && !settings.getBoolean("shared")
                 && settings.isNull("limit")
+                && settings.isNull("hold_at_most")
                 && stepsOf(tableCase).noneMatch(step -> step.optString("call").equals("extend"));
     }
 

@@ -146,6 +146,7 @@ public abstract class Acquisition {
 
     /** Returns false if the grant came too late for its lease or its caller. */
     boolean offer(Grant grant) {
+        grant.term().startMaximumHold();
         return !grant.term().isOver() && result.complete(Optional.of(grant));
     }
 
@@ -159,6 +160,12 @@ public abstract class Acquisition {
                         failure, settings.ttl(), Protocol.nanos(settings.minimumHold()));
         lower.ifPresent(limit -> settings = settings.following(limit));
         return lower.isPresent();
+    }
+
+    void noteFailure(Throwable failure) {
+        if (!(failure instanceof TimeoutException)) {
+            lastFailure = Errors.after(lastFailure, failure);
+        }
     }
 
     /** Notes a reply that says whether the lock is free. */

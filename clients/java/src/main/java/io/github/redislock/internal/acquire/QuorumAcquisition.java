@@ -21,7 +21,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeoutException;
 
 /**
  * An acquisition over a quorum. {@code LOCK.QACQUIRE} cannot be sent twice, so each attempt has an
@@ -219,9 +218,7 @@ final class QuorumAcquisition extends Acquisition {
             finish();
             return;
         }
-        if (!(failure instanceof TimeoutException)) {
-            lastFailure = failure;
-        }
+        noteFailure(failure);
         if (quorum.isClosed()) {
             abort(new LockException.Closed(lastFailure));
         } else if (retries + 1 >= quorum.transports().size()) {

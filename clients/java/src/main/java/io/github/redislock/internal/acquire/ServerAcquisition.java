@@ -17,7 +17,6 @@ import io.github.redislock.internal.transport.Subscriber;
 
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
@@ -190,9 +189,7 @@ final class ServerAcquisition extends Acquisition {
             return;
         }
         needsWithdrawal |= session.isUnanswered(failure);
-        if (!(failure instanceof TimeoutException)) {
-            lastFailure = failure;
-        }
+        noteFailure(failure);
         if (session.isTransient(failure)) {
             onOutage(failure);
             backOff();

@@ -52,7 +52,8 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
         return future;
     }
 
-    private static void discard(Lease unused) {
+    /** Releases a lock that no work has used, whatever its minimum hold is. */
+    public static void discard(Lease unused) {
         unused.grant.term().holdAtLeast(Duration.ZERO);
         unused.release(Caller.NONE);
     }

@@ -86,10 +86,7 @@ public final class Lease {
     /** Reads the clock. Once the lock is not held, no late reply changes that. */
     public boolean isHeld() {
         if (!outcome.isDone() && term.isOver()) {
-            lose(
-                    term.needsRenewals()
-                            ? "its lease expired: " + expiryCause()
-                            : "its fixed lease expired");
+            lose(describeEnd());
         }
         return !outcome.isDone() && !isEnding.get();
     }
@@ -259,7 +256,7 @@ public final class Lease {
 
     private void onReleaseFailure(Throwable failure) {
         if (!(failure instanceof TimeoutException)) {
-            releaseFailure = failure;
+            releaseFailure = Errors.after(releaseFailure, failure);
         }
     }
 
@@ -344,7 +341,8 @@ public final class Lease {
         boolean follows = extension.followsMaxTtl();
         long shortest = Math.max(extension.shortest(), term.minimumHoldLeft());
         long ttl = Math.max(extension.length(), shortest);
-        long length = follows ? Math.max(Math.min(ttl, term.maxTtl()), shortest) : ttl;
+        long length =
+                term.allowed(follows ? Math.max(Math.min(ttl, term.maxTtl()), shortest) : ttl);
         return renew(
                         length,
                         caller,
@@ -391,7 +389,11 @@ public final class Lease {
                         onRenewalFailure(failure, length);
                         throw new CompletionException(failure);
                     }
-                    onRenewalReply(attempt.sentAt(), session.validity(reply, length), confirmation);
+                    onRenewalReply(
+                            attempt.sentAt(),
+                            length,
+                            session.validity(reply, length),
+                            confirmation);
                     requireHeld();
                     return null;
                 });
@@ -404,6 +406,15 @@ public final class Lease {
         }
     }
 
+    private String describeEnd() {
+        if (term.isLast()) {
+            return "it was held for as long as holdAtMost allows";
+        }
+        return term.needsRenewals()
+                ? "its lease expired: " + expiryCause()
+                : "its fixed lease expired";
+    }
+
     private String expiryCause() {
         if (isAbandoned) {
             return "its holder ended without releasing it";
@@ -412,11 +423,12 @@ public final class Lease {
         return failure == null ? "no reply from the server" : Errors.describe(failure);
     }
 
-    private void onRenewalReply(long sent, long validity, Confirmation confirmation) {
+    private void onRenewalReply(long sent, long asked, long validity, Confirmation confirmation) {
         renewalFailure = null;
         if (validity == 0) {
             lose("the server no longer had it at its renewal");
         } else {
+            term.noteRenewal(sent, asked, validity);
             confirmation.apply(sent, validity);
         }
         schedule();

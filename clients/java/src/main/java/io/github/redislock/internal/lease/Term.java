@@ -16,6 +16,8 @@ public final class Term {
     private static final long CLAIM_DELAY = TimeUnit.MILLISECONDS.toNanos(100);
 
     public final boolean isFixed;
+    public final boolean hasMaximumHold;
+    private final long maximumHold;
 
     private final Scheduler scheduler;
     private long ttl;
@@ -31,6 +33,9 @@ public final class Term {
     /** When a fixed lease is meant to end. */
     private long target;
 
+    /** The end of the maximum hold. No lease reaches beyond it. */
+    private long latestEnd;
+
     /** The shortest renewal without a reply. It may still arrive, and replace a longer lease. */
     private long cap = Protocol.FOREVER;
 
@@ -41,7 +46,10 @@ public final class Term {
     private Term(Scheduler scheduler, Settings settings) {
         this.scheduler = scheduler;
         isFixed = settings.isFixed();
-        ttl = Protocol.nanos(settings.lease());
+        hasMaximumHold = settings.hasMaximumHold();
+        maximumHold = settings.maximumHold();
+        latestEnd = scheduler.now() + Protocol.FOREVER;
+        ttl = Math.min(Protocol.nanos(settings.lease()), maximumHold);
         followsMaxTtl = settings.followsMaxTtl();
         maxTtl = settings.maxTtl();
         holdAtLeast(settings.minimumHold());
@@ -104,12 +112,37 @@ public final class Term {
     }
 
     synchronized boolean needsRenewals() {
-        return !isFixed || !isClaimed || end - target < 0;
+        return !isLast() && (!isFixed || !isClaimed || end - target < 0);
+    }
+
+    /** Notes that the acquisition is over. Its wait and its requests do not count. */
+    public synchronized void startMaximumHold() {
+        latestEnd = scheduler.now() + maximumHold;
+    }
+
+    /** Returns whether the lease ends with the maximum hold. */
+    synchronized boolean isLast() {
+        return hasMaximumHold && isClaimed && end - latestEnd >= 0;
+    }
+
+    /** Shortens a lease that would outlast the maximum hold if it began now. */
+    synchronized long allowed(long length) {
+        return hasMaximumHold ? Math.max(1, Math.min(length, latestEnd - scheduler.now())) : length;
+    }
+
+    /**
+     * Notes a successful renewal or extension. A quorum confirms less than it is asked for, so
+     * renewals would never reach the end of the maximum hold.
+     */
+    synchronized void noteRenewal(long sent, long asked, long validity) {
+        if (hasMaximumHold && sent + asked - latestEnd >= 0) {
+            latestEnd = earlier(latestEnd, sent + validity);
+        }
     }
 
     /** Returns what a renewal has to ask for now. */
     public synchronized long renewalLength() {
-        return Math.min(isFixed ? Math.max(1, target - scheduler.now()) : ttl, maxTtl);
+        return allowed(Math.min(isFixed ? Math.max(1, target - scheduler.now()) : ttl, maxTtl));
     }
 
     synchronized long minimumHoldLeft() {
@@ -156,6 +189,9 @@ public final class Term {
         long length = Math.min(validity, cap);
         isClaimed = true;
         end = isFixed ? earlier(sent + length, target) : sent + length;
+        if (hasMaximumHold) {
+            end = earlier(end, latestEnd);
+        }
         // Rounding down makes neighbours share a wake-up and a pipeline.
         long due = sent + length / 3;
         long grid = Math.max(1, Math.min(length / 30, LONGEST_RENEWAL_GRID));

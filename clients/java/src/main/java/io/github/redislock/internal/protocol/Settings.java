@@ -8,6 +8,8 @@ import java.util.concurrent.TimeUnit;
  * The settings of one lock.
  *
  * @param limit how many may hold the lock; {@link Integer#MAX_VALUE} stands for any number
+ * @param maximumHold the nanoseconds after the grant at which the lock ends, or {@link
+ *     Protocol#FOREVER}
  * @param failoverTimeout how long a try or a release goes on through a stall, or 0 if it is not set
  * @param followsMaxTtl whether the package may ask for less than the lease, and renew it, where the
  *     server allows no more
@@ -19,6 +21,7 @@ public record Settings(
         int limit,
         boolean isFixed,
         Duration minimumHold,
+        long maximumHold,
         long failoverTimeout,
         boolean followsMaxTtl,
         long maxTtl) {
@@ -29,21 +32,37 @@ public record Settings(
                     "holdAtLeast must be between zero and the ttl of %s, not %s"
                             .formatted(lease, minimumHold));
         }
+        if (Protocol.nanos(minimumHold) > maximumHold) {
+            throw new IllegalArgumentException("holdAtLeast must not be longer than holdAtMost");
+        }
+        if (isFixed && maximumHold < Protocol.FOREVER) {
+            throw new IllegalArgumentException(
+                    "holdAtMost is for a renewed lock: a fixed lease ends by itself");
+        }
     }
 
     /** Returns the settings of a renewed lock. */
     public static Settings of(Duration lease, Duration keep, int limit) {
-        return new Settings(lease, keep, limit, false, Duration.ZERO, 0, false, Protocol.FOREVER);
+        return new Settings(
+                lease,
+                keep,
+                limit,
+                false,
+                Duration.ZERO,
+                Protocol.FOREVER,
+                0,
+                false,
+                Protocol.FOREVER);
     }
 
     /** Returns the nanoseconds that a request asks for. */
     public long ttl() {
-        return Math.min(Protocol.nanos(lease), maxTtl);
+        return Math.min(Protocol.nanos(lease), Math.min(maxTtl, maximumHold));
     }
 
     /** As {@link #ttl()}, without a cap that would hide an absurd lease from the server. */
     long ttlMillis() {
-        return maxTtl < Protocol.nanos(lease) ? Protocol.millis(maxTtl) : lease.toMillis();
+        return ttl() < Protocol.nanos(lease) ? Protocol.millis(ttl()) : lease.toMillis();
     }
 
     /** Returns how long the last request of an acquisition is repeated. */
@@ -55,13 +74,39 @@ public record Settings(
         return !minimumHold.isZero();
     }
 
+    public boolean hasMaximumHold() {
+        return maximumHold < Protocol.FOREVER;
+    }
+
     public Settings withFixedLease(Duration ttl) {
-        return new Settings(ttl, keep, limit, true, minimumHold, failoverTimeout, false, maxTtl);
+        return new Settings(
+                ttl, keep, limit, true, minimumHold, maximumHold, failoverTimeout, false, maxTtl);
     }
 
     public Settings withMinimumHold(Duration time) {
         return new Settings(
-                lease, keep, limit, isFixed, time, failoverTimeout, followsMaxTtl, maxTtl);
+                lease,
+                keep,
+                limit,
+                isFixed,
+                time,
+                maximumHold,
+                failoverTimeout,
+                followsMaxTtl,
+                maxTtl);
+    }
+
+    public Settings withMaximumHold(Duration time) {
+        return new Settings(
+                lease,
+                keep,
+                limit,
+                isFixed,
+                minimumHold,
+                Protocol.nanos(time),
+                failoverTimeout,
+                followsMaxTtl,
+                maxTtl);
     }
 
     public Settings withFailoverTimeout(Duration timeout) {
@@ -73,12 +118,29 @@ public record Settings(
                 Math.max(
                         Protocol.GRACE,
                         Math.min(TimeUnit.NANOSECONDS.convert(timeout), Protocol.FOREVER));
-        return new Settings(lease, keep, limit, isFixed, minimumHold, nanos, followsMaxTtl, maxTtl);
+        return new Settings(
+                lease,
+                keep,
+                limit,
+                isFixed,
+                minimumHold,
+                maximumHold,
+                nanos,
+                followsMaxTtl,
+                maxTtl);
     }
 
     /** Lets the lock follow the server's limit, which is known to be no more than the given one. */
     public Settings following(long newMaxTtl) {
         return new Settings(
-                lease, keep, limit, isFixed, minimumHold, failoverTimeout, true, newMaxTtl);
+                lease,
+                keep,
+                limit,
+                isFixed,
+                minimumHold,
+                maximumHold,
+                failoverTimeout,
+                true,
+                newMaxTtl);
     }
 }

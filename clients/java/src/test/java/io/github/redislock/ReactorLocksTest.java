@@ -1,0 +1,255 @@
+package io.github.redislock;
+
+import static io.github.redislock.ServerProcess.waitUntil;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.testing.MemoryServer;
+
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+import reactor.core.Disposable;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+
+import java.io.UncheckedIOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Random;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
+
+/** Runs with every version of the table. */
+@Timeout(120)
+class ReactorLocksTest {
+    private final MemoryServer memory = new MemoryServer();
+    private final RedisLocks locks = new RedisLocks(memory);
+    private final ReactorLocks reactor = new ReactorLocks(locks);
+
+    @Test
+    void eachSubscriptionLocksAndGetsItsValueAfterTheRelease() {
+        Mono<Long> token =
+                reactor.mono(
+                                "k",
+                                held -> {
+                                    assertEquals(List.of("k"), memory.heldKeys());
+                                    return Mono.just(held.token());
+                                })
+                        .doOnNext(value -> assertEquals(List.of(), memory.heldKeys()));
+
+        assertEquals(List.of(), memory.heldKeys());
+        assertTrue(token.block() < token.block());
+        assertNull(reactor.mono("k", held -> Mono.empty()).block());
+    }
+
+    @Test
+    void aFluxHoldsTheLockUntilItsEndAndSeesTheContext() {
+        Flux<Object> values =
+                reactor.flux(
+                                "k",
+                                held ->
+                                        Flux.deferContextual(
+                                                context ->
+                                                        Flux.<Object>just(context.get("user"), 2)))
+                        .doOnNext(value -> assertEquals(List.of("k"), memory.heldKeys()))
+                        .contextWrite(context -> context.put("user", "ann"));
+        assertEquals(List.of("ann", 2), values.collectList().block());
+        assertEquals(List.of(), memory.heldKeys());
+    }
+
+    @Test
+    void workThatFailsInEitherWayReleases() {
+        assertThrows(
+                ArithmeticException.class,
+                reactor.mono("k", held -> Mono.error(new ArithmeticException()))::block);
+        assertEquals(List.of(), memory.heldKeys());
+        assertThrows(
+                ArithmeticException.class,
+                reactor.mono(
+                                "k",
+                                held -> {
+                                    throw new ArithmeticException();
+                                })
+                        ::block);
+        assertEquals(List.of(), memory.heldKeys());
+    }
+
+    @Test
+    void aFailureThatReactorDoesNotSignalReleasesToo() throws Exception {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        reactor.mono(
+                        "k",
+                        held -> {
+                            started.complete(null);
+                            throw new NoClassDefFoundError("on purpose");
+                        })
+                .toFuture();
+        started.join();
+        waitUntil("it is released", () -> memory.heldKeys().isEmpty());
+    }
+
+    @Test
+    void aWaitEndsAsBusyAndAnOutageDoesNot() {
+        Mono<Integer> once = reactor.withWait(Duration.ZERO).mono("k", held -> Mono.just(1));
+        memory.occupy("k");
+        assertThrows(LockException.Busy.class, once::block);
+        memory.setReachable(false);
+        assertThrows(UncheckedIOException.class, once::block);
+    }
+
+    @Test
+    void aLossCancelsTheWork() {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        AtomicBoolean isCancelled = new AtomicBoolean();
+        CompletableFuture<Object> result =
+                reactor.mono(
+                                "k",
+                                held ->
+                                        Mono.never()
+                                                .doOnRequest(count -> started.complete(null))
+                                                .doOnCancel(() -> isCancelled.set(true)))
+                        .toFuture();
+        started.join();
+        memory.revoke("k");
+
+        assertInstanceOf(
+                LockException.Lost.class,
+                assertThrows(CompletionException.class, result::join).getCause());
+        assertTrue(isCancelled.get());
+    }
+
+    @Test
+    void aLossThatOnlyTheReleaseFindsTakesThePlaceOfTheValue() {
+        assertThrows(
+                LockException.Lost.class,
+                reactor.mono(
+                                "k",
+                                held ->
+                                        Mono.just(
+                                                locks.forceRelease(
+                                                        locks.inspect("k").holders().get(0))))
+                        ::block);
+    }
+
+    @Test
+    void aCancellationStopsTheWorkBeforeItReleases() throws Exception {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        CompletableFuture<List<String>> heldAtTheCancellation = new CompletableFuture<>();
+        Disposable request =
+                reactor.mono(
+                                "k",
+                                held ->
+                                        Mono.never()
+                                                .doOnRequest(count -> started.complete(null))
+                                                .doOnCancel(
+                                                        () ->
+                                                                heldAtTheCancellation.complete(
+                                                                        memory.heldKeys())))
+                        .subscribe();
+        started.join();
+        request.dispose();
+
+        assertEquals(List.of("k"), heldAtTheCancellation.join());
+        waitUntil("it is released", () -> memory.heldKeys().isEmpty());
+    }
+
+    @Test
+    void workThatACancellationCannotStopKeepsTheLock() throws Exception {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        CompletableFuture<Integer> end = new CompletableFuture<>();
+        Disposable request =
+                reactor.mono(
+                                "k",
+                                held -> {
+                                    started.complete(null);
+                                    return Mono.just(end.join());
+                                })
+                        .subscribe();
+        started.join();
+        request.dispose();
+
+        assertEquals(List.of("k"), memory.heldKeys());
+        end.complete(1);
+        waitUntil("it is released", () -> memory.heldKeys().isEmpty());
+    }
+
+    @Test
+    void aCancelledWaiterLeavesTheQueue() throws Exception {
+        memory.occupy("k");
+        Disposable request = reactor.mono("k", held -> Mono.just(1)).subscribe();
+        waitUntil("it waits", () -> locks.inspect("k").waiters() == 1);
+        request.dispose();
+        waitUntil("it has left", () -> locks.inspect("k").waiters() == 0);
+    }
+
+    @Test
+    void requestsThatAreCancelledAtRandomMomentsLeaveNoLock() throws Exception {
+        Random random = new Random(1);
+        AtomicInteger started = new AtomicInteger();
+        // The pause follows the speed of the machine, so that cancellations keep meeting grants.
+        long pause = 100_000;
+        int requests = 3000;
+        for (int number = 0; number < requests; number++) {
+            int before = started.get();
+            Disposable request =
+                    reactor.mono(
+                                    "k" + number,
+                                    held -> Mono.just(started.incrementAndGet()).then(Mono.never()))
+                            .subscribe();
+            LockSupport.parkNanos(random.nextLong(pause));
+            request.dispose();
+            pause =
+                    started.get() > before
+                            ? pause * 9 / 10 + 1
+                            : Math.min(pause * 11 / 10 + 1000, 2_000_000);
+        }
+
+        waitUntil("no lock is left", () -> memory.heldKeys().isEmpty());
+        assertTrue(started.get() > 0 && started.get() < requests, started::toString);
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    @SuppressWarnings("deprecation") // Lettuce 6 has no other way to its reactive commands.
+    void itCanStartOnTheEventLoop(boolean isQuorum) throws Exception {
+        try (ServerProcess server = new ServerProcess();
+                ServerProcess coordinator = isQuorum ? server.startCoordinator() : null) {
+            io.lettuce.core.RedisClient client =
+                    io.lettuce.core.RedisClient.create(
+                            "redis://"
+                                    + ServerProcess.HOST
+                                    + ":"
+                                    + (isQuorum ? coordinator : server).port);
+            var connection = client.connect();
+            var connector = new LettuceConnector(connection, client::connectPubSub);
+            try (RedisLocks real =
+                    isQuorum ? RedisLocks.quorum(List.of(connector)) : new RedisLocks(connector)) {
+                Mono<String> locked =
+                        new ReactorLocks(real)
+                                .mono(
+                                        "k",
+                                        held ->
+                                                Mono.fromCallable(() -> server.call("EXISTS k"))
+                                                        .delayUntil(
+                                                                reply ->
+                                                                        connection
+                                                                                .reactive()
+                                                                                .ping()));
+                assertEquals(":1", connection.reactive().ping().then(locked).block());
+                assertEquals(":0", server.call("EXISTS k"));
+            } finally {
+                client.shutdown();
+            }
+        }
+    }
+}
