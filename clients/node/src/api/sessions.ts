@@ -42,7 +42,8 @@ function isQuorum(client: Client | Quorum): client is Quorum {
 }
 
 function serverSessionOf(client: Client): ServerSession {
-  const identity = identityOf(client);
+  // A MemoryServer shows the private names of its data client, but must not lock there.
+  const identity = servers.has(client) ? client : identityOf(client);
   let session = servers.get(identity);
   if (!session) {
     session = new ServerSession((events) => adapterOf(withoutView(client), events), clock);

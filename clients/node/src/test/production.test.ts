@@ -15,6 +15,7 @@ import {
   tryAcquire,
   withLock,
 } from "../index.js";
+import { MemoryServer } from "../testing/memory-server.js";
 import { Clock } from "../transport/clock.js";
 import { FakeClock, settle } from "./leases/fakes.js";
 import { Server } from "./server.js";
@@ -50,6 +51,21 @@ test("work that the lock's signal aborts fails with lost, however its library sa
     () => Promise.reject(new CanceledError()),
   ];
   for (const way of ways) await assert.rejects(afterLoss(t.name, way), { code: "lost" });
+});
+
+test("a MemoryServer keeps its locks from a real client for the data", async (t) => {
+  const nodeRedis = await createClient({ url: `redis://127.0.0.1:${server.port}` }).connect();
+  t.after(() => nodeRedis.destroy());
+  for (const memory of [new MemoryServer(redis), new MemoryServer(nodeRedis)]) {
+    await withLock(memory, t.name, async (lock) => {
+      assert.deepEqual(memory.heldKeys(), [t.name]);
+      assert.equal(await redis.exists(t.name), 0);
+      assert.equal(await lock.guard("INCRBY", ["sold"], [2]), 2);
+      assert.equal(await memory.get("sold"), "2");
+    });
+    await redis.del("sold");
+  }
+  assert.throws(() => new MemoryServer({ port: 6379 }), /data must be a Redis client/);
 });
 
 test("TLS against a plain port is named", async (t) => {

@@ -1,5 +1,7 @@
 import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
+import { GUARD } from "../protocol/protocol.js";
 import type { Clock, Timer } from "../transport/clock.js";
+import { runOn } from "./data-client.js";
 import { type Ask, type LockState, LockTable } from "./lock-table.js";
 
 /** The default of the server's `lock.max-keep`. */
@@ -15,6 +17,8 @@ export class MemoryAdapter implements Adapter {
   /** A notification names the request alone, so the waiter asks again and claims its grant. */
   readonly table = new LockTable((id) => this.#subscriber?.(id));
   isReachable = true;
+  /** The client that runs guarded writes, if the test has given one. */
+  data: object | undefined;
   #subscriber: ((message: string) => void) | undefined;
   readonly #expiries = new Map<string, Timer>();
 
@@ -43,6 +47,12 @@ export class MemoryAdapter implements Adapter {
   async send(command: readonly (string | Buffer)[]): Promise<unknown> {
     if (!this.isReachable) throw this.outage();
     const [name = "", key = "", ...args] = command.map(String);
+    if (name === GUARD && this.data) {
+      const { holds } = this.table.settle(key, this.clock.now());
+      if (holds.some(({ token }) => `${token}` === args[0]))
+        return runOn(this.data, command.slice(3));
+      throw new Error("NOTHELD the token does not hold this lock");
+    }
     const reply = this.#run(name, key, args);
     this.watchExpiry(key);
     return reply;
@@ -94,7 +104,7 @@ export class MemoryAdapter implements Adapter {
 export function unsupported(command: string): Error {
   return new Error(
     `ERR MemoryServer does not run ${command}: it has locks only, and no guarded writes, ` +
-      "other Redis commands or quorum commands. Test those on a real server",
+      "other Redis commands or quorum commands. Give it a client for the data, or use a real server",
   );
 }
 

@@ -1,83 +1,15 @@
-import { EventEmitter } from "node:events";
-import type { InMemory } from "../adapters/clients.js";
-import { inByteOrder } from "../api/keys.js";
-import { setSession } from "../api/sessions.js";
-import { randomId } from "../protocol/protocol.js";
-import { Clock } from "../transport/clock.js";
-import { MemoryAdapter, unsupported } from "./memory-adapter.js";
-import { MemorySession } from "./memory-session.js";
+import { MemoryServer as MemoryLocks } from "./memory-locks.js";
+
+export type MemoryServer = MemoryLocks;
 
 /**
  * Locks in memory, for unit tests. It takes the place of a client or a `Quorum` in every function
- * of the package, runs no other Redis command, and needs no closing.
+ * of the package, and needs no closing.
  */
-export class MemoryServer extends EventEmitter implements InMemory {
-  readonly #clock = new Clock();
-  readonly #adapter = new MemoryAdapter(this.#clock);
-  readonly #session = new MemorySession(() => this.#adapter, this.#clock);
-
-  constructor() {
-    super();
-    setSession(this, this.#session);
-  }
-
-  /** Lets somebody else hold a key exclusively, until `revoke`. Throws if the key is held. */
-  occupy(key: string): void {
-    checkKey(key);
-    const ask = { id: randomId(), owner: "MemoryServer", ttl: Infinity };
-    if (!this.#adapter.table.acquire(key, ask, this.#clock.now())) {
-      throw new Error(`MemoryServer cannot occupy ${JSON.stringify(key)}: it is held already`);
-    }
-  }
-
-  /**
-   * Ends every hold on a key. Its holders are told of the loss at once, and the next waiter gets
-   * the lock. Throws if nobody holds the key.
-   */
-  revoke(key: string): void {
-    checkKey(key);
-    const { table } = this.#adapter;
-    const now = this.#clock.now();
-    const { holds } = table.settle(key, now);
-    if (holds.length === 0) {
-      throw new Error(`MemoryServer cannot revoke ${JSON.stringify(key)}: nobody holds it`);
-    }
-    for (const { ask, token } of holds) table.setLease(key, ask.owner, token, 0, now);
-    this.#adapter.watchExpiry(key);
-    this.#session.scheduler.revoke(holds.map(({ token }) => token));
-  }
-
-  /** While false, every request fails as with a refused connection, and leases expire. */
-  setReachable(isReachable: boolean): void {
-    if (typeof isReachable !== "boolean") throw new TypeError("setReachable needs true or false");
-    this.#adapter.isReachable = isReachable;
-  }
-
-  /** The keys that are held now, sorted. */
-  heldKeys(): string[] {
-    return inByteOrder(this.#adapter.table.heldKeys(this.#clock.now()));
-  }
-
-  /** Rejects, since there are only locks. */
-  async sendCommand(..._words: unknown[]): Promise<never> {
-    throw unsupported("sendCommand()");
-  }
-}
-
-// Code that keeps its data on the same client gets a better error than "is not a function".
-// A proxy for all names would also answer to `then`, and to the hooks that frameworks look for.
-const COMMON_METHODS = `call decr del eval evalsha exists expire get hGet hGetAll hSet hget hgetall
-  hset incr incrBy incrby mGet mget multi ping pipeline publish set setEx setex subscribe`;
-for (const name of COMMON_METHODS.split(/\s+/)) {
-  Object.defineProperty(MemoryServer.prototype, name, {
-    writable: true,
-    configurable: true,
-    value() {
-      throw unsupported(`${name}()`);
-    },
-  });
-}
-
-function checkKey(key: string): void {
-  if (typeof key !== "string") throw new TypeError("key must be a string");
-}
+export const MemoryServer = MemoryLocks as {
+  /** Runs no other Redis command. */
+  new (): MemoryServer;
+  /** Passes all other commands and guarded writes on to `data`, such as an ioredis-mock. */
+  new <Data extends object>(data: Data): Data & MemoryServer;
+  readonly prototype: MemoryServer;
+};
