@@ -59,6 +59,10 @@ def silent_coordinator(trial):
 def full_coordinator(trial):
     """Its refusal comes while the Redis client connects, and each client has its own error."""
     quorum = Quorum(trial, nodes=1)
+    # The refusal then passes for the reply to the login.
+    for coordinator in quorum.coordinators:
+        coordinator.password = "secret"
+        coordinator.call("CONFIG", "SET", "requirepass", coordinator.password)
     driver = warm_driver(trial, quorum)
     for coordinator in quorum.coordinators:
         coordinator.call("CONFIG", "SET", "maxclients", 1)
