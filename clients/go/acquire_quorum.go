@@ -76,11 +76,11 @@ func (a *quorumAcquisition) repeat(ctx context.Context, queue *localQueue) (*ter
 		case a.ttlLimit.follow(err, &a.holder):
 		case !isTransient(err):
 			return nil, err
-		case ctx.Err() == nil:
+		case ctx.Err() != nil:
+			a.cause = cmp.Or(a.cause, lastFailure(nil, err))
+		default:
 			queue.isContended.Store(false)
-			if err != errNoReply {
-				a.cause = err
-			}
+			a.cause = lastFailure(a.cause, err)
 			if failures++; failures > len(a.quorum.coordinators) && a.rest() > 0 {
 				a.quorum.outage.report(ctx, began, cmp.Or(a.cause, err))
 			}
@@ -144,11 +144,11 @@ func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasW
 	}
 	t := confirmedTerm(h, token, r.sent, min(validity, h.ttl))
 	if time.Since(r.sent) < h.ttl/3 && t.isRunning() && !(h.isFixed && hasWaited) {
-		return t, nil
+		return t.limited(time.Now()), nil
 	}
 	switch err := a.restart(ctx, t, min(h.ttl, callTimeout)); err {
 	case nil:
-		return t, nil
+		return t.limited(time.Now()), nil
 	case ErrLost:
 		return nil, errSlowLink
 	default:
@@ -166,8 +166,8 @@ func (a *quorumAcquisition) block(ctx context.Context, owner string, c command) 
 	defer cancel(nil)
 	go func() { cancel(a.probe(blocked, to, owner)) }()
 	r := to.call(blocked, append(c, "BLOCK", timeout))
-	if cause := context.Cause(blocked); cause != nil && cause != errNoReply && ctx.Err() == nil {
-		a.cause = cause
+	if ctx.Err() == nil {
+		a.cause = lastFailure(a.cause, context.Cause(blocked))
 	}
 	a.quorum.observe(ctx, to, r)
 	return r

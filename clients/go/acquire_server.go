@@ -57,8 +57,6 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 
 	leaving, cancel := withRunningTimeout(ctx, 0, a.grace())
 	defer cancel()
-	diagnosis := time.AfterFunc(grace/2, func() { a.transport.diagnose(a.key) })
-	defer diagnosis.Stop()
 	a.pauses = backoff{}
 	for leaving.Err() == nil {
 		if t, err := a.attempt(leaving, true); t != nil || err != nil {
@@ -92,9 +90,7 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 	case a.ttlLimit.follow(err, &a.holder):
 	case isTransient(err):
 		a.isPending = a.isPending || !result.sent.IsZero()
-		if err != errNoReply {
-			a.cause = err
-		}
+		a.cause = lastFailure(a.cause, err)
 		a.transport.diagnose(a.key)
 		// One broken connection is no outage. The pause gives the diagnosis time.
 		if sleep(ctx, a.pauses.next(), a.listener.wakeUp) && !isLast && (failedBefore || err == errNoReply) {
@@ -104,7 +100,7 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 		return nil, err
 	case reply.kind == granted:
 		a.isPending = true
-		return a.accept(ctx, confirmedTerm(a.holder, reply.token, result.sent, a.ttl), isLast)
+		return a.accept(ctx, confirmedTerm(a.holder, reply.token, result.sent, a.ttl).limited(time.Now()), isLast)
 	case isLast:
 		a.isPending = a.isPending && a.wait == 0 // A try's unanswered request may still arrive.
 		if errorCode(result.err) == "QUIET" {
@@ -215,7 +211,7 @@ func (a *acquisition) stopListening() {
 	}
 }
 
-func (a *acquisition) lastCause() error { return cmp.Or(a.cause, a.transport.cause(a.key)) }
+func (a *acquisition) lastCause() error { return lastFailure(a.transport.cause(a.key), a.cause) }
 
 // giveUp repeats a release after transient errors, until ctx ends.
 func (a *acquisition) giveUp(ctx context.Context, c command) result {
@@ -231,6 +227,7 @@ func (a *acquisition) withdraw(ctx context.Context, done func()) {
 	}
 	send := func(c command, then func(result)) {
 		r := retry{route: a.route, priority: releasing, limit: min(a.keep, maxTime/2) + min(a.ttl, maxTime/2)}
+		r.pauses = a.backoff()
 		r.build = func() command { return c }
 		r.start(context.WithoutCancel(ctx), func(last result, _ bool) { then(last) })
 	}

@@ -2,8 +2,10 @@ package redislock
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -25,8 +27,8 @@ type adapter interface {
 	publishers() []publisher
 	// hasLeft reports whether commands go to another server than the subscription to a channel.
 	hasLeft(ctx context.Context, channel string) bool
-	// dialError returns why the client has no connection, if it can tell.
-	dialError(ctx context.Context) error
+	// unconnected returns the options for the server of a key if the client has no connection to it, or else nil.
+	unconnected(key string) *redis.Options
 }
 
 // newAdapter goes by methods, so that it also recognises a client that is embedded in a type of the application.
@@ -144,17 +146,30 @@ func (a *clientAdapter) executePipeline(ctx context.Context, commands []command)
 // arguments copies a command, because hooks change arguments in place and a retry needs the original.
 func arguments(c command) []any { return append([]any(nil), c...) }
 
-func (a *clientAdapter) dialError(ctx context.Context) error {
-	client, ok := a.client.(singleClient)
-	if !ok || a.client.PoolStats().TotalConns > 0 {
-		return nil
+func (a *clientAdapter) unconnected(string) *redis.Options { return optionsIfUnconnected(a.client) }
+
+func optionsIfUnconnected(client redis.UniversalClient) *redis.Options {
+	if single, ok := client.(singleClient); ok && client.PoolStats().TotalConns == 0 {
+		return single.Options()
 	}
-	options := client.Options()
-	connection, err := options.Dialer(ctx, options.Network, options.Addr)
-	if err == nil {
+	return nil
+}
+
+// tryToConnect reports why a connection fails, or nil. Before that it reports a handshake that hangs, since callers may
+// not wait for its timeout.
+func tryToConnect(options *redis.Options, report func(error)) {
+	if options.TLSConfig != nil {
+		defer time.AfterFunc(slowHandshake, func() { report(unfinishedHandshake(options.Addr)) }).Stop()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+	switch connection, err := options.Dialer(ctx, options.Network, options.Addr); {
+	case err == nil:
 		connection.Close()
+		report(nil)
+	case ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded):
+		report(err)
 	}
-	return err
 }
 
 // endedContext keeps a call of go-redis from doing I/O.

@@ -50,6 +50,25 @@ func (a *clusterAdapter) execute(ctx context.Context, commands []command) []resu
 	return a.clientAdapter.execute(ctx, commands)
 }
 
+func (a *clusterAdapter) unconnected(key string) *redis.Options {
+	if a.hasSlots.Load() {
+		primary, err := a.cluster.MasterForKey(endedContext, key)
+		if err != nil {
+			return nil
+		}
+		return optionsIfUnconnected(primary)
+	}
+	cluster := a.cluster.Options()
+	if len(cluster.Addrs) == 0 {
+		return nil
+	}
+	seed := &redis.Options{Network: "tcp", Addr: cluster.Addrs[0], TLSConfig: cluster.TLSConfig, DialTimeout: attemptTimeout}
+	if seed.Dialer = cluster.Dialer; seed.Dialer == nil {
+		seed.Dialer = redis.NewDialer(seed)
+	}
+	return seed
+}
+
 func (a *clusterAdapter) lookUpPrimary() { a.cluster.ReloadState(context.Background()) }
 
 // A client with ClusterSlots, as go-redis makes under Sentinel to read from replicas, may have no real cluster behind

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -52,6 +53,7 @@ func newDialer(options redis.Options) dialer {
 func dial(ctx context.Context, options redis.Options) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+	began := time.Now()
 	connected, failed := make(chan net.Conn), make(chan error, 1)
 	go func() {
 		socket, err := options.Dialer(ctx, options.Network, options.Addr)
@@ -74,6 +76,9 @@ func dial(ctx context.Context, options redis.Options) (net.Conn, error) {
 			return nil, err
 		}
 	case <-ctx.Done():
+	}
+	if options.TLSConfig != nil && time.Since(began) >= slowHandshake {
+		return nil, unfinishedHandshake(options.Addr)
 	}
 	return nil, errNoReply
 }

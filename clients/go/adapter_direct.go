@@ -14,7 +14,9 @@ const directTimeout = 100 * time.Millisecond
 // closing the connection, so this uses a copy of the client, with the same pool and a short timeout.
 type directAdapter struct {
 	*clientAdapter
-	impatient *redis.Client
+	impatient interface {
+		Do(ctx context.Context, arguments ...any) *redis.Cmd
+	}
 }
 
 // withDirect leaves out the clients whose calls can outlast a deadline, or for which a closed connection is costly.

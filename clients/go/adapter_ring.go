@@ -64,6 +64,15 @@ func (a *ringAdapter) serverOf(key string) string {
 	return a.hash.Get(hashTag(key))
 }
 
+func (a *ringAdapter) unconnected(key string) *redis.Options {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if shard := a.shards[a.ring.Options().Addrs[a.serverOf(key)]]; shard != nil {
+		return optionsIfUnconnected(shard)
+	}
+	return nil
+}
+
 // hashTag returns the part of a key that decides its shard.
 func hashTag(key string) string {
 	_, rest, _ := strings.Cut(key, "{")

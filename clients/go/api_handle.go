@@ -15,10 +15,14 @@ var errMalformedHandle = errors.New("redislock: the handle is malformed")
 
 // Export turns the lock into a handle for [Locks.Resume], in any process. Nothing renews the lease until then.
 //
-// This Lock then counts as released: its context ends, and Release does nothing. A re-entered lock cannot be exported.
+// This Lock then counts as released: its context ends, and Release does nothing. A lock that is re-entered or has
+// [HoldAtMost] cannot be exported.
 func (l *Lock) Export(ctx context.Context) (string, error) {
 	if !l.Held() {
 		return "", ErrLost
+	}
+	if l.lease.term.maxHold > 0 {
+		return "", fmt.Errorf("redislock: %w: a lock with HoldAtMost cannot be exported", errors.ErrUnsupported)
 	}
 	t, err := l.lease.export(ctx)
 	if err != nil {

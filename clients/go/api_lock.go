@@ -52,8 +52,10 @@ func (l *Lock) Reenter() (*Lock, error) {
 	return inner, nil
 }
 
-// Extend makes the lease end ttl from now, which may be sooner than before, but not within [HoldAtLeast]. A renewed
-// lock goes on with this TTL. Extend retries until the lease ends, and then returns [ErrLost].
+// Extend makes the lease end ttl from now, which may be sooner than before, but neither within [HoldAtLeast] nor
+// beyond [HoldAtMost]. A renewed lock goes on with this TTL.
+//
+// Extend retries until the lease ends, and then returns [ErrLost].
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	if ttl < time.Millisecond {
 		return fmt.Errorf("redislock: TTL must be at least 1ms, not %v (a bare number is nanoseconds)", ttl)
@@ -91,7 +93,7 @@ func (l *Lock) Release(ctx context.Context) error {
 	outcome := l.lease.state()
 	switch outcome {
 	case nil:
-		return withCause(cmp.Or(ctx.Err(), errNoReply), l.locks.session.outage(l.lease.term.key))
+		return withCause(cmp.Or(ctx.Err(), errNoReply), l.lease.lastFailure())
 	case errReleased:
 		return nil
 	case ErrLost:

@@ -16,15 +16,16 @@ type MultiLock struct {
 	work    context.Context
 	endWork context.CancelCauseFunc
 
-	mu    sync.Mutex
-	locks []*Lock // Only grows, and only while the keys are acquired.
+	mu      sync.Mutex
+	locks   []*Lock // Only grows, and only while the keys are acquired.
+	leaving int     // So many of them are being given back by a call that fails.
 }
 
 // AcquireAll is [Locks.Acquire] for several keys: it holds all of them, or fails and holds none. Duplicates count once.
 //
 // It acquires the keys in the order of their bytes, so calls cannot deadlock each other, and holds the earlier ones
 // while it waits for the later ones. [Wait] is for all of them together. When that is over, each remaining key is asked
-// for once. [Shared], [Limit], [Fixed] and [HoldAtLeast] fail with [errors.ErrUnsupported].
+// for once. [Shared], [Limit], [Fixed], [HoldAtLeast] and [HoldAtMost] fail with [errors.ErrUnsupported].
 func (l *Locks) AcquireAll(ctx context.Context, keys []string, options ...Option) (*MultiLock, error) {
 	keys = slices.Clone(keys)
 	slices.Sort(keys)
@@ -87,7 +88,6 @@ func (m *MultiLock) Release(ctx context.Context) (err error) {
 	}
 	for range locks {
 		if failure := <-outcomes; failure == ErrLost {
-			m.endWork(ErrLost)
 			err = joinNew(ErrLost, err)
 		} else {
 			err = joinNew(err, failure)
@@ -102,28 +102,19 @@ func (m *MultiLock) taken() []*Lock {
 	return m.locks
 }
 
-// state returns nil while all keys are held, and ends the work if one is lost.
+// state reads the clock for every key, and returns nil while all are held.
 func (m *MultiLock) state() (outcome error) {
 	for _, lock := range m.taken() {
-		state := lock.lease.state()
-		if state == ErrLost {
-			m.endWork(ErrLost)
-			return ErrLost
-		}
-		outcome = cmp.Or(outcome, state)
+		outcome = cmp.Or(outcome, lock.lease.state())
 	}
 	return outcome
 }
 
 func (m *MultiLock) add(lock *Lock) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.locks = append(m.locks, lock)
-	context.AfterFunc(lock.lease.work, func() {
-		if lock.lease.state() == ErrLost {
-			m.endWork(ErrLost)
-		}
-	})
+	m.mu.Unlock()
+	lock.lease.whenLost(func() { m.endWork(ErrLost) })
 }
 
 func newMultiSettings(keys []string, options []Option) (settings, error) {
@@ -133,8 +124,9 @@ func newMultiSettings(keys []string, options []Option) (settings, error) {
 		return s, err
 	case len(keys) == 0:
 		return s, errors.New("redislock: there are no keys to lock")
-	case s.mode != nil || s.isFixed || s.minHold > 0:
-		return s, fmt.Errorf("redislock: %w: several keys cannot have Shared, Limit, Fixed or HoldAtLeast", errors.ErrUnsupported)
+	case s.mode != nil || s.isFixed || s.minHold > 0 || s.maxHold > 0:
+		return s, fmt.Errorf("redislock: %w: several keys cannot have Shared, Limit, Fixed, HoldAtLeast or HoldAtMost",
+			errors.ErrUnsupported)
 	}
 	return s, nil
 }

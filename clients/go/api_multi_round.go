@@ -86,8 +86,10 @@ func (l *Locks) acquireEach(
 }
 
 func (m *MultiLock) startRelease() {
-	for _, lock := range m.taken() {
-		go lock.leave()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for ; m.leaving < len(m.locks); m.leaving++ {
+		go m.locks[m.leaving].leave()
 	}
 }
 

@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -27,6 +28,16 @@ func newSettings(key string, options []Option) (settings, error) {
 		return s, fmt.Errorf("redislock: Wait must not be negative, but is %v", s.wait)
 	case s.minHold != 0 && s.minHold < time.Millisecond, s.minHold > s.ttl:
 		return s, fmt.Errorf("redislock: HoldAtLeast must be from 1ms to the TTL of %v, not %v", s.ttl, s.minHold)
+	case s.maxHold == 0:
+	case s.maxHold < time.Millisecond:
+		return s, errors.New("redislock: HoldAtMost must be at least 1ms (a bare number is nanoseconds)")
+	case s.maxHold < s.minHold:
+		return s, fmt.Errorf("redislock: HoldAtMost must not be below the HoldAtLeast of %v, but is %v", s.minHold, s.maxHold)
+	case s.isFixed:
+		return s, errors.New("redislock: HoldAtMost is for renewed locks: a Fixed one ends with its TTL")
+	default:
+		s.maxHold = s.maxHold.Truncate(time.Millisecond)
+		s.ttl = min(s.ttl, s.maxHold)
 	}
 	s.ttl, s.minHold = s.ttl.Truncate(time.Millisecond), s.minHold.Truncate(time.Millisecond)
 	return s, nil
@@ -50,6 +61,13 @@ func Fixed() Option {
 // It must not exceed the TTL.
 func HoldAtLeast(hold time.Duration) Option {
 	return func(s *settings) { s.minHold = hold }
+}
+
+// HoldAtMost ends the lock this long after the grant, even if the work or the process hangs. It is renewed until then,
+// and then lost. Neither an extension nor a re-entry moves the limit. Such a lock cannot be [Fixed] or exported.
+func HoldAtMost(hold time.Duration) Option {
+	// Zero must be refused, and not pass for no limit.
+	return func(s *settings) { s.maxHold = min(max(hold, time.Nanosecond), maxTime) }
 }
 
 // Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.

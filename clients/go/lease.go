@@ -14,6 +14,7 @@ var (
 	errReleased  = errors.New("redislock: lock was released")
 	errReentered = errors.New("redislock: a re-entered lock cannot be exported")
 	errNotHeld   = errors.New("the server no longer has it")
+	errLimit     = errors.New("its maximum hold is over")
 	errFixedEnd  = errors.New("its fixed lease expired")
 )
 
@@ -37,7 +38,8 @@ type lease struct {
 	holds      int    // How many Locks have not been released.
 	outcome    error  // Nil while held; then errReleased, ErrLost, or why the release was refused.
 	isRenewing bool   // A goroutine works on the renewal that is due.
-	cause      error  // Why the last renewal failed.
+	cause      error  // Why the last renewal or release failed.
+	onLoss     func() // Must not block.
 	logLoss    func() // Set with ErrLost. Logs once.
 }
 
@@ -77,10 +79,12 @@ func (l *lease) state() error {
 func (l *lease) isHeld() bool {
 	switch {
 	case l.outcome != nil, l.term.isRunning():
+	case l.term.end.Equal(l.term.limit):
+		l.lose(errLimit)
 	case l.term.due.IsZero():
 		l.lose(errFixedEnd)
 	default:
-		l.lose(fmt.Errorf("the lease expired: %w", cmp.Or(l.cause, errNoReply)))
+		l.lose(fmt.Errorf("the lease expired: %w", cmp.Or(l.cause, l.session.outage(l.term.key), errNoReply)))
 	}
 	return l.outcome == nil
 }
@@ -89,6 +93,28 @@ func (l *lease) isHeld() bool {
 func (l *lease) isKept() bool { return l.isHeld() && l.holds > 0 }
 
 func (l *lease) holdLeft() time.Duration { return roundUp(time.Until(l.holdUntil)) }
+
+func (l *lease) noteFailure(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.cause = lastFailure(l.cause, err)
+}
+
+// lastFailure returns why requests fail, if that is known.
+func (l *lease) lastFailure() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return lastFailure(l.session.outage(l.term.key), l.cause)
+}
+
+// whenLost has tell called as a part of the loss, or now if that is over.
+func (l *lease) whenLost(tell func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.onLoss = tell; l.outcome == ErrLost {
+		tell()
+	}
+}
 
 // enter adds a hold, and reports whether it could.
 func (l *lease) enter() bool {
@@ -153,6 +179,9 @@ func (l *lease) lose(cause error) {
 	l.logLoss = sync.OnceFunc(func() {
 		slog.WarnContext(l.ctx, fmt.Sprintf("redislock: lock %q was lost: %v", l.term.key, cause))
 	})
+	if l.onLoss != nil {
+		l.onLoss()
+	}
 	l.finish(ErrLost)
 	go l.logLoss() // A slow log handler must not delay other leases.
 }

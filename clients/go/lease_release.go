@@ -13,21 +13,28 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 		l.settle(wasHeld, err)
 		close(l.released)
 	}
+	pauses := l.session.backoff()
 	switch rest := l.holdLeft(); {
 	case rest == 0:
 		l.stopRenewals()
-		if r, isOver := l.releaseDirect(t); isOver {
+		switch r, isOver := l.releaseDirect(t); {
+		case isOver:
 			finish(decodeHeld(r))
-		} else {
-			l.startRelease(t, patience, finish)
+		case r.sent.IsZero():
+			l.startRelease(t, pauses, patience, finish)
+		default:
+			if errorCode(r.err) != "" { // The direct timeout is no failure of the server.
+				l.noteFailure(r.err)
+			}
+			time.AfterFunc(pauses.next()-time.Since(r.sent), func() { l.startRelease(t, pauses, patience, finish) })
 		}
 	case l.session.isQuorum(): // Its nodes never shorten a lease.
-		time.AfterFunc(rest, func() { l.startRelease(t, 0, func(bool, error) {}) })
+		time.AfterFunc(rest, func() { l.startRelease(t, pauses, 0, func(bool, error) {}) })
 		finish(true, nil)
 	default:
 		go func() {
 			l.turn.take(l.ctx)
-			l.startRelease(t, patience, func(wasHeld bool, err error) {
+			l.startRelease(t, pauses, patience, func(wasHeld bool, err error) {
 				l.turn.give()
 				finish(wasHeld, err)
 			})
@@ -59,9 +66,9 @@ func (l *lease) releaseDirect(t term) (_ result, isOver bool) {
 }
 
 // startRelease releases the lock in the background, or cuts its lease to the rest of the minimum hold.
-func (l *lease) startRelease(t term, patience time.Duration, done func(wasHeld bool, err error)) {
+func (l *lease) startRelease(t term, pauses backoff, patience time.Duration, done func(wasHeld bool, err error)) {
 	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
-	r := retry{route: l.session.route, priority: releasing, limit: t.ttl, patience: patience}
+	r := retry{route: l.session.route, priority: releasing, limit: t.ttl, patience: patience, pauses: pauses, note: l.noteFailure}
 	r.build = func() command {
 		if rest := l.holdLeft(); rest > 0 {
 			return t.renew(&countedToken{value: t.token}, rest)

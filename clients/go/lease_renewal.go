@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -58,7 +59,7 @@ func (l *lease) renewFor(caller context.Context, r renewal) error {
 	case l.renewals.Err() != nil:
 		return ErrLost
 	}
-	return withCause(caller.Err(), err)
+	return withCause(caller.Err(), cmp.Or(l.lastFailure(), err))
 }
 
 // renew retries until there is an outcome or ctx ends. A renewal that is due has nobody to report a refusal to, and
@@ -82,10 +83,8 @@ func (l *lease) renew(ctx context.Context, r renewal) error {
 		if err == nil || err == ErrLost || !isTransient(err) && !r.isDue() {
 			return err
 		}
+		l.noteFailure(err)
 		l.mu.Lock()
-		if err != errNoReply {
-			l.cause = err
-		}
 		pause := min(pauses.next(), max(l.term.ttl/10, minBackoff))
 		l.mu.Unlock()
 		if !sleep(ctx, pause, nil) {
@@ -111,7 +110,8 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		return errNoReply
 	}
 	defer l.turn.give()
-	t, length, err := l.prepare(r)
+	now := time.Now()
+	t, length, err := l.prepare(r, now)
 	if length == 0 {
 		return err
 	}
@@ -138,16 +138,20 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 	default:
 		l.term.confirm(reply.sent, validity)
 	}
+	// A quorum confirms less than it was asked for, so its leases would approach the limit for ever.
+	if l.session.isQuorum() && length == t.rest(now) {
+		l.term.limit = l.term.end
+		l.term.stopAtLimit()
+	}
 	l.cause = nil
 	l.reschedule()
 	return nil
 }
 
 // prepare returns the lease to ask for, or 0 if there is nothing to send.
-func (l *lease) prepare(r renewal) (t term, length time.Duration, err error) {
+func (l *lease) prepare(r renewal, now time.Time) (t term, length time.Duration, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := time.Now()
 	switch {
 	case !l.isKept():
 		return t, 0, ErrLost
@@ -160,6 +164,7 @@ func (l *lease) prepare(r renewal) (t term, length time.Duration, err error) {
 	default:
 		length = l.term.renewal(now)
 	}
+	length = min(length, l.term.rest(now))
 	if !l.session.isQuorum() { // Its nodes never shorten a lease.
 		l.term.shorten(now, length)
 		l.reschedule()

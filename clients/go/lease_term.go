@@ -7,8 +7,9 @@ type term struct {
 	holder
 	token       int64
 	end         time.Time     // By this process's clock, and no later than on the server.
-	due         time.Time     // The next renewal. Zero for a fixed lease that is confirmed up to its target.
+	due         time.Time     // The next renewal. Zero for a lease that is confirmed up to its target or its limit.
 	target      time.Time     // When a fixed lease is meant to end.
+	limit       time.Time     // The end of the maximum hold, or zero.
 	cap         time.Duration // The shortest renewal without a reply, or 0. It may still replace a longer lease.
 	isUnclaimed bool          // From a grant by message to the first renewal.
 }
@@ -30,12 +31,36 @@ func announcedTerm(h holder, first time.Time, n notice, now time.Time) *term {
 		return nil
 	}
 	due := now.Add(min(claimDelay, left/3))
-	return &term{holder: h, token: n.token, end: end, due: due, target: target, isUnclaimed: true}
+	t := &term{holder: h, token: n.token, end: end, due: due, target: target, isUnclaimed: true}
+	return t.limited(n.arrived)
+}
+
+// limited starts the maximum hold, if there is one, at the arrival of a reply or message.
+func (t *term) limited(arrived time.Time) *term {
+	if t.maxHold > 0 {
+		t.limit = arrived.Add(t.maxHold)
+		t.stopAtLimit()
+	}
+	return t
+}
+
+func (t *term) stopAtLimit() {
+	if !t.limit.IsZero() && !t.end.Before(t.limit) && !t.isUnclaimed {
+		t.end, t.due = t.limit, time.Time{}
+	}
+}
+
+// rest returns the longest lease that may be asked for.
+func (t *term) rest(now time.Time) time.Duration {
+	if t.limit.IsZero() {
+		return forever
+	}
+	return roundUp(t.limit.Sub(now))
 }
 
 func (t *term) isRunning() bool { return time.Now().Before(t.end) }
 
-// renewal returns the lease that a renewal asks for.
+// renewal returns the lease that a renewal asks for, apart from the limit.
 func (t *term) renewal(now time.Time) time.Duration {
 	if t.isFixed {
 		return roundUp(t.target.Sub(now))
@@ -59,6 +84,7 @@ func (t *term) confirm(sent time.Time, validity time.Duration) {
 	if t.isFixed && !t.end.Before(t.target) {
 		t.end, t.due = t.target, time.Time{}
 	}
+	t.stopAtLimit()
 }
 
 func (t *term) extend(ttl time.Duration, sent time.Time, validity time.Duration) {

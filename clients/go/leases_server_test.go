@@ -25,13 +25,17 @@ type scriptedServer struct {
 	rules    []step
 	requests []*scriptedRequest // Those that no rule has taken.
 	ids      []string
-	events   chan event // Of the subscription.
+	givenUp  []*scriptedRequest // Direct requests that have timed out, until they are repeated.
+	events   chan event         // Of the subscription.
+
+	directRequests int
 }
 
 type scriptedRequest struct {
-	text  string
-	sent  time.Time
-	reply chan result
+	text        string
+	sent        time.Time // Guarded by the server's mutex.
+	coordinator int
+	reply       chan result
 }
 
 type errorReply string
@@ -66,7 +70,7 @@ func (r *scriptedRequest) answer(s step) {
 
 var randomDigits = regexp.MustCompile("(redis-lock:)?[0-9a-f]{32}")
 
-func (s *scriptedServer) record(c command) *scriptedRequest {
+func (s *scriptedServer) record(c command, coordinator int) *scriptedRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	text := randomDigits.ReplaceAllStringFunc(strings.TrimSpace(fmt.Sprintln(c...)), func(id string) string {
@@ -78,7 +82,13 @@ func (s *scriptedServer) record(c command) *scriptedRequest {
 		}
 		return fmt.Sprint("id", slices.Index(s.ids, id)+1)
 	})
-	r := &scriptedRequest{text, time.Now(), make(chan result, 1)}
+	// The table knows of one request. Its answer goes to the repetition, from which the server counts the lease too.
+	if i := slices.IndexFunc(s.givenUp, func(r *scriptedRequest) bool { return r.text == text }); i >= 0 {
+		r := s.givenUp[i]
+		r.sent, s.givenUp = time.Now(), slices.Delete(s.givenUp, i, i+1)
+		return r
+	}
+	r := &scriptedRequest{text, time.Now(), coordinator, make(chan result, 1)}
 	if i := slices.IndexFunc(s.rules, r.matches); i >= 0 {
 		r.answer(s.rules[i])
 	} else {
@@ -114,9 +124,9 @@ func (s *scriptedServer) control(st step) {
 	}
 }
 
-func (s *scriptedServer) await(giveUp <-chan struct{}, c command) result {
+func (s *scriptedServer) await(giveUp <-chan struct{}, request *scriptedRequest) result {
 	select {
-	case r := <-s.record(c).reply:
+	case r := <-request.reply:
 		return r
 	case <-giveUp:
 		return result{err: errNoReply}
@@ -127,7 +137,30 @@ func (s *scriptedServer) await(giveUp <-chan struct{}, c command) result {
 
 // execute ignores its context, as go-redis does while it reads.
 func (s *scriptedServer) execute(_ context.Context, commands []command) []result {
-	return []result{s.await(nil, commands[0])}
+	return []result{s.await(nil, s.record(commands[0], 0))}
+}
+
+// Do takes the place of the client for direct requests. It outlasts its deadline by a moment, since many cases answer
+// just then.
+func (s *scriptedServer) Do(ctx context.Context, words ...any) *redis.Cmd {
+	deadline, _ := ctx.Deadline()
+	patient, cancel := context.WithDeadline(context.Background(), deadline.Add(time.Millisecond))
+	defer cancel()
+	request := s.record(words, 0)
+	r := s.await(patient.Done(), request)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.directRequests++
+	if r.err == errNoReply {
+		s.givenUp = append(s.givenUp, request)
+	}
+	return redis.NewCmdResult(r.value, r.err)
+}
+
+func (s *scriptedServer) timeOf(r *scriptedRequest) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return r.sent
 }
 
 func (*scriptedServer) limits() (connections, batchSize int) { return maxInFlight, 1 }
@@ -135,7 +168,7 @@ func (*scriptedServer) serverOf(string) string               { return "" }
 func (*scriptedServer) mayRedirect() bool                    { return false }
 func (*scriptedServer) lookUpPrimary()                       {}
 func (*scriptedServer) hasLeft(context.Context, string) bool { return false }
-func (*scriptedServer) dialError(context.Context) error      { return nil }
+func (*scriptedServer) unconnected(string) *redis.Options    { return nil }
 
 func (s *scriptedServer) publishers() []publisher {
 	return []publisher{func(context.Context, string) (subscription, error) {
@@ -167,11 +200,16 @@ func (s scriptedSubscription) receive(ctx context.Context) (event, error) {
 func (scriptedSubscription) ping(context.Context) error { return nil }
 func (scriptedSubscription) close()                     {}
 
-type scriptedConnection struct{ *scriptedServer }
+type scriptedConnection struct {
+	*scriptedServer
+	coordinator int
+}
 
-func (s *scriptedServer) dial(context.Context) (connection, error) { return scriptedConnection{s}, nil }
+func (s *scriptedServer) dialer(coordinator int) dialer {
+	return func(context.Context) (connection, error) { return scriptedConnection{s, coordinator}, nil }
+}
 
 func (s scriptedConnection) execute(ctx context.Context, c command) result {
-	return s.await(ctx.Done(), c)
+	return s.await(ctx.Done(), s.record(c, s.coordinator))
 }
 func (scriptedConnection) close() {}

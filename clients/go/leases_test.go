@@ -32,18 +32,20 @@ type leaseCase struct {
 	Name, Opening, Subscription string
 	Quorum                      bool
 	Coordinators                int
+	Keys                        []string
 	Settings                    map[string]any
 	Steps                       []step
 }
 
 type step struct {
-	Do, Name, From, To, Call, Request, Error, Text, Result string
-	Time                                                   *time.Duration `json:"ms"` // All four count milliseconds.
-	Min, Max, Ends                                         *time.Duration
-	Reply                                                  json.RawMessage
-	Broken, Held                                           bool
-	Told                                                   *bool
-	Rules                                                  []step
+	Do, Name, From, To, Call, Request, Error, Text, Result, Cause string
+	Coordinator                                                   int
+	Time                                                          *time.Duration `json:"ms"` // All four count milliseconds.
+	Min, Max, Ends                                                *time.Duration
+	Reply                                                         json.RawMessage
+	Broken, Held                                                  bool
+	Told                                                          *bool
+	Rules                                                         []step
 }
 
 func TestLeaseTable(t *testing.T) {
@@ -53,23 +55,29 @@ func TestLeaseTable(t *testing.T) {
 		t.Fatal("no cases: ", err)
 	}
 	for _, c := range table.Cases {
-		t.Run(c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c) }) })
+		t.Run(c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c, false) }) })
+		if !c.Quorum {
+			t.Run("direct/"+c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c, true) }) })
+		}
 	}
 }
 
-func runCase(t *testing.T, table leaseTable, c leaseCase) {
+func runCase(t *testing.T, table leaseTable, c leaseCase, isDirect bool) {
 	server := &scriptedServer{refusesSubscriptions: c.Subscription == "refused", stopped: make(chan struct{})}
 	s := newSession(server)
+	if isDirect {
+		s.transport.direct = &directAdapter{&clientAdapter{hasOwnHooks: func() bool { return false }}, server}
+	}
 	if c.Quorum {
-		dialers := []dialer{server.dial}
-		for len(dialers) < c.Coordinators {
-			dialers = append(dialers, server.dial)
+		var dialers []dialer
+		for index := range max(c.Coordinators, 1) {
+			dialers = append(dialers, server.dialer(index+1))
 		}
 		s = &session{route: route{quorum: newQuorum(dialers)}}
 	}
 	r := &runner{
 		T: t, server: server, locks: &Locks{session: s, calls: map[*call]struct{}{}}, options: []Option{Owner("o")},
-		times: map[string]time.Time{"start": time.Now()}, taken: map[string]*scriptedRequest{},
+		times: map[string]time.Time{"start": time.Now()}, taken: map[string]*scriptedRequest{}, keys: c.Keys,
 	}
 	for name, value := range table.Settings {
 		if _, ok := c.Settings[name]; !ok {
@@ -85,13 +93,35 @@ func runCase(t *testing.T, table leaseTable, c leaseCase) {
 		r.locks.Close()
 		r.passUntil(time.Now().Add(time.Hour))
 	}()
-	for _, s := range slices.Concat(table.Openings[c.Opening], c.Steps) {
-		r.take(s)
+	for _, next := range slices.Concat(table.Openings[c.Opening], c.Steps) {
+		if isDirect && next.Do == "call" { // As after a prompt reply.
+			s.transport.mu.Lock()
+			s.transport.serverOf("k").isPrompt = true
+			s.transport.mu.Unlock()
+		}
+		r.take(next)
 		synctest.Wait()
 	}
+	server.mu.Lock()
+	if isDirect && server.directRequests == 0 {
+		t.Error("no request was direct")
+	}
+	server.mu.Unlock()
 	if left := server.next(); left != nil {
 		t.Errorf("left over: %s", left.text)
 	}
+}
+
+// anyLock is a lock of one key or of several.
+type anyLock interface {
+	Held() bool
+	Context() context.Context
+	Release(context.Context) error
+}
+
+type returned struct {
+	result string
+	err    error
 }
 
 type runner struct {
@@ -102,9 +132,10 @@ type runner struct {
 	times   map[string]time.Time
 	taken   map[string]*scriptedRequest // The last one also under "".
 	cancel  context.CancelFunc
-	lock    atomic.Pointer[Lock]
+	keys    []string
+	lock    atomic.Value // Of anyLock.
 	isTold  atomic.Bool
-	results sync.Map // By call.
+	results sync.Map // Of returned, by call.
 	jumped  bool     // The timer of the leases is stopped.
 }
 
@@ -112,6 +143,7 @@ func (r *runner) set(name string, value any) {
 	number, _ := value.(float64)
 	timed := map[string]func(time.Duration) Option{
 		"ttl": TTL, "wait": Wait, "keep": Keep, "hold_at_least": HoldAtLeast, "failover_timeout": FailoverTimeout,
+		"hold_at_most": HoldAtMost,
 	}
 	switch {
 	case value == nil, name == "renew" && value == true, name == "shared" && value == false:
@@ -128,7 +160,9 @@ func (r *runner) set(name string, value any) {
 
 func (r *runner) take(s step) {
 	from := time.Now()
-	if s.From != "" {
+	if request := r.taken[s.From]; s.From != "" && request != nil {
+		from = r.server.timeOf(request)
+	} else if s.From != "" {
 		from = r.times[s.From]
 	}
 	at := func(count *time.Duration, otherwise time.Duration) time.Time {
@@ -141,31 +175,42 @@ func (r *runner) take(s step) {
 	case "request":
 		var request *scriptedRequest
 		r.await(s, at(s.Max, 10), func() bool { request = r.server.next(); return request != nil })
+		sent := r.server.timeOf(request)
 		// Without a name to count from, a request may be as old as the step before.
-		isEarly := request.sent.Before(at(s.Min, 0)) && (s.From != "" || at(s.Min, 0).After(from))
-		if !request.matches(s) || isEarly || request.sent.After(at(s.Max, 10)) {
-			r.Fatalf("want %s, got %s after %v", s.Request, request.text, request.sent.Sub(from))
+		isEarly := sent.Before(at(s.Min, 0)) && (s.From != "" || at(s.Min, 0).After(from))
+		if !request.matches(s) || isEarly || sent.After(at(s.Max, 10)) {
+			r.Fatalf("want %s, got %s after %v", s.Request, request.text, sent.Sub(from))
+		}
+		if s.Coordinator != 0 && request.coordinator != s.Coordinator {
+			r.Fatalf("%s went to coordinator %d", request.text, request.coordinator)
 		}
 		if s.Ends != nil {
-			end := request.sent.Add(milliseconds(parseNumber(strings.Fields(request.text)[3])))
+			end := sent.Add(milliseconds(parseNumber(strings.Fields(request.text)[3])))
 			if excess := end.Sub(at(s.Ends, 0)); excess < 0 || excess > 2*time.Millisecond {
 				r.Fatalf("%s ends %v late", request.text, excess)
 			}
 		}
-		r.times[s.Name], r.taken[s.Name], r.taken[""] = request.sent, request, request
+		r.taken[s.Name], r.taken[""] = request, request
 	case "answer":
 		r.taken[s.To].answer(s)
 	case "rules", "message", "unsubscribe":
 		r.server.control(s)
 	case "pass":
 		r.passUntil(at(s.Time, 0))
+		if last := r.taken[""]; s.From == "" && last != nil { // A reply is to be so late for the repetition too.
+			if sent := r.server.timeOf(last); sent.After(from) {
+				r.passUntil(sent.Add(*s.Time * time.Millisecond))
+			}
+		}
 	case "jump":
 		r.jumped = r.locks.session.scheduler.timer.Stop()
 		time.Sleep(time.Until(at(s.Time, 0)))
 	case "returned":
 		r.await(s, at(s.Max, 10), func() bool { _, ok := r.results.Load(s.Call); return ok })
-		if result, _ := r.results.Load(s.Call); result != s.Result {
-			r.Fatalf("%s: want %s, got %s", s.Call, s.Result, result)
+		value, _ := r.results.Load(s.Call)
+		got := value.(returned)
+		if !slices.Contains(strings.Split(s.Result, "|"), got.result) || !strings.Contains(fmt.Sprint(got.err), s.Cause) {
+			r.Fatalf("%s: want %s %s, got %v", s.Call, s.Result, s.Cause, got)
 		}
 	case "pending":
 		if result, ok := r.results.Load(s.Call); ok {
@@ -206,8 +251,10 @@ func (r *runner) await(s step, end time.Time, isSo func() bool) {
 
 func (r *runner) check(wantHeld bool, wantTold *bool) {
 	isTold := r.isTold.Load() // First, because asking may be what tells.
-	if isHeld := r.lock.Load().Held(); isHeld != wantHeld || wantTold != nil && isTold != *wantTold {
-		r.Fatalf("after %v: held %v, told %v", time.Since(r.times["start"]), isHeld, isTold)
+	lock := r.lock.Load().(anyLock)
+	isAlive := lock.Context().Err() == nil
+	if isHeld := lock.Held(); isHeld != wantHeld || isAlive != wantHeld || wantTold != nil && isTold != *wantTold {
+		r.Fatalf("after %v: context alive %v, held %v, told %v", time.Since(r.times["start"]), isAlive, isHeld, isTold)
 	}
 }
 
@@ -220,22 +267,40 @@ func (r *runner) call(name string, ttl time.Duration) {
 	case "cancel":
 		r.cancel()
 	case "extend":
-		go func() { r.record(name, "ok", r.lock.Load().Extend(ctx, ttl)) }()
+		go func() { r.record(name, "ok", r.lock.Load().(*Lock).Extend(ctx, ttl)) }()
 	case "release":
-		go func() { r.record(name, "held", r.lock.Load().Release(ctx)) }()
+		go func() { r.record(name, "held", r.lock.Load().(anyLock).Release(ctx)) }()
 	default:
 		r.Fatalf("unknown call %s", name)
 	}
 }
 
+func (r *runner) acquireKeys(ctx context.Context) (_ anyLock, tokens string, _ error) {
+	if r.keys == nil {
+		lock, err := r.locks.Acquire(ctx, "k", r.options...)
+		if err != nil {
+			return nil, "", err
+		}
+		return lock, fmt.Sprint(lock.Token()), nil
+	}
+	lock, err := r.locks.AcquireAll(ctx, r.keys, r.options...)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, key := range slices.Sorted(slices.Values(r.keys)) {
+		tokens += fmt.Sprint(" ", lock.Tokens()[key])
+	}
+	return lock, tokens[1:], nil
+}
+
 func (r *runner) acquire(ctx context.Context) {
-	lock, err := r.locks.Acquire(ctx, "k", r.options...)
+	lock, tokens, err := r.acquireKeys(ctx)
 	if err != nil {
 		r.record("acquire", "", err)
 		return
 	}
 	r.lock.Store(lock)
-	r.record("acquire", fmt.Sprint(lock.Token()), nil)
+	r.record("acquire", tokens, nil)
 	select {
 	case <-lock.Context().Done():
 		r.isTold.Store(context.Cause(lock.Context()) == ErrLost)
@@ -254,5 +319,5 @@ func (r *runner) record(call, result string, err error) {
 			result = name
 		}
 	}
-	r.results.Store(call, result)
+	r.results.Store(call, returned{result, err})
 }

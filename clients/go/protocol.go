@@ -31,6 +31,9 @@ const (
 	minQuorumTimeout    = 100 * time.Millisecond
 )
 
+// An opening connection that is cut short sooner than this says nothing about the server.
+const slowHandshake = 100 * time.Millisecond
+
 // grantSuffix asks the server to put the grant into the message, and to watch the waiter's connection.
 const grantSuffix = "+grant"
 
@@ -63,6 +66,7 @@ func (c command) onQuorum() command {
 type holder struct {
 	key, owner   string
 	ttl, minHold time.Duration
+	maxHold      time.Duration // Zero if there is none.
 	isFixed      bool
 	followsLimit bool // The caller has set no ttl, and the lease is renewed: a shorter one serves as well.
 }

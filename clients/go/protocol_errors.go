@@ -28,6 +28,30 @@ var (
 
 var errNoReply = fmt.Errorf("redislock: no reply from the server, or no free connection: %w", os.ErrDeadlineExceeded)
 
+// unfinishedHandshake names a timeout while connecting by TLS. A plain port takes a handshake for the beginning of a
+// command, and waits for the rest.
+func unfinishedHandshake(address string) error {
+	return fmt.Errorf("redislock: the TLS handshake with %s did not finish: that port does not use TLS, or the server is "+
+		"silent: %w", address, os.ErrDeadlineExceeded)
+}
+
+// lastFailure returns which of two errors to report, if any. A timeout hides no earlier failure.
+func lastFailure(earlier, later error) error {
+	if later == nil || later == errNoReply || earlier != nil && errors.Is(later, os.ErrDeadlineExceeded) {
+		return earlier
+	}
+	return later
+}
+
+// A fullCoordinator is the refusal of a coordinator that has reached maxclients. The next one may have room.
+type fullCoordinator struct{ error }
+
+func (e fullCoordinator) Unwrap() error { return e.error }
+
+func isFull(err error) bool {
+	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "ERR max number of clients")
+}
+
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
 // isNil recognises a nil reply. Sentinel's nil for an unknown primary, which go-redis wraps, is none.
@@ -66,6 +90,8 @@ func isTransient(err error) bool {
 	switch errorCode(err) {
 	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
 		return true
+	case "ERR":
+		return errors.As(err, &fullCoordinator{})
 	case "NOQUORUM":
 		return !ttlRefusal.MatchString(err.Error())
 	}
@@ -109,10 +135,13 @@ func explain(err error) error {
 	return err
 }
 
-// withCause adds to the error of a context why the server was out of reach.
+// withCause adds to a timeout, or to the error of a context, why the server was out of reach.
 func withCause(err, cause error) error {
-	if cause == nil {
+	switch {
+	case cause == nil:
 		return err
+	case err == errNoReply: // A refused certificate is no silence.
+		return fmt.Errorf("redislock: %w: %w", os.ErrDeadlineExceeded, cause)
 	}
 	return fmt.Errorf("%w: %w", err, cause)
 }

@@ -39,6 +39,7 @@ type server struct {
 	failed   bool // The last attempt did not reach a primary.
 	outage   outage
 	cause    error // The client's last error, if no reply has come since.
+	replies  int
 }
 
 // A transport sends requests over a bounded number of the client's connections. Requests that find none free wait,
@@ -117,13 +118,18 @@ func (t *transport) diagnose(key string) {
 	if s.cause != nil || !t.diagnosis.allow() {
 		return
 	}
+	replies := s.replies
+	var recorded error
+	record := func(cause error) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if s.replies == replies && (s.cause == nil || errors.Is(s.cause, recorded)) { // Otherwise an attempt has said more meanwhile.
+			s.cause, recorded = cause, cause
+		}
+	}
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
-		defer cancel()
-		if err := t.adapter.dialError(ctx); err != nil && ctx.Err() == nil {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			s.cause = err
+		if options := t.adapter.unconnected(key); options != nil {
+			tryToConnect(options, record)
 		}
 	}()
 }
@@ -204,7 +210,9 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 		t.watchSilent(s, returned)
 	})
 
+	diagnosis := time.AfterFunc(grace/2, func() { t.diagnose(commands[0].key()) }) // In time for a try.
 	results := t.adapter.execute(ctx, commands)
+	diagnosis.Stop()
 	isInTime := stopTimeout()
 	close(returned)
 	for i := range results {
@@ -263,15 +271,14 @@ func (t *transport) watchSilent(s *server, returned <-chan struct{}) {
 func (t *transport) observe(s *server, err error) {
 	if needsLookup(err) {
 		s.failed = true
-		if err != errNoReply {
-			s.cause = err
-		}
+		s.cause = lastFailure(s.cause, err)
 		if t.lookups.allow() {
 			t.adapter.lookUpPrimary()
 		}
 		return
 	}
 	s.cause = nil
+	s.replies++
 	if !isTransient(err) {
 		s.outage.end()
 	}

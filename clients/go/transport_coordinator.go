@@ -58,6 +58,9 @@ func (c *coordinator) call(ctx context.Context, request command) result {
 	if !r.isUnanswered() {
 		c.replies.Add(1)
 	}
+	if isFull(r.err) {
+		r.err = fullCoordinator{r.err}
+	}
 	if r.err == nil || isNil(r.err) || errorCode(r.err) == "NOQUORUM" {
 		c.put(conn)
 	} else { // An error reply may be to the handshake, after which go-redis closes the connection.

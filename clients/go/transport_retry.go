@@ -14,7 +14,10 @@ type retry struct {
 	// If set, the caller stops waiting after it. In the first round, each coordinator but the last gets only its share.
 	patience time.Duration
 	build    func() command
+	pauses   backoff
+	note     func(error) // If set, it gets the error of each attempt that is repeated.
 
+	key      string
 	attempts int
 	cause    error
 	last     result
@@ -25,9 +28,9 @@ type retry struct {
 func (r route) retry(ctx context.Context, p priority, limit time.Duration, build func() command) (last result, isRepeat bool) {
 	limited, cancel := withRunningTimeout(ctx, 0, limit)
 	defer cancel()
-	state := retry{route: r, priority: p, limit: limit, build: build}
-	for pauses := r.backoff(); !state.step(ctx, limited); {
-		sleep(limited, pauses.next(), nil)
+	state := retry{route: r, priority: p, limit: limit, build: build, pauses: r.backoff()}
+	for !state.step(ctx, limited) {
+		sleep(limited, state.pauses.next(), nil)
 	}
 	return state.last, state.isRepeat
 }
@@ -35,11 +38,10 @@ func (r route) retry(ctx context.Context, p priority, limit time.Duration, build
 // start runs a retry in the background. No goroutine waits during a pause, which testing/synctest would take for a leak.
 func (r *retry) start(ctx context.Context, done func(last result, isRepeat bool)) {
 	limited, cancel := withRunningTimeout(ctx, 0, r.limit)
-	pauses := r.backoff()
 	var next func()
 	next = func() {
 		if !r.step(ctx, limited) {
-			time.AfterFunc(pauses.next(), next)
+			time.AfterFunc(r.pauses.next(), next)
 			return
 		}
 		cancel()
@@ -55,22 +57,26 @@ func (r *retry) step(ctx, limited context.Context) bool {
 			return true
 		}
 		r.isRepeat = r.isRepeat || !r.last.sent.IsZero()
-		if r.last.err != errNoReply {
-			r.cause = r.last.err
+		r.cause = lastFailure(r.cause, r.last.err)
+		if r.note != nil {
+			r.note(r.last.err)
 		}
 	}
+	known := r.outage(r.key)
 	if ctx.Err() != nil {
-		r.last = result{err: withCause(ctx.Err(), r.cause)}
+		r.last = result{err: withCause(ctx.Err(), lastFailure(known, r.cause))}
 	} else {
-		r.last = result{err: cmp.Or(r.cause, errNoReply)}
+		r.last = result{err: cmp.Or(r.cause, withCause(errNoReply, known))}
 	}
 	return limited.Err() != nil
 }
 
 func (r *retry) send(ctx context.Context) result {
+	c := r.build()
+	r.key = c.key()
 	if r.attempts++; r.patience > 0 && r.isQuorum() && r.attempts < len(r.quorum.coordinators) {
 		share := r.patience / time.Duration(len(r.quorum.coordinators))
-		return r.quorum.send(ctx, r.priority, min(share, r.limit/4), r.limit, r.build())
+		return r.quorum.send(ctx, r.priority, min(share, r.limit/4), r.limit, c)
 	}
-	return r.attempt(ctx, r.priority, r.limit, r.build())
+	return r.attempt(ctx, r.priority, r.limit, c)
 }

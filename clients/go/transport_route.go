@@ -44,7 +44,7 @@ func (r route) decodeRenewal(reply result, length time.Duration) (time.Duration,
 
 // outage returns why the server of a key is out of reach, if that is known.
 func (r route) outage(key string) error {
-	if r.isQuorum() {
+	if r.transport == nil {
 		return nil
 	}
 	return r.transport.cause(key)

@@ -2,6 +2,7 @@ package redislocktest
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -71,12 +72,19 @@ func number(word string) int64 {
 	return n
 }
 
-func duration(word string) time.Duration { return time.Duration(number(word)) * time.Millisecond }
+// duration cuts a time to a century, which a time.Duration can hold.
+func duration(word string) time.Duration {
+	return time.Duration(min(number(word), (100*365*24*time.Hour).Milliseconds())) * time.Millisecond
+}
+
+const errTTL = errorReply("ERR ttl must be 1 to 2^53 - 1 milliseconds")
+
+func isTTL(word string) bool { return number(word) >= 1 && number(word) < 1<<53 }
 
 func acquire(t *table, args []string, o options) (any, error) {
 	r := &request{
 		key: args[0], owner: args[1], ttl: duration(args[2]), id: o["REQID"], channel: o["NOTIFY"],
-		isShared: o["SHARED"] != "" || o["LIMIT"] != "", limit: int(number(o["LIMIT"])),
+		isShared: o["SHARED"] != "" || o["LIMIT"] != "", limit: number(o["LIMIT"]),
 		keep: duration(o["QUEUE"]), isLast: o["QUEUE"] == "0",
 	}
 	switch {
@@ -88,8 +96,10 @@ func acquire(t *table, args []string, o options) (any, error) {
 		return nil, errorReply("ERR REQID needs an owner of yours, not '*'")
 	case o["SHARED"] != "" && o["LIMIT"] != "":
 		return nil, errorReply("ERR SHARED and LIMIT can't be given together")
-	case o["LIMIT"] != "" && r.limit < 1:
-		return nil, errorReply("ERR limit must be positive")
+	case o["LIMIT"] != "" && (r.limit < 1 || r.limit > math.MaxUint32):
+		return nil, errorReply("ERR limit must be positive, and below 2^32")
+	case !isTTL(args[2]):
+		return nil, errTTL
 	case r.keep > maxKeep:
 		return nil, errorReply("ERR keep is longer than lock.max-keep allows")
 	}
@@ -98,6 +108,8 @@ func acquire(t *table, args []string, o options) (any, error) {
 		return nil, redis.Nil
 	case ended:
 		return nil, errorReply("ENDED this request is over: its lock was released, or it gave up its place")
+	case queueFull:
+		return nil, errorReply("QUEUEFULL too many requests of this owner wait for this lock")
 	case deadlock:
 		return nil, errorReply(fmt.Sprintf("DEADLOCK %q would wait for itself through %q", r.owner, r.key))
 	default:
@@ -106,6 +118,9 @@ func acquire(t *table, args []string, o options) (any, error) {
 }
 
 func renew(t *table, args []string, o options) (any, error) {
+	if !isTTL(args[2]) {
+		return nil, errTTL
+	}
 	return changeHold(t, args, o, func(h *hold) { t.expireAfter(&h.expires, duration(args[2])) }), nil
 }
 

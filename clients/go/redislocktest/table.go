@@ -10,8 +10,8 @@ type request struct {
 	key, owner, id, channel string
 	ttl, keep               time.Duration // A keep of 0 asks for no place.
 	isShared                bool
-	limit                   int  // Zero: none.
-	isLast                  bool // It gives up the place.
+	limit                   int64 // Zero: none.
+	isLast                  bool  // It gives up the place.
 	expires                 time.Time
 }
 
@@ -37,8 +37,31 @@ func (l *lock) holdOf(owner string) *hold {
 
 func (l *lock) admits(r *request) bool {
 	return len(l.holds) == 0 ||
-		r.isShared && l.holds[0].isShared && l.holdOf(r.owner) == nil && (r.limit == 0 || len(l.holds) < r.limit)
+		r.isShared && l.holds[0].isShared && l.holdOf(r.owner) == nil && (r.limit == 0 || int64(len(l.holds)) < r.limit)
 }
+
+// placesOf counts the requests of an owner in the queue.
+func (l *lock) placesOf(owner string) (count int) {
+	for _, waiter := range l.queue {
+		if waiter.owner == owner {
+			count++
+		}
+	}
+	return count
+}
+
+// needsAllHolders reports whether a request, in the queue or about to join it, waits until every holder has left. A
+// wait for a permit can end with any of them, so the server takes it for part of no cycle.
+func (l *lock) needsAllHolders(r *request) bool {
+	ahead := l.queue
+	if place := slices.Index(l.queue, r); place >= 0 {
+		ahead = l.queue[:place]
+	}
+	return !r.isShared || !l.holds[0].isShared || slices.ContainsFunc(ahead, func(r *request) bool { return !r.isShared })
+}
+
+// maxPlaces is how many requests of one owner the server lets wait for a lock.
+const maxPlaces = 100
 
 type outcome int
 
@@ -48,6 +71,7 @@ const (
 	busy
 	ended
 	deadlock
+	queueFull
 )
 
 // A table says what locks mean. It reads no clock: advance tells it the time.
@@ -124,8 +148,10 @@ func (t *table) acquire(r *request) (token int64, _ outcome) {
 	case place >= 0:
 		t.expireAfter(&l.queue[place].expires, r.keep)
 		return 0, queued
-	case t.waitsFor(r, r.owner, map[*lock]bool{}):
+	case h != nil, t.waitsFor(r, r.owner, map[*lock]bool{}):
 		return 0, deadlock
+	case l.placesOf(r.owner) >= maxPlaces:
+		return 0, queueFull
 	default:
 		t.expireAfter(&r.expires, r.keep)
 		l.queue = append(l.queue, r)
@@ -135,11 +161,10 @@ func (t *table) acquire(r *request) (token int64, _ outcome) {
 	return h.token, granted
 }
 
-// waitsFor reports whether a request waits for an owner, directly or through other waiters. Like the server, it does not
-// follow a wait for a permit.
+// waitsFor reports whether a request waits for an owner, directly or through other waiters.
 func (t *table) waitsFor(r *request, owner string, seen map[*lock]bool) bool {
 	l := t.locks[r.key]
-	if r.limit > 0 || seen[l] {
+	if seen[l] || !l.needsAllHolders(r) {
 		return false
 	}
 	seen[l] = true

@@ -123,6 +123,12 @@ func scheduledJob(ctx context.Context, locks *redislock.Locks) error {
 	return writeReport(lock.Context())
 }
 
+func limitedHold(ctx context.Context, locks *redislock.Locks) error {
+	return locks.Run(ctx, "order:17", func(ctx context.Context, lock *redislock.Lock) error {
+		return ship(ctx, lock.Token())
+	}, redislock.HoldAtMost(10*time.Minute))
+}
+
 func guardedWrite(ctx context.Context, locks *redislock.Locks) error {
 	return locks.Run(ctx, "{item:7}", func(ctx context.Context, lock *redislock.Lock) error {
 		return lock.Guard(ctx, "DECRBY", []string{"{item:7}:stock"}, 1).Err()

@@ -103,14 +103,29 @@ func TestMemoryGrantsNothingForARefusedRequest(t *testing.T) {
 	})
 }
 
-func TestMemoryEndsARequestThatItsWithdrawalOvertook(t *testing.T) {
-	ctx, server := t.Context(), redislocktest.NewMemoryServer()
-	check(t, server.Do(ctx, "LOCK.ACQUIRE", "k", "o", 30000, "REQID", "id", "QUEUE", 0).Err())
-	check(t, server.Do(ctx, "LOCK.RELEASE", "k", "o").Err())
-	if err := server.Do(ctx, "LOCK.ACQUIRE", "k", "o", 30000, "REQID", "id").Err(); !strings.HasPrefix(fmt.Sprint(err), "ENDED") {
-		t.Error(err)
+func TestRevokeCancelsDerivedContextsBeforeItReturns(t *testing.T) {
+	for _, keys := range [][]string{{"b"}, {"a", "b"}, {"b", "c"}} {
+		for range 50 {
+			server := redislocktest.NewMemoryServer()
+			locks := redislock.New(server)
+			several, err := locks.AcquireAll(t.Context(), keys, redislock.Owner("job"))
+			check(t, err)
+			inner := acquire(t, locks, several.Context())
+			again, err := inner.Reenter()
+			check(t, err)
+			direct, cancelDirect := context.WithTimeout(several.Context(), time.Hour)
+			nested, cancelNested := context.WithCancel(again.Context())
+			check(t, server.Revoke("b"))
+			if direct.Err() == nil || nested.Err() == nil {
+				t.Fatal("the work goes on")
+			}
+			cancelDirect()
+			cancelNested()
+			wantError(t, context.Cause(direct), redislock.ErrLost)
+			check(t, errors.Join(again.Release(t.Context()), inner.Release(t.Context())))
+			wantError(t, several.Release(t.Context()), redislock.ErrLost)
+		}
 	}
-	wantHeld(t, server)
 }
 
 func TestMemoryNamesItselfForWhatItLacks(t *testing.T) {
@@ -171,4 +186,32 @@ func TestMemoryServersWorkInTheFirstBubblesOfAProcess(t *testing.T) {
 	if err != nil || strings.Count(string(output), "--- PASS: "+name) != 2 {
 		t.Fatalf("%v\n%s", err, output)
 	}
+}
+
+func TestNothingMovesAMaximumHold(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		ctx, began, limit := t.Context(), time.Now(), redislock.HoldAtMost(100*time.Second)
+		check(t, limitedHold(ctx, locks))
+		lock := acquire(t, locks, ctx, limit)
+		time.Sleep(99 * time.Second)
+		_, err := lock.Export(ctx)
+		wantError(t, err, errors.ErrUnsupported)
+		inner, err := lock.Reenter()
+		check(t, err)
+		check(t, inner.Extend(ctx, time.Hour))
+		<-inner.Context().Done()
+		wantError(t, context.Cause(inner.Context()), redislock.ErrLost)
+		wantTime(t, began, 100*time.Second, 100*time.Second)
+		wantHeld(t, server)
+
+		for _, wrong := range [][]redislock.Option{
+			{limit, redislock.Fixed()},
+			{redislock.HoldAtMost(0)},
+			{redislock.HoldAtMost(time.Second), redislock.HoldAtLeast(2 * time.Second)},
+		} {
+			if _, err := locks.Acquire(ctx, "k", wrong...); !strings.Contains(fmt.Sprint(err), "HoldAtMost") {
+				t.Error(err)
+			}
+		}
+	})
 }

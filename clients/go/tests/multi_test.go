@@ -83,6 +83,20 @@ func TestSeveralKeysKeepTheGraceInAnOutage(t *testing.T) {
 	})
 }
 
+func TestSeveralKeysAreReleasedWithinTheFailoverTimeout(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		lock, err := locks.AcquireAll(t.Context(), threeKeys, redislock.FailoverTimeout(2*time.Second))
+		check(t, err)
+		server.SetReachable(false)
+		began := time.Now()
+		wantError(t, lock.Release(t.Context()), syscall.ECONNREFUSED)
+		wantTime(t, began, 2*time.Second, 2250*time.Millisecond)
+		server.SetReachable(true)
+		time.Sleep(time.Second)
+		wantHeld(t, server)
+	})
+}
+
 func TestSeveralKeysStartOverAfterALoss(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
 		done := waitForC(t, t.Context(), server, locks, redislock.Owner("job"))
@@ -159,6 +173,7 @@ func TestSeveralKeysRefuseOtherKinds(t *testing.T) {
 	inMemory(t, func(t *testing.T, _ *redislocktest.MemoryServer, locks *redislock.Locks) {
 		for _, option := range []redislock.Option{
 			redislock.Shared(), redislock.Limit(2), redislock.Fixed(), redislock.HoldAtLeast(time.Second),
+			redislock.HoldAtMost(time.Second),
 		} {
 			_, err := locks.AcquireAll(t.Context(), threeKeys, option)
 			wantError(t, err, errors.ErrUnsupported)

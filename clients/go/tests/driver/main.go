@@ -46,13 +46,20 @@ type request struct {
 	Try, Fail       bool
 	Reachable       bool
 	Renew           *bool
-	HoldAtLeast     int `json:"hold_at_least"`
-	FailoverTimeout int `json:"failover_timeout"`
-	Handle          any // A flag of acquire, and the string of resume.
+	HoldAtLeast     int  `json:"hold_at_least"`
+	HoldAtMost      *int `json:"hold_at_most"`
+	FailoverTimeout int  `json:"failover_timeout"`
+	Handle          any  // A flag of acquire, and the string of resume.
 	Command         string
 	Args            []any
 	Inspected, Work int
 	Ports           []int
+
+	Seed  uint64
+	MS    int
+	Pause int
+	Does  []string
+	Busy  string
 }
 
 type answer map[string]any
@@ -161,6 +168,9 @@ func (r request) perform(ctx context.Context) answer {
 		return answer{"keys": memory().HeldKeys()}
 	case "run":
 		return r.run(ctx)
+	case "churn":
+		rounds, err := r.churn(ctx)
+		return answer{"rounds": rounds}.unless(err)
 	case "contend":
 		return r.contend(ctx)
 	case "nest":
@@ -219,6 +229,9 @@ func (r request) options() (options []redislock.Option) {
 	}
 	if r.HoldAtLeast != 0 {
 		options = append(options, redislock.HoldAtLeast(milliseconds(r.HoldAtLeast)))
+	}
+	if r.HoldAtMost != nil {
+		options = append(options, redislock.HoldAtMost(milliseconds(*r.HoldAtMost)))
 	}
 	if r.FailoverTimeout != 0 {
 		options = append(options, redislock.FailoverTimeout(milliseconds(r.FailoverTimeout)))
