@@ -43,7 +43,10 @@ def timeout_carries_the_last_failure(trial):
     if "patient-release" not in driver.traits:
         requests[b"released"] = lock.start_release()
     # go-redis sends a command four times before it shows the package an error.
-    wait_until("each is repeated", lambda: all(sent.count(key) > 4 for key in requests))
+    wait_until(
+        "each is repeated",
+        lambda: all(sent.count(key) > 4 or each.done() for key, each in requests.items()),
+    )
     link.freeze()
     for request in requests.values():
         assert_cause(request, "NOREPLICAS|good replicas")
