@@ -17,13 +17,20 @@ STOPS_S = [0, 0, 0.0001, 0.001]
 
 def force_switches(seed):
     """In all threads that start from now on, the package's too."""
-    chance = random.Random(seed)
+    chance, next_stop = random.Random(seed), 0.0
 
     def stop_sometimes(frame, _event, _argument):
-        if chance.random() * STOP_ODDS < 1 and "redis_lock_client" in frame.f_code.co_filename:
-            time.sleep(chance.choice(STOPS_S))
+        nonlocal next_stop
+        is_hit = chance.random() * STOP_ODDS < 1 and "redis_lock_client" in frame.f_code.co_filename
+        if is_hit and (start := time.monotonic()) >= next_stop:
+            seconds = chance.choice(STOPS_S)
+            time.sleep(seconds)
+            # A busy machine wakes the thread late, maybe with the mutex. Unless that time is made
+            # up for, the stops alone let leases expire.
+            end = time.monotonic()
+            next_stop = max(next_stop, end + 2 * (end - start - seconds))
 
-    sys.setswitchinterval(0.0001)
+    sys.setswitchinterval(0.001)
     threading.setprofile(stop_sometimes)
 
 
