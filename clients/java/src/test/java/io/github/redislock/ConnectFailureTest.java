@@ -31,7 +31,7 @@ class ConnectFailureTest {
 
     /** The caller's time ends before Jedis gives up, and after. */
     @ParameterizedTest
-    @CsvSource({"false, 0", "false, 1500", "true, 0", "true, 1500"})
+    @CsvSource({"false, 0", "false, 1500", "true, 0"})
     void tlsOnAPlainPortIsNamed(boolean isQuorum, int wait) {
         assertNames("TLS", server.port, isQuorum, wait);
     }

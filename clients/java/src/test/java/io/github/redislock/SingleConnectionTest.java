@@ -56,6 +56,7 @@ class SingleConnectionTest {
             connection.select(3);
             try (RedisLocks locks = locksOn(connection)) {
                 locks.get("k").lock();
+                assertEquals(0, warnings.count(BORROWED));
                 String clients = server.call("CLIENT LIST");
                 for (String last : List.of("client|info user=shop", "lock.acquire user=" + user)) {
                     assertTrue(
@@ -80,7 +81,7 @@ class SingleConnectionTest {
         server.call("ACL SETUSER " + rights);
         try (Connection connection = logIn();
                 RedisLocks locks = locksOn(connection)) {
-            warnings.await(BORROWED);
+            assertEquals(1, warnings.count(BORROWED));
 
             List<Future<?>> threads = new ArrayList<>();
             for (String key : List.of("k", "l", "m")) {

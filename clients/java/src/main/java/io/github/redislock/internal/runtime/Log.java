@@ -13,7 +13,12 @@ public final class Log {
 
     /** Warns of {@code event: cause}. */
     public static void warn(String event, String cause) {
-        Callbacks.run(() -> LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause)));
+        Callbacks.run(() -> warnNow(event, cause));
+    }
+
+    /** For a thread of the application's, whose process may end before another has logged. */
+    public static void warnNow(String event, String cause) {
+        LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause));
     }
 
     public static void listenerFailed(Throwable failure) {

@@ -50,7 +50,7 @@ final class JedisSingleConnection {
             if (connection.isBroken()) {
                 throw failure;
             }
-            Log.warn(
+            Log.warnNow(
                     "locks borrow the only connection of this Jedis client, so nothing else may use"
                             + " it. Pass a client with a pool instead",
                     "it cannot be copied: " + Errors.describe(failure));
