@@ -13,6 +13,7 @@ SETTINGS = {"ttl": 30, "failover_timeout": 20}
 # enough for a switch, and some for another thread to get a reply and deal with it.
 STOP_ODDS = 50
 STOPS_S = [0, 0, 0.0001, 0.001]
+USUAL_DELAY_S = 0.002
 
 
 def force_switches(seed):
@@ -28,9 +29,10 @@ def force_switches(seed):
             # A busy machine wakes the thread late, maybe with the mutex. Unless that time is made
             # up for, the stops alone let leases expire.
             end = time.monotonic()
-            next_stop = max(next_stop, end + 2 * (end - start - seconds))
+            if (delay := end - start - seconds) > USUAL_DELAY_S:
+                next_stop = max(next_stop, end + delay)
 
-    sys.setswitchinterval(0.001)
+    sys.setswitchinterval(0.0001)
     threading.setprofile(stop_sometimes)
 
 
