@@ -50,6 +50,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l limit -d '
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s E -l conflict-exit-code -d 'The exit status if the lock is busy' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'The lease, which is renewed while the job runs: by default 30s, or the server\'s limit if lower' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-least -d 'Keep the lock for this long even if the job ends sooner; raises a shorter lease' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-most -d 'Stop the job so that the lock is free after this time; lowers a longer lease' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l grace -d 'The time between TERM and KILL: by default a fifth of the lease, and 10s at most' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l failover-timeout -d 'For how long an outage is put up with, even with -n' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r

@@ -89,10 +89,15 @@ async fn run_locked(
         ));
     }
 
+    let limit = options
+        .at_most
+        .and_then(|time| Instant::now().checked_add(time));
     let timing = timing.within(lock.ttl());
     signals.listen(&[Signal::SIGCHLD, Signal::SIGWINCH])?;
     let job = Job::start(command(options, &lock)?, timing.kill_at(lease_end))?;
-    let ending = Supervisor::new(job, &lock, timing).run(signals).await?;
+    let ending = Supervisor::new(job, &lock, timing, limit)
+        .run(signals)
+        .await?;
     release(lock, options, timing).await?;
     Ok(ending)
 }

@@ -60,6 +60,9 @@ pub(crate) struct Options {
     /// Keep the lock for this long even if the job ends sooner; raises a shorter lease
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     at_least: Option<Duration>,
+    /// Stop the job so that the lock is free after this time; lowers a longer lease
+    #[arg(long, value_name = "DURATION", value_parser = with_unit)]
+    pub(super) at_most: Option<Duration>,
     /// The time between TERM and KILL: by default a fifth of the lease, and 10s at most
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     grace: Option<Duration>,
@@ -127,7 +130,14 @@ impl Options {
     }
 
     pub(super) fn timing(&self) -> Result<Timing, Failure> {
-        Timing::new(self.lease(), self.grace)
+        let Some(at_most) = self.at_most else {
+            return Timing::new(self.lease(), "--ttl", self.grace);
+        };
+        if self.at_least > self.at_most {
+            return Err(Failure::usage("--at-least must not exceed --at-most"));
+        }
+        let (lease, option) = (self.lease(), "--ttl").min((at_most, "--at-most"));
+        Timing::new(lease, option, self.grace)
     }
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
@@ -141,6 +151,9 @@ impl Options {
         }
         if let Some(at_least) = self.at_least {
             lock = lock.hold_at_least(at_least);
+        }
+        if let Some(at_most) = self.at_most {
+            lock = lock.hold_at_most(at_most);
         }
         match self.limit {
             Some(limit) => lock.limit(limit),

@@ -26,6 +26,8 @@ pub(super) struct Supervisor<'a> {
     job: Job,
     lock: &'a LockGuard,
     timing: Timing,
+    /// When `--at-most` is over. The package ends the lease by then, so this only names the cause.
+    limit: Option<Instant>,
     /// The signals that are yet to be forwarded, and when they came.
     arrivals: VecDeque<(Signal, Instant)>,
     /// Whether a terminating signal has come, and reached the job.
@@ -35,11 +37,17 @@ pub(super) struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    pub(super) fn new(job: Job, lock: &'a LockGuard, timing: Timing) -> Self {
+    pub(super) fn new(
+        job: Job,
+        lock: &'a LockGuard,
+        timing: Timing,
+        limit: Option<Instant>,
+    ) -> Self {
         Self {
             job,
             lock,
             timing,
+            limit,
             arrivals: VecDeque::new(),
             is_interrupted: false,
             has_got_term: false,
@@ -81,11 +89,17 @@ impl<'a> Supervisor<'a> {
 
     /// Moves the job's deadline along with the lease, and returns when TERM is due.
     fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
-        const NOT_RENEWED: &str = "the lease could not be renewed in time";
         let now = Instant::now();
+        // The package's limit is a little earlier, above all over a quorum.
+        let is_over = |limit| now + self.timing.margin >= self.timing.term_at(limit);
+        let not_renewed = if self.limit.is_some_and(is_over) {
+            "the time of --at-most is over"
+        } else {
+            "the lease could not be renewed in time"
+        };
         // The guard has killed the job, even if a renewal has succeeded since.
         if now >= self.job.deadline() {
-            return Err(NOT_RENEWED);
+            return Err(not_renewed);
         }
         let end = self
             .lock
@@ -95,7 +109,7 @@ impl<'a> Supervisor<'a> {
         self.job.set_deadline(self.timing.kill_at(end));
         Some(self.timing.term_at(end))
             .filter(|term_at| now < *term_at)
-            .ok_or(NOT_RENEWED)
+            .ok_or(not_renewed)
     }
 
     /// Sends TERM unless the job has had it, and KILL after the grace or at the job's deadline.

@@ -16,15 +16,18 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    pub(super) fn new(ttl: Duration, grace: Option<Duration>) -> Result<Self> {
+    /// `option` is the one that has set the `ttl`.
+    pub(super) fn new(ttl: Duration, option: &str, grace: Option<Duration>) -> Result<Self> {
         if ttl < MIN_TTL {
-            return Err(Failure::usage("--ttl must be at least 100ms"));
+            return Err(Failure::usage(format!("{option} must be at least 100ms")));
         }
         let is_grace_chosen = grace.is_some();
         let grace = grace.unwrap_or(MAX_DEFAULT_GRACE.min(ttl / 5));
         // A renewal starts with two thirds of the lease left, and needs time before TERM is due.
         if grace > ttl / 3 {
-            return Err(Failure::usage("--grace must be at most a third of --ttl"));
+            return Err(Failure::usage(format!(
+                "--grace must be at most a third of {option}"
+            )));
         }
         Ok(Self {
             grace,
@@ -68,7 +71,7 @@ mod tests {
     fn a_limited_lease_shortens_the_times_for_good() {
         let seconds = Duration::from_secs;
         for (chosen, limit, grace) in [(None, 10, 2), (Some(10), 9, 3), (Some(1), 10, 1)] {
-            let timing = Timing::new(seconds(30), chosen.map(seconds)).unwrap();
+            let timing = Timing::new(seconds(30), "--ttl", chosen.map(seconds)).unwrap();
             let timing = timing.within(seconds(limit)).within(seconds(30));
             assert_eq!(
                 (timing.grace, timing.margin),
@@ -86,7 +89,7 @@ mod tests {
             (600, None, 530, 540),
         ] {
             let [ttl, term, kill] = [ttl, term, kill].map(Duration::from_secs);
-            let timing = Timing::new(ttl, grace.map(Duration::from_secs)).unwrap();
+            let timing = Timing::new(ttl, "--ttl", grace.map(Duration::from_secs)).unwrap();
             assert_eq!(timing.term_at(start + ttl), start + term);
             assert_eq!(timing.kill_at(start + ttl), start + kill);
         }

@@ -8,6 +8,7 @@
     clippy::indexing_slicing
 )]
 
+mod at_most;
 mod certificates;
 mod connecting;
 mod discovery;

@@ -69,8 +69,8 @@ fn the_completions_are_current() {
 #[test]
 fn bash_completes_the_options_of_a_subcommand() {
     let script = "source packaging/completions/redis-lock.bash
-        COMP_WORDS=(redis-lock run --at) COMP_CWORD=2
-        _redis__lock redis-lock --at run
+        COMP_WORDS=(redis-lock run --at-l) COMP_CWORD=2
+        _redis__lock redis-lock --at-l run
         echo $COMPREPLY";
     assert_eq!(
         cli::command("bash")
