@@ -14,7 +14,7 @@ import (
 )
 
 // Version is the release of redis-lock that this package belongs to.
-const Version = "0.1.3"
+const Version = "0.1.4"
 
 // Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {
