@@ -6,14 +6,16 @@ import json
 import pathlib
 import random
 import re
+import select
 from dataclasses import dataclass
 
 import pytest
+from lockstep import Poll, blocking_client, in_thread, lock_classes
 from scripted import FakeTimeLock, FakeTimeMultiLock, run_with_fake_time
 from streams import BROKEN, ErrorReply, streamed_client
 
 from redis_lock_client import Deadlock, LockBusy, LockError, LockLost, QueueFull, Quorum
-from redis_lock_client._adapter.direct import DirectStream
+from redis_lock_client._adapter.direct import DirectSocket, DirectStream
 
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
 TIMES = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
@@ -31,7 +33,9 @@ class Sent:
 
 
 class Case:
-    def __init__(self, case, is_direct):
+    lock_class, multi_lock_class = FakeTimeLock, FakeTimeMultiLock
+
+    def __init__(self, case, new_client):
         self.case = case
         self.loop = asyncio.get_running_loop()
         self.moments = {}
@@ -45,16 +49,20 @@ class Case:
         self.is_told = False
         self.changed = asyncio.Event()
         clients = [
-            streamed_client(functools.partial(self.on_command, number + 1), is_direct)
+            new_client(functools.partial(self.on_command, number + 1))
             for number in range(case.get("coordinators", 1))
         ]
         self.client = Quorum(clients) if case.get("quorum") else clients[0]
 
+    async def call(self, method, *arguments):
+        return await method(*arguments)
+
     async def warm_up(self):
         """Leaves an idle connection, without which a caller sends nothing itself."""
         self.rules = [{"request": ".*", "reply": 1}]
-        async with FakeTimeLock(self.client, "first"):
-            pass
+        lock = self.lock_class(self.client, "first")
+        await self.call(lock.acquire)
+        await self.call(lock.release)
         self.rules, self.ids = [], []
 
     async def run(self):
@@ -126,10 +134,10 @@ class Case:
         if keys := self.case.get("keys"):
             for name in "renew", "hold_at_least", "shared":
                 del settings[name]
-            self.lock = FakeTimeMultiLock(self.client, keys, owner="o", **settings)
+            self.lock = self.multi_lock_class(self.client, keys, owner="o", **settings)
         else:
-            self.lock = FakeTimeLock(self.client, "k", owner="o", **settings)
-        await self.lock.acquire()
+            self.lock = self.lock_class(self.client, "k", owner="o", **settings)
+        await self.call(self.lock.acquire)
         for lock in self.lock._locks if keys else [self.lock]:
             # Where `async with` puts the cancellation of its work.
             lock._lease().on_loss = lambda: setattr(self, "is_told", True)
@@ -147,10 +155,10 @@ class Case:
         return True
 
     async def release(self, _step):
-        return "held" if await self.lock.release() else "lost"
+        return "held" if await self.call(self.lock.release) else "lost"
 
     async def extend(self, step):
-        await self.lock.extend(step["ms"] / 1000)
+        await self.call(self.lock.extend, step["ms"] / 1000)
         return "ok"
 
     async def outcome(self, step):
@@ -224,14 +232,22 @@ class Case:
         assert (self.is_held(), self.is_told) == (False, True)
 
 
+class ThreadsCase(Case):
+    call = staticmethod(in_thread)
+
+    def __init__(self, case, new_client):
+        super().__init__(case, new_client)
+        self.lock_class, self.multi_lock_class = lock_classes(self.loop)
+
+
 def messages_of(error):
     return f"{error}\n{messages_of(error.__cause__)}" if error else ""
 
 
-def run_case(case, is_direct):
+def run_case(kind, case, new_client, is_warm):
     async def main():
-        runner = Case(case, is_direct)
-        if is_direct:
+        runner = kind(case, new_client)
+        if is_warm:
             await runner.warm_up()
         await runner.run()
 
@@ -241,19 +257,20 @@ def run_case(case, is_direct):
 
 @pytest.fixture
 def sent_directly(monkeypatch):
-    ask, requests = DirectStream.ask, []
+    requests = []
+    for kind in DirectSocket, DirectStream:
 
-    def recording(stream, packed, *others):
-        requests.append(packed)
-        ask(stream, packed, *others)
+        def recording(direct, packed, *others, ask=kind.ask):
+            requests.append(packed)
+            ask(direct, packed, *others)
 
-    monkeypatch.setattr(DirectStream, "ask", recording)
+        monkeypatch.setattr(kind, "ask", recording)
     return requests
 
 
 @pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"])
 def test_case(case, sent_directly):
-    run_case(case, is_direct=False)
+    run_case(Case, case, functools.partial(streamed_client, is_direct=False), is_warm=False)
     assert not sent_directly
 
 
@@ -263,6 +280,12 @@ def test_case(case, sent_directly):
     [case for case in TABLE["cases"] if not case.get("quorum")],
     ids=lambda case: case["name"],
 )
-def test_case_on_the_path_for_a_free_lock(case, sent_directly):
-    run_case(case, is_direct=True)
+@pytest.mark.parametrize(
+    ("kind", "new_client"),
+    [(Case, functools.partial(streamed_client, is_direct=True)), (ThreadsCase, blocking_client)],
+    ids=["asyncio", "threads"],
+)
+def test_case_on_the_path_for_a_free_lock(kind, new_client, case, sent_directly, monkeypatch):
+    monkeypatch.setattr(select, "poll", Poll)
+    run_case(kind, case, new_client, is_warm=True)
     assert [each for each in sent_directly if b"LOCK.ACQUIRE" in each and b"first" not in each]
