@@ -3,7 +3,7 @@
 import math
 import os
 import weakref
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Any
 
 from ._adapter.library import Client
@@ -14,11 +14,15 @@ from ._protocol.info import text_of
 from ._protocol.settings import check_flag
 from ._protocol.table import Ask
 from ._runtime.base import Runtime
+from ._runtime.threads import ThreadRuntime
 from ._transport.scheduler import Scheduled, Scheduler
 from ._transport.session import ServerSession, SessionSource
 from ._transport.subscriber import Subscriber
 
 __all__ = ["MemoryServer"]
+
+# How long a thread waits for its next job: the test may be over.
+_WORKER_IDLE = 0.05
 
 
 if TYPE_CHECKING:
@@ -125,25 +129,28 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
         key = os.getpid(), kind.domain()
         with self._memory.mutex:
             if not (session := self._sessions.get(key)):
-                runtime = kind() if kind.is_async else _runtimes.setdefault(key, kind())
+                runtime = kind() if kind.is_async else _shared_runtime(key)
                 session = self._sessions[key] = _MemorySession(runtime, self._memory, self._holders)
             return session
 
 
-# By process and domain. Threads outlast a test by seconds, so all tests use the same ones.
+# By process and domain. A test may leave a lock held, so all tests use the same threads.
 _runtimes: dict[Hashable, Runtime] = {}
 
 
+def _shared_runtime(key: Hashable) -> Runtime:
+    return _runtimes.setdefault(key, ThreadRuntime(_WORKER_IDLE))
+
+
 class _MemorySession(ServerSession):
-    """Keeps no connection for later: a new one costs nothing, and the test may be over."""
-
-    _idle_time = 0.0
-
     def __init__(self, runtime: Runtime, memory: Memory, holders: "_Holders") -> None:
         topology = MemoryTopology(runtime, memory)
         super().__init__(runtime, topology)
         self.scheduler = _WatchedScheduler(self, holders)
         self.subscriber = _BriefSubscriber(self, topology, memory)
+
+    def _plan_sweep(self) -> None:
+        """These connections need no closing, and the timer would keep a thread."""
 
 
 class _BriefSubscriber(Subscriber):
@@ -189,14 +196,34 @@ class _Holders:
 
 
 class _WatchedScheduler(Scheduler):
+    """Shows each lease to the holders, and keeps no thread for a lease that has ended."""
+
     def __init__(self, session: ServerSession, holders: _Holders) -> None:
         super().__init__(session.runtime, session.warnings)
         self._holders = holders
+        self._timers: dict[float, Callable[[], None]] = {}
 
     def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
         super().add(lease, due, renewed_key)
         if isinstance(lease, Lease):
             self._holders.add(lease)
+
+    def remove(self, lease: Scheduled, due: float) -> None:
+        with self._runtime.mutex:
+            super().remove(lease, due)
+            if isinstance(self._runtime, ThreadRuntime) and not self._groups.get(due):
+                # The group first: if a signal left it without its timer, a lease could join it.
+                self._groups.pop(due, None)
+                if timer := self._timers.pop(due, None):
+                    self._runtime.cancel_call(timer)
+
+    def _set_timer(self, due: float) -> None:
+        def wake() -> None:
+            self._timers.pop(due, None)
+            self._wake(due)
+
+        self._timers[due] = wake
+        self._runtime.call_later(due - self._runtime.now(), wake)
 
 
 def _bytes_of(key: str | bytes) -> bytes:

@@ -118,6 +118,19 @@ def test_threads_do_not_add_up_over_a_suite():
     assert int(subprocess.check_output(command, cwd=README.parent)) < 12
 
 
+def test_threads_end_once_nothing_is_held_or_awaited():
+    command = [sys.executable, "-m", "tests.programs.threads_end"]
+    subprocess.run(command, cwd=README.parent, check=True, timeout=30)
+
+
+def test_a_release_leaves_the_renewals_of_other_locks(memory):
+    with Lock(memory, "k", ttl=0.9):
+        # With another ttl, it has a timer of its own.
+        with Lock(memory, "other", ttl=60):
+            pass
+        assert not Lock(memory, "k").try_acquire(wait=1.0)
+
+
 @pytest.fixture(params=[False, True], ids=["standing", "ticking"])
 def frozen(request):
     """With the arguments that the README gives."""

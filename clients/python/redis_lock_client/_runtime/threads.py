@@ -104,6 +104,12 @@ class Timers:
             if not self._is_running:
                 self._is_running = start_thread("redis-lock-timers", self._run)
 
+    def discard(self, function: Callable[[], object]) -> None:
+        with self._mutex:
+            # A sorted list is a heap, and one assignment is safe from signals.
+            self._heap = sorted(timer for timer in self._heap if timer[2] is not function)
+            self._changed.set()
+
     def _run(self) -> None:
         while True:
             with self._mutex:
@@ -127,9 +133,10 @@ class Workers:
     `ThreadPoolExecutor` would keep its threads for ever, and make the process wait for them.
     """
 
-    def __init__(self, mutex: "threading.RLock", timers: Timers) -> None:
+    def __init__(self, mutex: "threading.RLock", timers: Timers, idle_time: float) -> None:
         self.is_starved = False
         self._timers = timers
+        self._idle_time = idle_time
         self._mutex = mutex
         self._jobs: dict[Job, None] = {}
         self._has_jobs = ThreadEvent()
@@ -178,16 +185,16 @@ class Workers:
                 if not is_needed:
                     self._idle -= 1
                     return None
-            is_needed = self._has_jobs.block(WORKER_IDLE)
+            is_needed = self._has_jobs.block(self._idle_time)
 
 
 class ThreadRuntime(Runtime):
     is_async = False
 
-    def __init__(self) -> None:
+    def __init__(self, worker_idle: float = WORKER_IDLE) -> None:
         self.mutex = _mutexes.setdefault((os.getpid(), self.domain()), threading.RLock())
         self._timers = Timers(self.mutex)
-        self._workers = Workers(self.mutex, self._timers)
+        self._workers = Workers(self.mutex, self._timers, worker_idle)
 
     @staticmethod
     def recover() -> None:
@@ -216,6 +223,10 @@ class ThreadRuntime(Runtime):
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> None:
         self._timers.add(seconds, function)
+
+    def cancel_call(self, function: Callable[[], object]) -> None:
+        """Undoes `call_later`. It goes through all timers, so it is not for a busy process."""
+        self._timers.discard(function)
 
     def call_from_any_thread(self, function: Callable[[], object]) -> None:
         function()

@@ -27,7 +27,7 @@ class Scheduler:
     def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
         with self._runtime.mutex:
             if due not in self._groups:
-                self._runtime.call_later(due - self._runtime.now(), lambda: self._wake(due))
+                self._set_timer(due)
                 self._groups[due] = {}
             self._groups[due][weakref.ref(lease)] = renewed_key
 
@@ -35,6 +35,9 @@ class Scheduler:
         with self._runtime.mutex:
             if group := self._groups.get(due):
                 group.pop(weakref.ref(lease), None)
+
+    def _set_timer(self, due: float) -> None:
+        self._runtime.call_later(due - self._runtime.now(), lambda: self._wake(due))
 
     def _wake(self, due: float) -> None:
         with self._runtime.mutex:
