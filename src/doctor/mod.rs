@@ -31,6 +31,9 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
+/// What a restart has to keep too, although servers may differ in it.
+const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
+
 /// The problems of this server or [`HEALTHY`], and then the notes.
 pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = facts(ctx, locks);
@@ -41,11 +44,9 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     lines.extend(locks.deprecated.missing_coordinator(ctx));
 
     let startup = Startup::read(ctx);
-    lines.extend(restart::unsaved(
-        &startup,
-        &settings(ctx, locks),
-        facts.append_only,
-    ));
+    let mut running = settings(ctx, locks);
+    running.extend(read(ctx, &UNCOMPARED));
+    lines.extend(restart::unsaved(&startup, &running, facts.append_only));
     // A cluster keeps the roles in a file of its own.
     if facts.is_replicated() && !ctx.is_in_cluster() {
         lines.extend(restart::fixed_role(&startup));
@@ -66,9 +67,13 @@ pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, St
         ("lock.max-ttl", locks.max_ttl_ms.to_string()),
         ("lock.quorum-max-ttl", locks.quorum_max_ttl_ms.to_string()),
     ];
-    let names = COMPARED.into_iter();
-    settings.extend(names.filter_map(|name| Some((name, ctx.try_setting(name)?))));
+    settings.extend(read(ctx, &COMPARED));
     settings
+}
+
+fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)> {
+    let with_value = |&name| Some((name, ctx.try_setting(name)?));
+    names.iter().filter_map(with_value).collect()
 }
 
 /// An entry of `LOCK.DOCTOR SETTINGS`. The absence of a note would not tell this module from one that does not look.

@@ -9,8 +9,8 @@ use std::path::Path;
 /// `redis-lock failover` refuses a server with a line that begins like this.
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
-/// The settings against a second holder, with their defaults.
-const PROTECTIONS: [(&str, &str); 8] = [
+/// The settings that the doctor asks for, with their defaults.
+const PROTECTIONS: [(&str, &str); 11] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
     ("no-appendfsync-on-rewrite", "no"),
@@ -19,6 +19,9 @@ const PROTECTIONS: [(&str, &str); 8] = [
     ("min-replicas-max-lag", "10"),
     ("cluster-allow-replica-migration", "yes"),
     ("lock.max-ttl", "0"),
+    ("replica-read-only", "yes"),
+    ("timeout", "0"),
+    ("tcp-keepalive", "300"),
 ];
 
 /// Compares the settings in force with those of the next start.

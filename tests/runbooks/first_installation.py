@@ -16,7 +16,8 @@ from testkit.deployments import SENTINEL_PASSWORD, Monitored, Sharded, Single
 PASSWORD = 'a "b" \\c $d \'e'
 QUOTED = '"' + PASSWORD.replace("\\", "\\\\").replace('"', '\\"') + '"'
 PACKAGED = "/usr/lib/redis/modules/libredis_lock.so"
-JOB_PASSWORD = "0123abcd"
+JOB_PASSWORD = PASSWORD + " `f` & \\"
+INCLUDED_TIMEOUT = "timeout 300\n"
 INCLUDED_USER = "user shop on >shop ~* +@all\n"
 
 BLOCKS = re.findall(r"^```bash\n(.*?)^```", (ROOT / "docs/setup.md").read_text(), re.M | re.S)
@@ -37,7 +38,7 @@ class AsFound:
 
     def _start_protected(self, *lines, **_):
         included = self.home / f"included-{len(self.processes)}.conf"
-        included.write_text(f"maxmemory 1gb\n{INCLUDED_USER}")
+        included.write_text(f"maxmemory 1gb\n{INCLUDED_TIMEOUT}{INCLUDED_USER}")
         is_replica = any(line.startswith("replicaof") for line in lines)
         is_replica |= isinstance(self, Sharded) and len(self.processes) in (1, 2)
         server = self._start(
@@ -193,6 +194,11 @@ def save(reader, deployment, servers, forgetful):
     await_doctor(reader.options, deployment, lambda status, _: status == 0)
     for server in servers:
         reader.on_host(server, "CONFIG REWRITE")
+    # CONFIG REWRITE adds no line for a default, so the included file still decides.
+    output = reader.on_host(servers[-1], "redis-lock doctor\n")
+    assert "would undo these settings: timeout 0." in output, output
+    for server in servers:
+        server.included.write_text(server.included.read_text().replace(INCLUDED_TIMEOUT, ""))
     output = reader.on_host(servers[-1], "redis-lock doctor\n")
     assert "restart" not in "".join(re.findall("WARNING.*", output)), output
 
@@ -207,16 +213,16 @@ def run_job(reader, deployment):
         entries = list(filter(is_primary, deployment.servers))
     urls = ",".join(f"redis://{entry}" for entry in entries)
     block = reader.block("REDIS_LOCK_USER=").replace("redis://10.0.0.2:6379", urls)
-    reader.shell(block, f"{JOB_PASSWORD}\n")
+    if isinstance(deployment, Monitored):
+        block += reader.block("REDIS_LOCK_SENTINEL=main")
+    reader.shell(block, f"{JOB_PASSWORD}\n{PASSWORD}\n")
     file = deployment.home / "redis-lock.env"
     assert file.stat().st_mode & 0o077 == 0
     if isinstance(deployment, Monitored):
-        reader.shell(reader.block("REDIS_LOCK_SENTINEL=main"))
         for sentinel in entries:
             rules = documented_rules("job", on="Sentinel")
-            sentinel.call("ACL", "SETUSER", "jobs", "on", ">word", *rules)
-        login = "REDIS_LOCK_SENTINEL_USER=jobs\nREDIS_LOCK_SENTINEL_AUTH=word\n"
-        file.write_text(file.read_text() + login)
+            sentinel.call("ACL", "SETUSER", "jobs", "on", f">{PASSWORD}", *rules)
+        file.write_text(file.read_text() + "REDIS_LOCK_SENTINEL_USER=jobs\n")
 
     report = deployment.home / "report"
     report.write_text('#!/bin/sh\nredis-cli -u "$REDIS_URL" SET token "$LOCK_TOKEN"\n')
@@ -246,6 +252,7 @@ def restart_all(options, deployment, servers):
     for server in servers:
         assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
         assert server.call("CONFIG", "GET", "maxmemory-policy")[1] == b"noeviction"
+        assert server.call("CONFIG", "GET", "timeout")[1] == b"0"
 
     def is_only_quiet(_, output):
         """The primary's restart begins a quiet time."""

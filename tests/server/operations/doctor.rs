@@ -167,6 +167,17 @@ on_every_server! {
         assert!(says(&server, "cannot read"));
     }
 
+    fn what_an_included_file_would_bring_back_is_named(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        let included = server.dir().join("more.conf");
+        fs::write(&included, "slave-read-only no\ntimeout 300\ntcp-keepalive 0\n").unwrap();
+        append_to_file(&server, "include more.conf\n");
+        server.call("CONFIG SET replica-read-only yes timeout 0 tcp-keepalive 20");
+        assert!(says(&server, "would undo these settings: replica-read-only yes, timeout 0, tcp-keepalive 20."));
+        append_to_file(&server, "replica-read-only yes\ntimeout 0\ntcp-keepalive 20\n");
+        assert!(!says(&server, "would undo"), "{:?}", lines(&server));
+    }
+
     fn without_config_only_what_can_be_checked_is_asked_for(flavour) needs(own_config) {
         let build = || Server::build(flavour).aof().without_follower().config("rename-command CONFIG", "");
         let server = build().start();
