@@ -164,11 +164,12 @@ def quorum(options, flavour):
         third.crash()
         report = examine(options, deployment, first)
         assert not report["healthy"]
-        assert "none may fail" in report["crash"]["summary"][0], report
+        assert re.search("go on for now.*none may fail", report["crash"]["summary"][0]), report
         acquire(first, "LOCK.QACQUIRE")
         # If the first forgot its vote, it would make a majority with the third.
-        for node in (first, second):
-            node.crash()
+        second.crash()
+        assert "Nothing is granted" in examine(options, deployment, first)["crash"]["summary"][0]
+        first.crash()
         for node in (first, third):
             node.start_again()
             assert has_data(node)

@@ -58,7 +58,8 @@ fn users(server: &mut Server) -> Result<BTreeSet<String>> {
         })
         .collect();
     if users.is_empty() {
-        let message = "no connection has a Sentinel's name, which takes +client|setname";
+        let message = "no connection has a Sentinel's name. If this server has just started, try again in some \
+                       seconds. Otherwise the Sentinels do not reach it, or their user lacks +client|setname";
         return Err(Failure::failed(message).context(&server.node));
     }
     Ok(users)

@@ -1,6 +1,7 @@
 //! What a crash would cost: the doctor's last lines.
 
 use super::member::Member;
+use crate::deployment::discovery::Link;
 use crate::text::duration;
 use serde::Serialize;
 
@@ -9,7 +10,7 @@ const UNSAVED: &str = "A restart would undo";
 
 #[derive(Serialize)]
 pub(super) struct Cost {
-    /// `None` if a server could not be examined, and the others do not decide it.
+    /// `None` if a server could not be examined or replicas form a chain, and nothing else decides it.
     pub(super) two_holders: Option<bool>,
     /// For how long nothing is granted, besides the time that a restart or a person takes.
     no_grants_ms: Option<u64>,
@@ -34,6 +35,9 @@ impl Cost {
         let mut warnings = members.iter().flat_map(|member| &member.report.warnings);
         let holders = match two_holders {
             Some(true) => "two holders are possible",
+            None if members.iter().any(|member| member.link == Link::Indirect) => {
+                "two holders cannot be ruled out, since a replica follows another replica"
+            }
             None => "two holders cannot be ruled out, since not all was checked",
             Some(false) if warnings.any(|line| line.starts_with(UNSAVED)) => {
                 "each lock keeps one holder, provided that you save the settings named above"

@@ -109,6 +109,9 @@ fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
         {
             first.report.merge_into(&mut same.report);
         }
+        if !matches!(supervisor, Supervisor::Cluster(_)) {
+            shard::warn_of_chains(&mut members);
+        }
         let (replacement, mut reports) = match supervisor {
             Supervisor::Nobody => (Replacement::ByHand, Vec::new()),
             Supervisor::Cluster(electorate) => {

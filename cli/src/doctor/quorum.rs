@@ -60,7 +60,12 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
 }
 
 fn no_vote(address: &Address, fault: &str) -> String {
-    format!("This coordinator gets no vote from {address}: {fault}")
+    let remedy = if fault == "timed out" {
+        ". If that node is up but far away, raise quorum.node-timeout above its round trip on every coordinator."
+    } else {
+        ""
+    };
+    format!("This coordinator gets no vote from {address}: {fault}{remedy}")
 }
 
 /// A node that is a coordinator too has its own login and its own way to the others.
@@ -90,7 +95,9 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
             "Locks are slow, since no majority is quick",
         )
     };
-    lines.extend(listed.iter().filter_map(|node| {
+    // The others are reported as not voting.
+    let voting = listed.iter().filter(|node| node.fault.is_none());
+    lines.extend(voting.filter_map(|node| {
         Some(format!(
             "This coordinator gets slow votes from {}: one took {}, which is more than quorum.node-timeout. {effect}. \
              Look at that host's disk and network.",
@@ -178,11 +185,15 @@ fn pause(voters: usize, all: usize, wait_ms: Option<u64>) -> Pause {
                 "Grants go on without a pause: {count}, and {spare} may fail{exception}"
             ),
         },
-        _ => Pause {
+        Some(0) => Pause {
             ms: None,
             words: format!(
-                "Nothing is granted until a majority votes again: {count}, and none may fail"
+                "Grants go on for now, but would stop if a voting node crashed: {count}, and none may fail"
             ),
+        },
+        None => Pause {
+            ms: None,
+            words: format!("Nothing is granted until a majority votes again: {count}"),
         },
     }
 }

@@ -5,7 +5,8 @@ use super::cost::{Cost, verdict};
 use super::forecast::{Replacement, failover_pause, restart_pause};
 use super::member::{Found, Member};
 use crate::connect::in_parallel;
-use crate::deployment::discovery::{Group, Supervisor};
+use crate::deployment::Info;
+use crate::deployment::discovery::{Group, Link, Supervisor};
 
 pub(super) const MAX_TTL: &str = "lock.max-ttl";
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
@@ -66,12 +67,36 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
                 "Its quiet time would end before the old primary has noticed that it is cut off.";
             has_fault |= !compare::raise(members, "cluster-node-timeout", 0, why);
         }
+        is_complete &= members.iter().all(|member| member.link != Link::Indirect);
         check_links(members);
         failover_pause(members, replacement)
     };
     let victim = members.first().map(|primary| primary.report.node.clone());
     let two_holders = verdict(has_fault, is_complete);
     Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause)
+}
+
+/// Outside a cluster, which has another remedy. The first member is the primary.
+pub(super) fn warn_of_chains(members: &mut [Member]) {
+    // The address at which the doctor reached the primary may be a socket, or a loopback address.
+    let primary = members
+        .iter()
+        .filter(|member| matches!(member.link, Link::Direct(_)))
+        .find_map(|member| member.info.as_ref()?.primary());
+    let primary = primary.map_or_else(
+        || "with the primary's address".to_owned(),
+        |address| format!("{} {}", address.host, address.port),
+    );
+    for member in members {
+        if member.link == Link::Indirect {
+            let followed = member.info.as_ref().and_then(Info::primary);
+            let followed = followed.map_or_else(String::new, |address| format!(", {address}"));
+            member.report.warnings.push(format!(
+                "This replica follows another replica{followed}. The settings rule out a second holder only if every \
+                 replica follows the primary directly. Send REPLICAOF {primary}, and change that line in its file."
+            ));
+        }
+    }
 }
 
 fn check_links(members: &mut [Member]) {

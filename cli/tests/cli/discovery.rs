@@ -65,6 +65,19 @@ on_servers! {
         let text = verdict(&[primary.port(), replica.port(), last.port()], 0);
         assert!(has_line(&text, &[&address(&last), "Nothing is wrong"]), "{text}");
         assert!(text.contains("Every server would start again"), "{text}");
+        let remedy = format!("REPLICAOF 127.0.0.1 {}", primary.port());
+        assert!(has_line(&text, &[&address(&last), "WARNING", &address(&replica), &remedy]), "{text}");
+        assert!(text.contains("ruled out, since a replica follows") && !text.contains("keeps one holder"), "{text}");
+        assert!(redis_lock(&primary, "doctor --json").json(0)["crash"]["two_holders"].is_null());
+        assert_eq!(last.call(remedy), "OK");
+        await_replicas(&primary, 2);
+        wait_until("the promise", || {
+            let output = redis_lock(&primary, "doctor").output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains("keeps one holder")
+        });
+        last.call(format!("REPLICAOF 127.0.0.1 {}", replica.port()));
+        await_replicas(&primary, 1);
+        wait_until("the chain", || replica.info_number("replication", "min_slaves_good_slaves") == 1);
         for server in [&primary, &replica, &last] {
             let (text, warnings) = redis_lock(server, "failover --dry-run").exits(0);
             assert!(text.starts_with(&format!("{} can take over", address(&replica))), "{text}");
@@ -148,5 +161,11 @@ on_servers! {
         let text = doctor();
         assert!(has_line(&text, &[&address(&closed), "Sentinel cannot promote this replica, unless"]), "{text}");
         assert!(!text.contains("has promoted"), "{text}");
+
+        // A server that the Sentinels have not reached since its start looks the same.
+        replicas[0].call("ACL SETUSER default -client|setname");
+        replicas[0].call("CLIENT KILL TYPE normal");
+        let text = doctor();
+        assert!(has_line(&text, &[&address(&replicas[0]), "has just started", "lacks +client|setname"]), "{text}");
     }
 }

@@ -1,5 +1,8 @@
 //! `redis-lock doctor` on several servers. The tests of the runbooks follow its advice in every layout.
 
+#[path = "../../../tests/server/quorum/relay.rs"]
+mod relay;
+
 use crate::support::{
     Expect, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
 };
@@ -45,6 +48,33 @@ on_servers! {
         let stale = format!("{}: This coordinator gets no vote", address(&quorum[2]));
         assert!(has_line(&text, &[&stale, "WRONGPASS"]), "{text}");
         assert!(has_line(&text, &[&address(&quorum[1]), "Nothing is wrong"]), "{text}");
+    }
+
+    fn a_distant_node_gets_one_finding_whose_remedy_works(flavour) needs(own_config) {
+        let nodes = [(); 3].map(|()| Server::build(flavour).aof().without_follower().start());
+        let far = relay::Relay::to(nodes[2].port());
+        far.set_round_trip(300);
+        let list = format!("{},{},{}", address(&nodes[0]), address(&nodes[1]), relay::behind([&far]));
+        let coordinator = Server::build(flavour).coordinator_only();
+        let coordinator = coordinator.config("quorum.nodes", &list).config("quorum.node-timeout", "100").start();
+        for node in &nodes {
+            node.call("LOCK.QUIET END");
+        }
+        let finding = format!("no vote from {}: timed out", far.address);
+        let mut text = String::new();
+        wait_until("a slow vote, and only one node to time out", || {
+            coordinator.call("LOCK.QACQUIRE k alice 100");
+            let is_slow = coordinator.info_number("quorum", "quorum_slow_nodes") == 1;
+            text = String::from_utf8(redis_lock(&coordinator, "doctor").output().unwrap().stdout).unwrap();
+            is_slow && text.contains(&finding) && text.contains("2 of 3 nodes vote")
+        });
+        assert!(has_line(&text, &[&finding, "raise quorum.node-timeout"]), "{text}");
+        assert!(!text.contains(&format!("slow votes from {}", far.address)), "{text}");
+        assert!(text.contains("Grants go on for now"), "{text}");
+
+        coordinator.call("CONFIG SET quorum.node-timeout 1000");
+        wait_until("all nodes to be reached", || *coordinator.call("LOCK.QINFO any").field("reachable") == 3);
+        wait_until("a clean bill", || redis_lock(&coordinator, "doctor").output().unwrap().status.success());
     }
 
     fn what_is_down_under_sentinel_is_named(flavour) needs(replicaof, own_config) {
