@@ -18,6 +18,7 @@
 mod contention;
 mod ended;
 mod hold;
+mod inspection;
 mod promises;
 mod queue;
 mod vote;

@@ -1,0 +1,38 @@
+//! What a node tells operators of its queues.
+
+use super::Node;
+use super::queue::Queued;
+use lock::fence::Token;
+use std::cmp::Reverse;
+use std::rc::Rc;
+
+impl Node {
+    /// How many requests wait.
+    pub fn waiters(&self) -> usize {
+        self.contention.waiters
+    }
+
+    /// The requests that wait for a lock, the first one first.
+    pub fn queue_of(&self, key: &[u8]) -> impl Iterator<Item = Queued<'_>> {
+        let memory = self.locks.get(key).into_iter();
+        memory.flat_map(|memory| memory.queue.requests())
+    }
+
+    /// How many requests wait for a lock.
+    pub fn waiting_for(&self, key: &[u8]) -> usize {
+        let extent = self.locks.get(key).and_then(|memory| memory.queue.extent());
+        extent.map_or(0, |extent| extent.len)
+    }
+
+    /// The locks that are waited for, and by how many requests: the longest queue first, and then by key.
+    pub fn contended(&self) -> impl ExactSizeIterator<Item = (&Rc<[u8]>, usize)> {
+        let longest = self.contention.longest.iter();
+        longest.map(|(Reverse(len), key)| (key, *len))
+    }
+
+    /// When the oldest request came that waits for a key which is not exempt.
+    pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<Token> {
+        let mut oldest = self.contention.oldest.iter();
+        oldest.find_map(|(since, key)| (!is_exempt(key)).then_some(*since))
+    }
+}
