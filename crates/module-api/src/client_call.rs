@@ -4,7 +4,6 @@ use super::api::{OK, api};
 use super::args::{Arg, Args};
 use super::call::{Value, call};
 use super::context::Context;
-use super::filter::is_inside_batch;
 use super::in_script::in_script;
 use super::key::assert_closed;
 use super::main_thread::MainThread;
@@ -131,7 +130,7 @@ impl<'c> Context<'c> {
     /// As [`answer_by`](Self::answer_by), for a command of another module, which may block whatever its flags say.
     pub fn answer_by_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         let answer = || self.answer_by(command, args, memory);
-        if is_inside_batch() {
+        if self.is_in_transaction() && !self.is_in_script() {
             return answer();
         }
         in_script(self, answer).unwrap_or(Called::MayBlock)

@@ -19,18 +19,20 @@ const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 /// A `&mut dyn FnMut()` on the stack of [`in_script`], until the filter has taken it.
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
-/// Does `work` inside a script. `None` if the server runs no scripts. No script or transaction may be running.
+/// Does `work` inside a script: the one that is running, if any. `None` if the server runs no scripts. Not for a
+/// transaction outside of a script.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
-    let mut result = None;
-    let mut work: &mut dyn FnMut() = &mut || result = Some(work());
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
+    defer! { filter.stop(ctx) }
+    if ctx.is_in_script() {
+        return Some(work());
+    }
+    let mut result = None;
+    let mut work: &mut dyn FnMut() = &mut || result = Some(work());
     WORK.0.set(Some(NonNull::from(&mut work).cast()));
     {
-        defer! {
-            WORK.0.set(None);
-            filter.stop(ctx);
-        }
+        defer! { WORK.0.set(None) }
         // Without "!", nothing that happens inside the call would be replicated.
         call(ctx, c"EVAL_RO", c"!E", &[SCRIPT, b"0"]);
     }

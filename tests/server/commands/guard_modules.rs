@@ -68,6 +68,7 @@ on_every_server! {
         let mut client = server.raw();
         let refusal = client.call(&guarded);
         assert!(refusal.as_text().contains("only in a transaction"), "{refusal:?}");
+        assert!(client.call(scripted("pcall", &guarded)).as_text().contains("only in a transaction"));
         assert_eq!(client.call("MULTI"), "OK");
         client.call(&guarded);
         assert_eq!(client.call("EXEC").items()[0], 7);

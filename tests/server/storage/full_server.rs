@@ -55,7 +55,7 @@ impl Full {
     }
 }
 
-/// Redis before 7.4 refuses to queue any command while it is full.
+/// Redis 7.0 and 7.2 refuse to queue any command while it is full.
 fn is_refused(reply: &Reply) -> bool {
     match reply {
         Reply::Error(text) => text.starts_with("EXECABORT"),
