@@ -95,6 +95,8 @@ public final class ReactorLocks {
 
         Flux<T> run() {
             return Mono.fromFuture(grant)
+                    // Work that blocks would fill the common pool, which delivers all grants.
+                    .publishOn(Schedulers.boundedElastic())
                     .flatMapMany(
                             found ->
                                     runAndRelease(
@@ -102,7 +104,8 @@ public final class ReactorLocks {
                     // Unlike doOnCancel, this runs after the work has been cancelled.
                     .doFinally(
                             signal -> {
-                                if (signal == SignalType.CANCEL) {
+                                // A full scheduler drops the grant, and signals an error.
+                                if (signal == SignalType.CANCEL || !isDecided.get()) {
                                     giveUp();
                                 }
                             });

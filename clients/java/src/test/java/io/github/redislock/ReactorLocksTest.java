@@ -68,6 +68,13 @@ class ReactorLocksTest {
     }
 
     @Test
+    void theWorkStartsOnAThreadThatMayBlock() {
+        String thread =
+                reactor.mono("k", held -> Mono.just(Thread.currentThread().getName())).block();
+        assertTrue(thread.startsWith("boundedElastic"), thread);
+    }
+
+    @Test
     void workThatFailsInEitherWayReleases() {
         assertThrows(
                 ArithmeticException.class,
