@@ -111,7 +111,7 @@ def java(paths: list[Path], fix: bool) -> Iterator[bool]:
 def pmd(paths: list[Path], _fix: bool) -> Iterator[bool]:
     program = ["-cp", f"{tool('pmd')}/*", "net.sourceforge.pmd.cli.PmdCli"]
     options = ["--no-cache", "--no-progress", f"--rulesets={SETTINGS / 'pmd.xml'}"]
-    yield passes("java", "-XX:TieredStopAtLevel=1", *program, "check", *options, *paths)
+    yield passes("java", "-XX:TieredStopAtLevel=1", *program, "check", *options, "--dir", *paths)
 
 
 def shell(paths: list[Path], _fix: bool) -> Iterator[bool]:
