@@ -27,7 +27,9 @@ import java.util.concurrent.TimeUnit;
 class ConnectFailureTest {
     @AutoClose private final ServerProcess server = new ServerProcess();
 
-    ConnectFailureTest() throws Exception {}
+    ConnectFailureTest() throws Exception {
+        // Declares what starting the server throws.
+    }
 
     /** The caller's time ends before Jedis gives up, and after. */
     @ParameterizedTest

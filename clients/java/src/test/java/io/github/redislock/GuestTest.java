@@ -89,7 +89,7 @@ class GuestTest {
         waitUntil(
                 "the class loader is collected",
                 () -> {
-                    System.gc();
+                    System.gc(); // NOPMD: the collection is what is tested
                     Thread.sleep(1000);
                     return loader.get() == null;
                 });
@@ -99,7 +99,7 @@ class GuestTest {
     void aThreadKeepsItsHoldsThroughAGarbageCollection() {
         RedisLock lock = new RedisLocks(new MemoryServer()).get("k");
         lock.lock();
-        System.gc();
+        System.gc(); // NOPMD: the collection is what is tested
         assertTrue(lock.isHeldByCurrentThread());
         lock.unlock();
     }

@@ -46,7 +46,7 @@ final class Churn {
                         Thread thread = threads[random.nextInt(Thread.enumerate(threads))];
                         // Nothing in between may need a mutex that the stopped thread holds.
                         long pause = random.nextLong(200_000);
-                        if (thread != Thread.currentThread()
+                        if (!thread.equals(Thread.currentThread())
                                 && thread.getState() == Thread.State.RUNNABLE) {
                             suspend.invoke(thread);
                             LockSupport.parkNanos(pause);

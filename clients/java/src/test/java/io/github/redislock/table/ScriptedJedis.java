@@ -120,7 +120,7 @@ final class ScriptedJedis implements Adapter, Adapter.Server {
             } catch (CompletionException failed) {
                 if (failed.getCause() instanceof UncheckedIOException broken) {
                     isBroken = true;
-                    throw broken.getCause();
+                    throw broken.getCause(); // NOPMD: a socket throws it bare
                 }
                 return "-" + failed.getCause().getMessage() + "\r\n";
             }

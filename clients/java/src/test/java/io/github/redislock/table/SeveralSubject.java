@@ -46,7 +46,10 @@ final class SeveralSubject extends BlockingSubject {
                             TimeUnit.NANOSECONDS)) {
                         return "busy";
                     }
-                    lock.onLost(() -> isTold = true);
+                    lock.onLost(
+                            () -> {
+                                isTold = true;
+                            });
                     return lock.tokens().values().stream()
                             .map(String::valueOf)
                             .collect(Collectors.joining(" "));

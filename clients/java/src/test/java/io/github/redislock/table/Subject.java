@@ -20,5 +20,7 @@ interface Subject {
 
     boolean isTold();
 
-    default void close() {}
+    default void close() {
+        // Only a subject with threads of its own has something to end.
+    }
 }

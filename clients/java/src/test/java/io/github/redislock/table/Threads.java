@@ -23,7 +23,10 @@ final class Threads {
     Thread start(Runnable task) {
         Thread thread = new Thread(task);
         thread.setDaemon(true);
-        thread.setUncaughtExceptionHandler((failed, cause) -> failure = cause);
+        thread.setUncaughtExceptionHandler(
+                (failed, cause) -> {
+                    failure = cause;
+                });
         thread.start();
         threads.add(thread);
         return thread;
@@ -57,7 +60,7 @@ final class Threads {
                     && !wait.isReleasable()) {
                 waits.add(wait);
             } else {
-                return null;
+                return null; // NOPMD: an empty list means that there are no threads
             }
         }
         return waits;
