@@ -238,7 +238,8 @@ $(RELEASES)/%/$(LIBRARY):
 FIRST := 0.1.0
 BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
-test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
+test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(RELEASES)/0.1.3/$(LIBRARY)
+test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) 0.1.3 $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
 	scripts/test server cli -k first_release $(call on,full)
 	for release in $(BEFORE); do \
 	  REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$$release/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full) || exit; \

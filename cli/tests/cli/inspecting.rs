@@ -147,8 +147,8 @@ on_servers! {
         assert_eq!(*server.call("LOCK.INFO b").field("holders"), 999);
     }
 
-    fn release_reads_all_holders_from_the_first_release(flavour) needs(first_release, plaintext) {
-        let module = std::env::var("REDIS_LOCK_MODULE_FIRST").unwrap();
+    fn release_reads_all_holders_from_a_module_that_cannot_find_one(flavour) needs(first_release, plaintext) {
+        let module = std::env::var("REDIS_LOCK_MODULE_0_1_3").unwrap();
         let server = Server::build(flavour).without_module().config("loadmodule", &format!("\"{module}\"")).start();
         server.call("LOCK.ACQUIRE b first 600000 SHARED");
         let token = server.call("LOCK.ACQUIRE b second 600000 SHARED").as_int();
