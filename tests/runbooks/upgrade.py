@@ -57,7 +57,8 @@ def maintain(deployment, options, before):
             executed.update(steps)
             load.check(deployment.primary())
             for server in deployment.servers:
-                assert ("lock_version" in server.info("lock")) == (release != before)
+                version = server.info("lock").get("lock_version", WITHOUT_PROOFS)
+                assert (version == before.name) == (release == before), version
             expected_proofs += proofs
             logs = "".join(server.log() for server in deployment.servers)
             assert logs.count("accepted the old primary's proof") == expected_proofs
