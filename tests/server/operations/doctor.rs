@@ -112,7 +112,8 @@ on_every_server! {
         replica.wait_in_sync_with(&server);
         let lines = advice(&server);
         assert!(lines[0].contains("lock.max-ttl") && lines[1].contains("min-replicas-to-write"), "{lines:?}");
-        let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000";
+        assert_eq!(says(&server, "CONFIG SET cluster-allow-replica-migration no."), server.is_whole_cluster());
+        let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000 cluster-allow-replica-migration no";
         assert_eq!(server.call(settings), "OK");
         // The primary counts its replica a moment after that has loaded the data, and a stall makes it quiet.
         wait_until("the doctor to find nothing", || {
