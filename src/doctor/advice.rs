@@ -175,16 +175,6 @@ fn replication(facts: &Facts) -> Vec<String> {
             facts.remedy(&["replica-read-only yes"])
         ));
     }
-    if facts
-        .settings
-        .is_some_and(|settings| settings.migrates_replicas)
-    {
-        lines.push(format!(
-            "The cluster can send a spare replica to a promoted server while the old primary keeps one of its own, \
-             and then both grant locks. {} All nodes need the same value.",
-            facts.remedy(&["cluster-allow-replica-migration no"])
-        ));
-    }
     // With half of the replicas, a primary has a majority of all servers. A replica does not know their number.
     let half = facts.replicas.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
@@ -202,6 +192,16 @@ fn replication(facts: &Facts) -> Vec<String> {
              successor grants too. {} All replicas need the same value.",
             facts.replicas,
             facts.remedy(&[&enough])
+        ));
+    }
+    if facts
+        .settings
+        .is_some_and(|settings| settings.migrates_replicas)
+    {
+        lines.push(format!(
+            "The cluster can send a spare replica to a promoted server while the old primary keeps one of its own, \
+             and then both grant locks. {} All nodes need the same value.",
+            facts.remedy(&["cluster-allow-replica-migration no"])
         ));
     }
     lines
