@@ -310,6 +310,9 @@ fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
     for server in &servers {
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", nodes.as_str()));
         assert_eq!(reply, "OK");
+        // A node that is still being connected to would miss the first grant, and the session then stops another.
+        let info = server.call("LOCK.QINFO any");
+        assert_eq!(usize::try_from(info.field("reachable").as_int()), Ok(count));
     }
     servers
 }
