@@ -41,7 +41,9 @@ on_every_server! {
         let guarded = guard("lock", token, "WORK.BLUNT {lock}n");
         let mut client = server.raw();
         assert_eq!(client.call(&guarded).error_code(), Some("ERR"));
-        assert!(client.call(scripted("pcall", &guarded)).as_text().contains("Blocking module command"));
+        // Valkey 8.1 drops its own error, also without a guard.
+        let cause = if flavour.is("valkey-8.1") { "does not say why" } else { "Blocking module command" };
+        assert!(client.call(scripted("pcall", &guarded)).as_text().contains(cause));
         settle(&server);
         assert_eq!(client.call("EXISTS {lock}n"), 0);
         assert_eq!(client.call("WORK.BLUNT {lock}n"), 1);
