@@ -1,4 +1,4 @@
-//! Runs the rows of the table "What ordinary events cost" in `docs/failures.md`, which has the expected results.
+//! Runs the rows of the table "The cost of each event" in `docs/guarantees.md`, which has the expected results.
 //!
 //! Each event runs on one of two servers. `REDIS_LOCK_EVENTS=all` runs it on both, and any other value selects the rows
 //! that have these words.
@@ -106,8 +106,8 @@ const ROWS: &[(&str, &[Event])] = {
 
 /// The table's cells. What follows a comma in a result is a remark.
 fn table() -> Vec<(String, Vec<String>)> {
-    let page = fs::read_to_string(root().join("docs/failures.md")).unwrap();
-    let (_, section) = page.split_once("## What ordinary events cost").unwrap();
+    let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    let (_, section) = page.split_once("## The cost of each event").unwrap();
     let lines = section.lines().skip_while(|line| !line.starts_with('|'));
     let row = |line: &str| {
         let mut cells = line.trim_matches('|').split('|').map(str::trim);
