@@ -14,7 +14,7 @@ import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Compiles and runs the code of the README, one piece after the other. */
+/** Compiles and runs the code of the README and of the reference, one piece after the other. */
 class ReadmeTest {
     /** What the README leaves to the reader. */
     private static final String EXAMPLE =
@@ -61,7 +61,7 @@ class ReadmeTest {
     @Test
     void itsCodeWorks(@TempDir Path folder) throws Exception {
         String code = Pattern.compile("```java\n(.*?)```", Pattern.DOTALL)
-                .matcher(Files.readString(Path.of("README.md")))
+                .matcher(Files.readString(Path.of("README.md")) + Files.readString(Path.of("REFERENCE.md")))
                 .results()
                 .map(piece -> piece.group(1))
                 .collect(Collectors.joining()) + springBlock(2);
@@ -78,8 +78,8 @@ class ReadmeTest {
                     .run(null, null, null, "-cp", classPath, "-d", folder.toString(), source.toString()));
             Callable<?> example = (Callable<?>) loader.loadClass("Example").getConstructor().newInstance();
             assertEquals(
-                    "17 shipped, 18 shipped, report written, 17 shipped, transferred, 22 shipped, 17 shipped, report written, 23 shipped, "
-                            + "report written, 21 shipped, 20 shipped, report written, 19 shipped, 17 shipped, ",
+                    "17 shipped, 18 shipped, report written, 17 shipped, report written, transferred, 19 shipped, "
+                            + "report written, 23 shipped, 17 shipped, report written, 21 shipped, 20 shipped, 22 shipped, 17 shipped, ",
                     example.call());
         }
     }
