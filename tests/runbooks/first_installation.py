@@ -1,4 +1,4 @@
-"""Follows docs/setup.md, host by host, from servers with data and passwords but no module."""
+"""Follows docs/setup.md and jobs.md, host by host, on servers with data and passwords."""
 
 import contextlib
 import os
@@ -20,7 +20,8 @@ JOB_PASSWORD = PASSWORD + " `f` & \\"
 INCLUDED_TIMEOUT = "timeout 300\n"
 INCLUDED_USER = "user shop on >shop ~* +@all\n"
 
-BLOCKS = re.findall(r"^```bash\n(.*?)^```", (ROOT / "docs/setup.md").read_text(), re.M | re.S)
+PAGES = "".join((ROOT / "docs" / page).read_text() for page in ("setup.md", "jobs.md"))
+BLOCKS = re.findall(r"^```bash\n(.*?)^```", PAGES, re.M | re.S)
 
 # The commands of a host, whose server has another port and no service.
 HOST = """

@@ -12,6 +12,7 @@ from testkit import MODULE, runbook
 TTL_S = 4
 MAX_TTL = f"lock.quorum-max-ttl {TTL_S * 1000}"
 HOLDERS = 10
+HEADING = "Restart by script"
 
 
 class Restarts:
@@ -59,7 +60,7 @@ def restart_nodes(options, quorum, releases):
         restarts = Restarts(options, quorum, load)
         for release in releases:
             restart = partial(restarts.restart, release=release)
-            runbook.run(quorum, ["Quorum"], options.program, restart=restart)
+            runbook.run(quorum, [HEADING], options.program, restart=restart)
             # A module that does not count a quorum's waiters must not pass for one that has none.
             is_present = release == MODULE.parent
             assert ("waiters ?" not in restarts.run("top", "--once")) == is_present
@@ -67,4 +68,4 @@ def restart_nodes(options, quorum, releases):
                 assert ("lock_node_waiters" in node.info("lock")) == is_present
         restarts.check_recovery()
         load.finish(quorum.servers[0])
-    return ["Quorum"]
+    return [HEADING]

@@ -1,4 +1,4 @@
-"""Executes docs/runbooks.md under load: an upgrade, two restarts, and a rollback."""
+"""Executes docs/upgrade.md and its variants under load: an upgrade, two restarts, a rollback."""
 
 import contextlib
 import time

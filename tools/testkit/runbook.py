@@ -1,4 +1,4 @@
-"""Runs blocks of docs/runbooks.md, by their headings, against a deployment."""
+"""Runs the manual's blocks for upgrades and failovers, by their headings, against a deployment."""
 
 import os
 import re
@@ -12,14 +12,19 @@ from .paths import ROOT
 # A function that the reader supplies prints this, its name and its arguments, and awaits a line.
 CALL = "supplied:"
 
+PAGES = ["upgrade.md", "runbooks.md", "compatibility.md", "quorum-operations.md"]
+
 
 def blocks() -> dict[str, str]:
-    sections = re.split(r"^#+ ", (ROOT / "docs/runbooks.md").read_text(), flags=re.M)
-    return {
-        section.partition("\n")[0]: "".join(code)
-        for section in sections
+    text = "".join((ROOT / "docs" / page).read_text() for page in PAGES)
+    found = [
+        (section.partition("\n")[0], "".join(code))
+        for section in re.split(r"^#+ ", text, flags=re.M)
         if (code := re.findall(r"^```bash\n(.*?)^```", section, re.M | re.S))
-    }
+    ]
+    by_heading = dict(found)
+    assert len(by_heading) == len(found), "two blocks have one heading, so one would never run"
+    return by_heading
 
 
 def waiting_steps(deployment: Replicated) -> list[str]:

@@ -1,4 +1,4 @@
-//! Runs the command lines of docs/cli.md.
+//! Runs the command lines of docs/jobs.md and docs/cli.md.
 
 use crate::support::{Expect, Terminal};
 use std::fs;
@@ -15,8 +15,8 @@ on_servers! {
         for job in ["backup", "report", "encode"] {
             symlink("/bin/echo", server.dir().join(job)).unwrap();
         }
-        let page = fs::read_to_string(root().join("docs/cli.md")).unwrap();
-        for line in page.lines().filter(|line| line.starts_with("redis-lock")) {
+        let pages = ["docs/jobs.md", "docs/cli.md"].map(|page| fs::read_to_string(root().join(page)).unwrap()).concat();
+        for line in pages.lines().filter(|line| line.starts_with("redis-lock")) {
             if line == "redis-lock top" {
                 let url = format!("REDIS_URL={}", cli::url(&server));
                 Terminal::start(&["env", &url, "sh", "-c", line]).wait_for_line(&["KEY", "HOLDERS"]);
