@@ -8,7 +8,7 @@
 //!   `redis quorum`: by RESP3 clients of three servers that are the nodes of a quorum.
 //! - `conf`: lines of a configuration that every server starts with.
 //! - `sh`: lines that [`check_shell`] knows.
-//! - `bash`: only in `docs/runbooks.md` and `docs/setup.md`, which `tests/runbooks` executes.
+//! - `bash`: only on the pages that `tests/runbooks` executes; see [`RUNBOOKS`].
 //! - `sql`: tables that are created, and writes that must keep out who has a lower token.
 //! - `syntax`: what `LOCK.HELP` says.
 //! - `mermaid`: the messages to a server are commands that it has.
@@ -24,6 +24,8 @@
     clippy::indexing_slicing
 )]
 
+mod guide;
+mod links;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -71,6 +73,16 @@ const CODE: [&str; 11] = [
 /// Where these files are. `make test-clients` runs the examples and the mixed fleets, each client package runs its own and the
 /// code of its README, and CI builds and checks what is in `packaging`.
 const SOURCES: [&str; 4] = ["clients", "examples", "packaging", "tests/interop"];
+
+/// The pages whose `bash` blocks `tests/runbooks` executes.
+const RUNBOOKS: &[&str] = &[
+    "docs/compatibility.md",
+    "docs/jobs.md",
+    "docs/quorum-operations.md",
+    "docs/runbooks.md",
+    "docs/setup.md",
+    "docs/upgrade.md",
+];
 
 /// All pages, by name.
 fn pages() -> Vec<Page> {
@@ -600,9 +612,11 @@ on_every_server! {
         let all = help.iter().map(|(syntax, _)| syntax.clone());
         assert_eq!(shown.collect::<BTreeSet<_>>(), all.collect::<BTreeSet<_>>());
 
-        let text = Page::read("docs/commands.md").text;
         for (syntax, summary) in help {
             let name = name_of(&syntax);
+            // No user sends this one.
+            let page = if name == "LOCK.NODE" { "docs/contributing/design/quorum.md" } else { "docs/commands.md" };
+            let text = Page::read(page).text;
             let (_, section) = text
                 .split_once(&format!("\n## {name}\n"))
                 .unwrap_or_else(|| panic!("no section {name}"));
@@ -714,7 +728,7 @@ fn every_block_is_checked() {
     ];
     for block in pages().iter().flat_map(Page::blocks) {
         let (page, _) = block.place.split_once(':').unwrap();
-        if block.language == "bash" && ["docs/runbooks.md", "docs/setup.md"].contains(&page) {
+        if block.language == "bash" && RUNBOOKS.contains(&page) {
             continue;
         }
         assert!(
@@ -733,7 +747,14 @@ fn every_block_is_checked() {
 fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join(folder)).unwrap();
     let paths = entries.map(|entry| folder.join(entry.unwrap().file_name()));
-    let made = ["dist", "node_modules", "target"];
+    let made = [
+        ".git",
+        ".servers",
+        ".tools",
+        "dist",
+        "node_modules",
+        "target",
+    ];
     paths
         .filter(|path| !made.iter().any(|name| path.ends_with(name)))
         .flat_map(|path| {
@@ -776,52 +797,6 @@ fn trees_show_what_is_there() {
         for line in &block.lines {
             let path = line.split(' ').next().unwrap();
             assert!(root().join(path).exists(), "{}: {path}", block.place);
-        }
-    }
-}
-
-/// The anchor of a heading, as pages on the web have it.
-fn anchor(heading: &str) -> String {
-    let heading = heading.trim_start_matches(['#', ' ']).to_lowercase();
-    let is_kept = |char: &char| char.is_alphanumeric() || " -_".contains(*char);
-    heading
-        .chars()
-        .filter(is_kept)
-        .collect::<String>()
-        .replace(' ', "-")
-}
-
-/// Links to pages and headings of this project.
-#[test]
-fn links_lead_somewhere() {
-    let anchors = |text: &str| -> Vec<String> {
-        text.lines()
-            .filter(|line| line.starts_with('#'))
-            .map(anchor)
-            .collect()
-    };
-    for page in pages() {
-        let links = page
-            .text
-            .split("](")
-            .skip(1)
-            .map(|rest| rest.split(')').next().unwrap());
-        for link in links.filter(|link| !link.starts_with("https://")) {
-            let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if path.is_empty() {
-                root().join(&page.path)
-            } else {
-                root().join(&page.path).parent().unwrap().join(path)
-            };
-            assert!(target.exists(), "{}: {link}", page.path.display());
-            if !anchor.is_empty() {
-                let text = fs::read_to_string(target).unwrap();
-                assert!(
-                    anchors(&text).contains(&anchor.to_owned()),
-                    "{}: {link}",
-                    page.path.display()
-                );
-            }
         }
     }
 }

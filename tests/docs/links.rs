@@ -1,0 +1,226 @@
+//! No link is broken: neither a link of a page, nor the name of a page in a message, a comment, an
+//! alert or a configuration file.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use testkit::root;
+
+use crate::files_in;
+
+/// Ways to link that [`Project::check_links`] does not follow, and that pages therefore must not use.
+const OTHER_FORMS: [&str; 3] = ["][", "href=", "src="];
+
+/// The text of each file, by its path from the root. A binary file has an empty text.
+struct Project(BTreeMap<String, String>);
+
+/// The files that a clone has, or will have after the next commit.
+fn paths() -> Vec<String> {
+    let listing = Command::new("git")
+        .args(["ls-files", "-z", "--cached", "--others"])
+        .arg("--exclude-standard")
+        .current_dir(root())
+        .output();
+    match listing {
+        Ok(listing) if listing.status.success() && !listing.stdout.is_empty() => {
+            let names = String::from_utf8(listing.stdout).unwrap();
+            names.split_terminator('\0').map(str::to_owned).collect()
+        }
+        // The tests also run in an unpacked archive.
+        _ => files_in(Path::new(""))
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect(),
+    }
+}
+
+fn is_page(path: &str) -> bool {
+    Path::new(path).extension().is_some_and(|end| end == "md")
+}
+
+/// The lines of a page that are outside of fenced blocks, with their numbers.
+fn prose(page: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut is_code = false;
+    (1..).zip(page.lines()).filter(move |(_, line)| {
+        let is_fence = line.trim_start().starts_with("```");
+        is_code ^= is_fence;
+        !is_code && !is_fence
+    })
+}
+
+/// The anchors of a page's headings, as GitHub makes them. A repeated heading gets a number.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let mut seen: HashMap<String, usize> = HashMap::new();
+    let headings = prose(page).filter_map(|(_, line)| {
+        let rest = line.strip_prefix('#')?;
+        rest.trim_start_matches('#').strip_prefix(' ')
+    });
+    headings
+        .map(|heading| {
+            let mut anchor = heading.trim().to_lowercase().replace(' ', "-");
+            anchor.retain(|char| char.is_alphanumeric() || "-_".contains(char));
+            let count = seen.entry(anchor.clone()).or_default();
+            *count += 1;
+            match *count {
+                1 => anchor,
+                count => format!("{anchor}-{}", count - 1),
+            }
+        })
+        .collect()
+}
+
+/// The path from the root to what a page links to, or `None` if that is outside of the project.
+fn resolve(page: &str, link: &str) -> Option<String> {
+    if link.is_empty() {
+        return Some(page.to_owned());
+    }
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in link.trim_end_matches('/').split('/') {
+        match part {
+            "." => {}
+            ".." => drop(parts.pop()?),
+            name => parts.push(name),
+        }
+    }
+    Some(parts.join("/"))
+}
+
+/// The pages that a line names outside of Markdown links, each with its anchor or an empty one.
+fn mentions(line: &str) -> Vec<(&str, &str)> {
+    let is_in_path = |char: char| char.is_ascii_alphanumeric() || "-_./$".contains(char);
+    let is_in_anchor = |char: char| char.is_alphanumeric() || "-_".contains(char);
+    let mention = |(at, extension): (usize, &str)| {
+        let end = at + extension.len();
+        let before = line[..at].trim_end_matches(is_in_path);
+        let (path, after) = (&line[before.len()..end], &line[end..]);
+        let is_pattern = path == extension || before.ends_with(['*', '}']);
+        let is_elsewhere = path.starts_with("//") || path.starts_with("dist/");
+        if is_pattern || is_elsewhere || before.ends_with("](") || after.starts_with(is_in_anchor) {
+            return None;
+        }
+        let anchor = after.strip_prefix('#').unwrap_or("");
+        Some((path, anchor.split(|char| !is_in_anchor(char)).next()?))
+    };
+    line.match_indices(".md").filter_map(mention).collect()
+}
+
+impl Project {
+    fn read() -> Self {
+        // Git also lists a file whose removal is not committed yet.
+        let files = paths().into_iter().filter_map(|path| {
+            let bytes = fs::read(root().join(&path)).ok()?;
+            Some((path, String::from_utf8(bytes).unwrap_or_default()))
+        });
+        Self(files.collect())
+    }
+
+    /// Whether this file or folder exists, and has the anchor unless that is empty.
+    fn has(&self, path: &str, anchor: &str) -> bool {
+        match self.0.get(path) {
+            Some(_) if anchor.is_empty() => true,
+            Some(text) => is_page(path) && anchors(text).contains(anchor),
+            None => {
+                let is_inside = |file: &String| Path::new(file).starts_with(path);
+                anchor.is_empty() && self.0.keys().any(is_inside)
+            }
+        }
+    }
+
+    fn check_links(&self, page: &str, text: &str, broken: &mut Vec<String>) {
+        for (number, line) in prose(text) {
+            let outside_of_code: String = line.split('`').step_by(2).collect();
+            let is_definition = line.starts_with('[') && outside_of_code.contains("]: ");
+            let is_other = |form: &&str| outside_of_code.contains(form);
+            if is_definition || OTHER_FORMS.iter().any(is_other) {
+                broken.push(format!("{page}:{number}: write links as [text](target)"));
+            }
+            for rest in outside_of_code.split("](").skip(1) {
+                let link = rest.split(')').next().unwrap();
+                let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+                let is_there = resolve(page, path).is_some_and(|path| self.has(&path, anchor));
+                if !is_there && !link.starts_with("https://") {
+                    broken.push(format!("{page}:{number}: {link}"));
+                }
+            }
+        }
+    }
+
+    /// A path with `docs/` counts from the root, also where a package has installed that folder. Any
+    /// other may count from a folder that only its program knows, so it has to be the end of a page's path.
+    fn has_mentioned(&self, path: &str, anchor: &str) -> bool {
+        let parts: Vec<&str> = path.split('/').collect();
+        if let Some(docs) = parts.iter().rposition(|part| *part == "docs") {
+            return self.has(&parts[docs..].join("/"), anchor);
+        }
+        let is_unknown = |part: &&str| ["", ".", ".."].contains(part) || part.contains('$');
+        let end = parts.rsplit(is_unknown).next().unwrap().join("/");
+        let mut pages = self.0.keys().filter(|page| Path::new(page).ends_with(&end));
+        pages.any(|page| self.has(page, anchor))
+    }
+
+    fn check_mentions(&self, file: &str, text: &str, broken: &mut Vec<String>) {
+        let lines = (1..).zip(text.lines());
+        for (number, line) in lines.filter(|(_, line)| line.contains(".md")) {
+            // A manual page escapes its hyphens.
+            for (path, anchor) in mentions(&line.replace("\\-", "-")) {
+                if !self.has_mentioned(path, anchor) {
+                    let place = format!("{file}:{number}: {path}#{anchor}");
+                    broken.push(place.trim_end_matches('#').to_owned());
+                }
+            }
+        }
+    }
+
+    /// One line for each link or mention that leads nowhere.
+    fn broken(&self) -> Vec<String> {
+        let mut broken = Vec::new();
+        for (path, text) in &self.0 {
+            if is_page(path) {
+                self.check_links(path, text, &mut broken);
+            }
+            self.check_mentions(path, text, &mut broken);
+        }
+        broken
+    }
+}
+
+#[test]
+fn links_lead_somewhere() {
+    let mut project = Project::read();
+    // The test below has broken links on purpose.
+    project.0.get_mut("tests/docs/links.rs").unwrap().clear();
+    let broken = project.broken();
+    assert!(broken.is_empty(), "broken:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn each_kind_of_broken_link_is_found() {
+    const PAGE: &str = "# A `b.c`\n## Twice\n## Twice\n## 静默时间\n```sh\n# comment\n```\n";
+    let cases = [
+        ("x/y.md", "[a](../docs/a-b.md#a-bc) [b](../docs/)", 0),
+        ("x/y.md", "[a](../docs/a-b.md#twice-1)", 0),
+        ("x/y.md", "[`a`](../docs/a-b.md#静默时间)", 0),
+        ("x/y.md", "# Own\n[a](#own) `f[T](x)`", 0),
+        ("x/y.md", "[a](https://example.com/gone.md)", 0),
+        ("x/y.md", "[a](docs/a-b.md) [b](../../docs/a-b.md)", 2),
+        ("x/y.md", "[a](../docs/a-b.md#comment) [b](#twice)", 2),
+        ("x/y.md", "[a](../docs/a-b.md#twice-2) [b](../doc)", 2),
+        ("x/y.md", "[a][b]\n<a href=\"gone\">\n[b]: gone", 3),
+        ("x/y.md", "```conf\n# See docs/gone.md.\n```", 1),
+        ("x.rs", "// See docs/a-b.md#twice, or a-b.md.", 0),
+        ("x.rs", "\"see docs/a-b.md#gone\" // docs/gone.md.", 2),
+        ("x.yaml", "summary: see gone.md or a-b.md#gone", 2),
+        ("x.1", "/usr/share/doc/redis\\-lock/docs/a\\-b.md", 0),
+        ("x.1", "/usr/share/doc/redis\\-lock/docs/gone.md", 1),
+        ("x.sh", "cp *.md $from/a-b.md hashlib.md5", 0),
+    ];
+    for (path, text, count) in cases {
+        let files = [("docs/a-b.md", PAGE), (path, text)];
+        let files = files.map(|(path, text)| (path.to_owned(), text.to_owned()));
+        let broken = Project(files.into()).broken();
+        assert_eq!(broken.len(), count, "{text}: {broken:?}");
+    }
+}
