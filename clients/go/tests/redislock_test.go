@@ -124,9 +124,13 @@ func TestSharedAndLimited(t *testing.T) {
 	}
 }
 
-// The examples run, so the code of the README does.
+// The examples run, so the code of the README and of the reference does.
 func TestReadmeShowsTheExamples(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	reference, err := os.ReadFile("../REFERENCE.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +138,7 @@ func TestReadmeShowsTheExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(readme, -1)
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(append(readme, reference...), -1)
 	if len(blocks) == 0 {
 		t.Fatal("there is no code")
 	}

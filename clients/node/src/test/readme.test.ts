@@ -7,9 +7,13 @@ import { promisify } from "node:util";
 import typescript from "typescript";
 import { Server } from "./server.js";
 
-test("the code of the README runs, as one program, and the program ends", async () => {
+test("the code of the README and the reference runs, as one program that ends", async () => {
   const readme = await readFile(new URL("../../README.md", import.meta.url), "utf8");
-  const blocks = [...readme.matchAll(/^```ts\n(.*?)^```/gms)].map(([, code]) => code);
+  const reference = await readFile(new URL("../../REFERENCE.md", import.meta.url), "utf8");
+  // The reference uses the README's client, so that is shut down last.
+  const [use, shutDown] = readme.split("## Shut down");
+  const pages = [use, reference, shutDown].join("");
+  const blocks = [...pages.matchAll(/^```ts\n(.*?)^```/gms)].map(([, code]) => code);
   const server = await Server.start();
   try {
     const program = `${blocks.join("")}redis.quit();`.replace(
@@ -25,7 +29,7 @@ test("the code of the README runs, as one program, and the program ends", async 
     const file = fileURLToPath(new URL("readme.js", import.meta.url));
     await writeFile(file, outputText);
     const { stdout } = await promisify(execFile)(process.execPath, [file], { timeout: 60_000 });
-    assert.equal(stdout, "held to the end\nsomebody else writes the report\n");
+    assert.equal(stdout, "somebody else writes the report\nheld to the end\n");
   } finally {
     await server.stop();
   }
