@@ -1,4 +1,4 @@
-//! What the conformance suite does not test, and the code of the README.
+//! What the conformance suite does not test, and the code of the README and the reference.
 
 mod server;
 
@@ -344,8 +344,13 @@ fn the_code_of_the_readme_is_tested() {
             .collect::<Vec<_>>()
             .join("\n")
     };
-    let readme = include_str!("../README.md").replace("\"redis://localhost:6379\"", "server.url()");
-    let pieces: Vec<_> = readme
+    let pages = [
+        include_str!("../README.md"),
+        include_str!("../REFERENCE.md"),
+    ]
+    .concat()
+    .replace("\"redis://localhost:6379\"", "server.url()");
+    let pieces: Vec<_> = pages
         .split("```rust\n")
         .skip(1)
         .filter_map(|rest| rest.split("```").next())

@@ -1,4 +1,4 @@
-//! Sentinel, cluster and deadlocks as the README shows them.
+//! Sentinel, cluster and deadlocks as the reference shows them.
 
 mod server;
 
@@ -49,9 +49,9 @@ async fn cluster() -> Outcome {
 }
 
 #[test]
-fn the_readme_shows_this_code() {
+fn the_reference_shows_this_code() {
     let tests = include_str!("topologies.rs").replace("\n    ", "\n");
-    let blocks: Vec<_> = include_str!("../README.md")
+    let blocks: Vec<_> = include_str!("../REFERENCE.md")
         .split("```rust,no_run\n")
         .skip(1)
         .collect();
