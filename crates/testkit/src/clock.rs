@@ -11,6 +11,12 @@ pub fn unix_micros() -> i64 {
     i64::try_from(now.as_micros()).unwrap()
 }
 
+/// The latest moment that a server can have read so far, in microseconds. Valkey 9.1 looks at the wall clock once a
+/// millisecond and counts on by the processor's, so it is ahead by as long as that look was interrupted.
+pub fn latest_server_micros() -> i64 {
+    unix_micros() + 1_000
+}
+
 /// Now, in milliseconds since the Unix epoch: the unit of deadlines.
 pub fn unix_millis() -> i64 {
     unix_micros() / 1_000

@@ -82,7 +82,7 @@ mod words;
 pub use self::timers::Timer;
 pub use self::{
     builder::{ServerBuilder, free_port},
-    clock::{unix_micros, unix_millis},
+    clock::{latest_server_micros, unix_micros, unix_millis},
     cluster::{Cluster, MASTERS},
     deprecated::is_deprecated,
     events::Events,

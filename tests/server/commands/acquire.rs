@@ -6,7 +6,9 @@ use std::collections::HashMap;
 
 use uuid::{Uuid, Version};
 
-use testkit::{Reply, Server, on_every_server, unix_micros, unix_millis, wait_until};
+use testkit::{
+    Reply, Server, latest_server_micros, on_every_server, unix_micros, unix_millis, wait_until,
+};
 
 /// A record as it is stored.
 fn record(token: i64, holds: u32, owner: &str) -> Reply {
@@ -65,7 +67,7 @@ on_every_server! {
         for command in ["LOCK.ACQUIRE k o 100000", "LOCK.RACQUIRE k o 100000"] {
             let before = unix_micros();
             let token = server.leased("k", 100_000, || server.call(command)).as_int();
-            assert!((before..=unix_micros()).contains(&token), "{command}: {token}");
+            assert!((before..=latest_server_micros()).contains(&token), "{command}: {token}");
             assert_eq!(server.call("GET k"), record(token, 1, "o"), "{command}");
             assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         }
@@ -477,12 +479,12 @@ on_every_server! {
             server.call(("SET", "k", format!("lk1:{ahead}:1:x"), "PX", 100_000));
             server.call(reader);
             let token = acquire(&server, "other");
-            assert!(token <= unix_micros(), "{reader}");
+            assert!(token <= latest_server_micros(), "{reader}");
             assert_eq!(server.call("LOCK.RELEASE other o"), 1);
         }
         let ahead = unix_micros() + 60_000_000;
         server.call(("LOCK.NODE", "VOTE", "mine", "x", 1_000, ahead, 7));
-        assert!(acquire(&server, "other") <= unix_micros());
+        assert!(acquire(&server, "other") <= latest_server_micros());
     }
 
     fn a_forged_record_cannot_use_the_tokens_up(flavour) {
@@ -491,7 +493,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.INFO k").field("token"), 9_007_199_254_740_991);
         let before = unix_micros();
         let token = acquire(&server, "other");
-        assert!((before..=unix_micros()).contains(&token), "{token}");
+        assert!((before..=latest_server_micros()).contains(&token), "{token}");
         // The lock itself is one: its holder can use it and give it back.
         assert_eq!(server.call("LOCK.RENEW k x 100000 TOKEN 9007199254740991"), 1);
         assert_eq!(server.call("LOCK.RACQUIRE k x 100000"), 9_007_199_254_740_991);

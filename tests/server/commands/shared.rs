@@ -12,7 +12,10 @@ use testkit::sharing::{
     assert_expires_with_the_last, deadline_of, holders, members, outwait, share,
 };
 use testkit::waiters::LONG;
-use testkit::{Raw, Reply, Server, ToWords, on_every_server, unix_micros, unix_millis, wait_until};
+use testkit::{
+    Raw, Reply, Server, ToWords, latest_server_micros, on_every_server, unix_micros, unix_millis,
+    wait_until,
+};
 
 /// The latest deadline that a share can have: what a score holds exactly.
 const LATEST: i64 = 9_007_199_254_740_991;
@@ -53,7 +56,7 @@ on_every_server! {
         for owner in ["a", "b", "c"] {
             let before = unix_micros();
             let token = share(&server, owner);
-            assert!((before..=unix_micros()).contains(&token), "{token}");
+            assert!((before..=latest_server_micros()).contains(&token), "{token}");
             assert!(token > last, "{token} after {last}");
             last = token;
         }

@@ -8,7 +8,7 @@ use testkit::sharing::{
     assert_expires_with_the_last, deadline_of, holders, members, outwait, share,
 };
 use testkit::waiters::{LONG, clear, clock_of, nobody_waits, queue, unload, with_time_enough};
-use testkit::{Raw, Reply, Server, deadline, on_every_server, unix_millis, wait_until};
+use testkit::{Raw, Reply, Server, deadline, on_every_server, wait_until};
 
 /// A client that waits for `k` as `owner`, in a mode, for as long as it takes.
 fn waiter(server: &Server, owner: &str, mode: &str) -> Raw {
@@ -619,10 +619,8 @@ on_every_server! {
             let mut owners = ["a", "b"].iter().zip(before);
             owners.all(|(owner, before)| deadline_of(&server, owner) > before)
         });
-        let begun = unix_millis();
         clients.into_iter().for_each(Raw::close);
         wait_until("both leases to run out", || server.dbsize() == 0);
-        assert!(unix_millis() >= begun);
         assert_eq!(watchdogs(&server), 0);
         nothing_is_left(&server);
     }

@@ -4,7 +4,10 @@ use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting, waiter};
 use std::time::Instant;
 use testkit::quorum_locking::{take, token, wait_held};
-use testkit::{Reply, Server, address, on_every_server, on_servers, unix_micros, wait_until};
+use testkit::{
+    Reply, Server, address, latest_server_micros, on_every_server, on_servers, unix_micros,
+    wait_until,
+};
 
 /// `nodes`, `voting_nodes` and `spare_nodes` of `INFO`.
 fn figures(host: &Server) -> [u64; 3] {
@@ -29,7 +32,7 @@ on_every_server! {
         let node = node.into_new_node();
         let before = unix_micros();
         let status = client.call("LOCK.NODE STATUS");
-        assert!((before..=unix_micros()).contains(&status.items()[0].as_int()));
+        assert!((before..=latest_server_micros()).contains(&status.items()[0].as_int()));
         assert_eq!(status.items()[1].as_text(), node.info("server")["run_id"]);
         assert_eq!(client.call("LOCK.NODE VOTE k o 1000 5 7").error_code(), Some("NOPERM"));
         for wrong in ["LOCK.NODE STATUS k", "LOCK.NODE VOTE", "LOCK.NODE END k"] {
