@@ -15,12 +15,14 @@ const TTL: i64 = 4_400;
 ///
 /// A server counts its replicas once a second. If that is its first act after a freeze, it refuses all writes until the
 /// next count, which is longer than the watchdog waits. So the freeze is tried anew in that case.
+/// Each attempt begins with a delay of its own: without that, all would meet the count at the same point of its second.
 fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
-    let attempt = |_| {
+    let attempt = |delay| {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         for replica in servers.replicas.iter().filter(|_| lags) {
             servers.network.hold_back_from(replica.port());
         }
+        thread::sleep(Duration::from_millis(delay));
         let mut holder = servers.old.raw();
         assert!(
             holder
@@ -39,7 +41,8 @@ fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
             .info_number("replication", "min_slaves_good_slaves");
         (counted > 0).then_some((servers, holder, lease_ends))
     };
-    (0..6)
+    [0, 300, 800, 500, 700, 100]
+        .into_iter()
         .find_map(attempt)
         .expect("a server that counts its replicas")
 }
