@@ -12,6 +12,13 @@ fn get(node: &Server, name: &str) -> String {
         .to_owned()
 }
 
+/// After a long silence of most nodes, those that answer first decide a round, and the others get no vote to store.
+fn wait_reachable(coordinator: &Server, nodes: i64) {
+    wait_until("the nodes to answer", || {
+        *coordinator.call("LOCK.QINFO k").field("reachable") == nodes
+    });
+}
+
 on_every_server! {
     fn what_is_no_list_of_nodes_is_told_why(flavour) needs(plaintext) {
         let server = Server::start(flavour);
@@ -193,6 +200,7 @@ on_every_server! {
         wait_free(&quorum);
         set(&quorum[0], "quorum.node-timeout", "60000");
         set(&quorum[0], "quorum.tls", "no");
+        wait_reachable(&quorum[0], 3);
         let token = take(&quorum[0], "o");
         wait_held(&quorum, "o", token);
     }
@@ -265,7 +273,7 @@ on_every_server! {
 /// Nodes that speak TLS.
 #[cfg(target_os = "linux")]
 mod tls {
-    use super::set;
+    use super::{set, wait_reachable};
     use testkit::quorum_locking::{ask, take, wait_free, wait_held};
     use testkit::{Server, certify, free_port, on_every_server, path};
 
@@ -358,6 +366,7 @@ mod tls {
                 }
                 restore();
             }
+            wait_reachable(node, 3);
             let again = take(node, "o");
             assert!(again > token);
             wait_held(&nodes, "o", again);
