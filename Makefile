@@ -57,16 +57,22 @@ test-servers: servers ## Run the quick tests on the other servers
 test-system: servers ## Run the slow tests on every server
 	scripts/test system $(call on,all)
 
-# CLIENTS="redis-cli hiredis" and PACKAGES="python node" run only these.
+# CLIENTS="redis-cli hiredis" and PACKAGES="python node" run only these. BUILT=1 says that `make build-clients` has just run.
 test-clients: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-clients: servers ## Run the client packages and the examples against real servers
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build
-	python3 clients/conformance/run.py $(PACKAGES)
-	python3 tests/clients/run.py $(CLIENTS)
+	python3 clients/conformance/run.py $(PACKAGES) $(if $(BUILT),--skip build)
+	python3 tests/clients/run.py $(CLIENTS) $(if $(BUILT),--no-build)
+
+.PHONY: build-clients
+build-clients: servers ## Only build what make test-clients runs
+	scripts/install-deps --clients
+	python3 clients/conformance/run.py $(PACKAGES) --skip scenarios tests installs
+	python3 tests/clients/run.py $(CLIENTS) --build
 
 # Maven's runs are too short to repay the optimising compiler.
-test-clients test-clients-long: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+build-clients test-clients test-clients-long: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
 .PHONY: test-clients-long
 test-clients-long: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
@@ -261,7 +267,7 @@ test-clients-released: OLD_MODULE ?= $(RELEASES)/$(RELEASE)/$(LIBRARY)
 test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) $(RELEASES)/$(RELEASE)-source ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
-	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --skip tests installs \
+	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --skip tests installs $(if $(BUILT),build) \
 	  $(if $(filter 0.1.1 0.1.2,$(RELEASE)),--old-module) $(if $(ONLY),--only $(ONLY))
 	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
 	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only $(or $(ONLY),_)

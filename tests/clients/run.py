@@ -1,12 +1,12 @@
 """Runs the programs of the catalogue, each against real servers.
 
-usage: python3 tests/clients/run.py [--long] [NAME...]
+usage: python3 tests/clients/run.py [--long | --build | --no-build] [NAME...]
 
 Each client is run in every version of the protocol that it speaks, and with its cluster client if
 it has one, on a Redis and on a Valkey of .servers. Names select clients. What they need is put
 under target/clients, in the versions that the lock file of the client names. REDIS_LOCK_MODULE
 names the module; the default is the release build. Without --long, Valkey runs only the programs that
-have a cluster client.
+have a cluster client. --build only prepares the programs, for a later run with --no-build.
 """
 
 import concurrent.futures
@@ -27,12 +27,14 @@ FLAVOURS = (flavours.newest("redis"), flavours.newest("valkey"))
 
 # How long anything may take: far more than it does.
 PATIENCE_S = 300
+# A build may get only the time that other work leaves idle.
+BUILD_PATIENCE_S = 1800
 
 # How many programs run at the same time. Each spends most of its time waiting.
 AT_ONCE = 4
 
 
-def run(command, folder, **environment):
+def run(command, folder, timeout=PATIENCE_S, **environment):
     """Runs a command, and returns whether it succeeded and what it printed."""
     try:
         done = subprocess.run(
@@ -42,7 +44,7 @@ def run(command, folder, **environment):
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            timeout=PATIENCE_S,
+            timeout=timeout,
         )
     except subprocess.TimeoutExpired as late:
         return False, (late.stdout or b"").decode(errors="replace") + "it did not end"
@@ -57,7 +59,7 @@ def prepare(clients):
             steps[step] = client.folder
     for step, folder in steps.items():
         print(f"# {' '.join(step)}", flush=True)
-        succeeded, output = run(step, ROOT / folder)
+        succeeded, output = run(step, ROOT / folder, BUILD_PATIENCE_S)
         if not succeeded:
             sys.exit(output)
 
@@ -104,13 +106,16 @@ def run_flavour(flavour, clients):
 
 
 def main():
-    names = [name for name in sys.argv[1:] if name != "--long"]
+    names = [name for name in sys.argv[1:] if name not in ("--long", "--build", "--no-build")]
     clients = [client for client in CLIENTS if not names or client.name in names]
     unknown = set(names) - {client.name for client in CLIENTS}
     if unknown:
         sys.exit(f"there is no {', '.join(unknown)}; there are {[c.name for c in CLIENTS]}")
     (ROOT / "target/clients").mkdir(parents=True, exist_ok=True)
-    prepare(clients)
+    if "--no-build" not in sys.argv:
+        prepare(clients)
+    if "--build" in sys.argv:
+        return
     redis, valkey = FLAVOURS
     again = [client for client in clients if client.has_cluster or "--long" in sys.argv]
     failures = run_flavour(redis, clients) + run_flavour(valkey, again)
