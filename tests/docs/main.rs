@@ -612,11 +612,9 @@ on_every_server! {
         let all = help.iter().map(|(syntax, _)| syntax.clone());
         assert_eq!(shown.collect::<BTreeSet<_>>(), all.collect::<BTreeSet<_>>());
 
+        let text = Page::read("docs/commands.md").text;
         for (syntax, summary) in help {
             let name = name_of(&syntax);
-            // No user sends this one.
-            let page = if name == "LOCK.NODE" { "docs/contributing/design/quorum.md" } else { "docs/commands.md" };
-            let text = Page::read(page).text;
             let (_, section) = text
                 .split_once(&format!("\n## {name}\n"))
                 .unwrap_or_else(|| panic!("no section {name}"));
