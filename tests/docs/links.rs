@@ -50,7 +50,14 @@ fn prose(page: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// The anchors of a page's headings, as GitHub makes them. A repeated heading gets a number.
+/// The anchor of a heading, as GitHub makes it.
+fn anchor_of(heading: &str) -> String {
+    let mut anchor = heading.trim().to_lowercase().replace(' ', "-");
+    anchor.retain(|char| char.is_alphanumeric() || "-_".contains(char));
+    anchor
+}
+
+/// The anchors of a page's headings. A repeated heading gets a number.
 fn anchors(page: &str) -> BTreeSet<String> {
     let mut seen: HashMap<String, usize> = HashMap::new();
     let headings = prose(page).filter_map(|(_, line)| {
@@ -59,8 +66,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
     });
     headings
         .map(|heading| {
-            let mut anchor = heading.trim().to_lowercase().replace(' ', "-");
-            anchor.retain(|char| char.is_alphanumeric() || "-_".contains(char));
+            let anchor = anchor_of(heading);
             let count = seen.entry(anchor.clone()).or_default();
             *count += 1;
             match *count {
@@ -89,7 +95,8 @@ fn resolve(page: &str, link: &str) -> Option<String> {
 }
 
 /// The pages that a line names outside of Markdown links, each with its anchor or an empty one.
-fn mentions(line: &str) -> Vec<(&str, &str)> {
+/// A section is named as `page.md#the-heading`, or as `"The heading" in page.md`.
+fn mentions(line: &str) -> Vec<(&str, String)> {
     let is_in_path = |char: char| char.is_ascii_alphanumeric() || "-_./$".contains(char);
     let is_in_anchor = |char: char| char.is_alphanumeric() || "-_".contains(char);
     let mention = |(at, extension): (usize, &str)| {
@@ -101,8 +108,12 @@ fn mentions(line: &str) -> Vec<(&str, &str)> {
         if is_pattern || is_elsewhere || before.ends_with("](") || after.starts_with(is_in_anchor) {
             return None;
         }
+        if let Some(quoted) = before.trim_end_matches('`').strip_suffix("\" in ") {
+            return Some((path, anchor_of(quoted.rsplit('"').next()?)));
+        }
         let anchor = after.strip_prefix('#').unwrap_or("");
-        Some((path, anchor.split(|char| !is_in_anchor(char)).next()?))
+        let anchor = anchor.split(|char| !is_in_anchor(char)).next()?;
+        Some((path, anchor.to_owned()))
     };
     line.match_indices(".md").filter_map(mention).collect()
 }
@@ -166,7 +177,7 @@ impl Project {
         for (number, line) in lines.filter(|(_, line)| line.contains(".md")) {
             // A manual page escapes its hyphens.
             for (path, anchor) in mentions(&line.replace("\\-", "-")) {
-                if !self.has_mentioned(path, anchor) {
+                if !self.has_mentioned(path, &anchor) {
                     let place = format!("{file}:{number}: {path}#{anchor}");
                     broken.push(place.trim_end_matches('#').to_owned());
                 }
@@ -213,6 +224,8 @@ fn each_kind_of_broken_link_is_found() {
         ("x.rs", "// See docs/a-b.md#twice, or a-b.md.", 0),
         ("x.rs", "\"see docs/a-b.md#gone\" // docs/gone.md.", 2),
         ("x.yaml", "summary: see gone.md or a-b.md#gone", 2),
+        ("x.conf", "# See \"Twice\" in docs/a-b.md.", 0),
+        ("x.conf", "# See \"Gone\" in docs/a-b.md.", 1),
         ("x.1", "/usr/share/doc/redis\\-lock/docs/a\\-b.md", 0),
         ("x.1", "/usr/share/doc/redis\\-lock/docs/gone.md", 1),
         ("x.sh", "cp *.md $from/a-b.md hashlib.md5", 0),
