@@ -21,7 +21,7 @@ pub(super) enum Replacement {
     Unknown,
 }
 
-/// The quiet time of this server, as docs/failures.md gives it.
+/// The quiet time of this server, as docs/guarantees.md gives it.
 fn quiet_ms(member: &Member) -> Option<u64> {
     let max_ttl = member.number(MAX_TTL)?;
     if max_ttl == 0 {

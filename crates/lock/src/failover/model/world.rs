@@ -1,6 +1,6 @@
 //! One lock on servers that replicate as Redis does. `Failover`, `Quiet` and `Fence` are the code that ships.
 //!
-//! The model assumes what `docs/failures.md` lists. Each assumption is marked where it is made.
+//! The model assumes what `docs/guarantees.md` lists. Each assumption is marked where it is made.
 
 use crate::failover::{
     Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
