@@ -749,6 +749,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
         ".git",
         ".servers",
         ".tools",
+        "__pycache__",
+        "build",
         "dist",
         "node_modules",
         "target",
