@@ -22,13 +22,13 @@ def artifact(name: str) -> Path:
     raise LookupError(f"cargo built no benchmark named {name}")
 
 
-def bench(name: str, servers: list[str], *parts: str) -> None:
-    """Runs parts of a benchmark on each server."""
+def bench(name: str, servers: list[str]) -> None:
+    """Runs a benchmark on each server."""
     program = artifact(name)
     environment = {**os.environ, "REDIS_LOCK_MODULE": str(MODULE)}
     for server in servers:
         environment["REDIS_LOCK_SERVER"] = str(flavours.program(server))
-        subprocess.run([program, *parts], check=True, cwd=ROOT, env=environment)
+        subprocess.run([program], check=True, cwd=ROOT, env=environment)
 
 
 def program() -> Path:

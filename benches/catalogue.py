@@ -7,7 +7,7 @@ from clients import conformance
 from clients import measure as clients
 from quorum import distant, shipped
 from quorum import measure as quorum
-from server import bus, count_instructions, failover, free_lock, handover, joining, memory, stalls
+from server import bus, count_instructions, failover, free_lock, handover, memory, stalls
 from testkit import MODULE
 
 # The parts of the pages return their figures. These take the first server and a language.
@@ -34,16 +34,8 @@ STANDALONE: dict[str, Callable[[list[str], bool], None]] = {
     "instruction-counts": lambda _, update: count_instructions.main(update),
     "stalls": stalls.main,
     "failover": lambda servers, _: failover.main(servers),
-    "joining": lambda servers, _: joining.main(servers),
     "cpu-per-lock": lambda servers, _: cpu_per_lock(servers[0]),
-    "coordinator": lambda servers, _: cargo.bench(
-        "quorum", servers, "waiting", "distance", "clocks", "stalls"
-    ),
-    "quorum-load": lambda servers, _: cargo.bench(
-        "quorum", servers, "pair", "many", "stopped", "kills"
-    ),
-    "soak": lambda servers, _: cargo.bench("soak", servers, "operations"),
-    "watchdog": lambda servers, _: cargo.bench("soak", servers, "watchdog"),
+    "soak": lambda servers, _: cargo.bench("soak", servers),
 }
 
 

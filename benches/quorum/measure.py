@@ -1,4 +1,4 @@
-"""A free lock over several servers. main.rs has the benchmarks that are written in Rust."""
+"""A free lock over several servers."""
 
 from clients.languages import OURS, QUORUM
 from clients.measure import FREE, FREE_MANY, Stage

@@ -1,9 +1,6 @@
-//! Runs that are long enough to show what adds up: `benches/run.py soak watchdog`.
+//! Ten million lock operations with waiters, watches, timeouts and kills. Memory must be flat.
 //!
-//! - `operations`: ten million lock operations with waiters, timeouts and kills. Memory must be flat.
-//! - `watchdog`: a million cycles of watched locks whose clients die, and what watching costs.
-//!
-//! The arguments name parts; a number is that of the operations or the cycles.
+//! `make soak` runs it. An argument is the number of operations.
 
 #![allow(
     missing_docs,
@@ -20,7 +17,6 @@
 mod operations;
 #[path = "../../scale.rs"]
 mod scale;
-mod watchdog;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -28,23 +24,10 @@ use std::time::{Duration, Instant};
 use testkit::{Flavour, Raw, Server, wait_until};
 
 fn main() {
-    let args: Vec<String> = std::env::args()
-        .skip(1)
-        .filter(|arg| !arg.starts_with('-'))
-        .collect();
-    let number = args.iter().find_map(|arg| arg.parse().ok());
-    let wants = |name: &str, all: &[&str]| {
-        !args.iter().any(|arg| all.contains(&arg.as_str())) || args.iter().any(|arg| arg == name)
-    };
-    let parts = ["operations", "watchdog"];
+    let number = std::env::args().skip(1).find_map(|arg| arg.parse().ok());
     for flavour in scale::flavours() {
         println!("{}", flavour.name());
-        if wants("operations", &parts) {
-            operations::run(flavour, number.unwrap_or(operations::OPERATIONS));
-        }
-        if wants("watchdog", &parts) {
-            watchdog::run(flavour, number.unwrap_or(watchdog::CYCLES));
-        }
+        operations::run(flavour, number.unwrap_or(operations::OPERATIONS));
     }
 }
 

@@ -17,6 +17,8 @@ pub(crate) const OPERATIONS: usize = sized(10_000_000, 1);
 const LOCKS: usize = 500;
 /// Locks of a round of each kind that somebody waits for.
 const WAITED_FOR: usize = 25;
+/// Locks of a round that the server renews.
+const WATCHED: usize = 25;
 /// A ttl that lasts, and one that expires, in milliseconds.
 const LONG: u64 = 60_000;
 const BRIEF: u64 = 5;
@@ -47,6 +49,7 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
     let mut samples: Vec<Memory> = Vec::new();
     while samples.len() < SAMPLES {
         done += uncontended(&server, round) + contended(&server, round, &mut waits);
+        done += watched(&server, round);
         round += 1;
         if done * SAMPLES >= operations * (samples.len() + 1) {
             let memory = at_rest(&server);
@@ -132,6 +135,25 @@ fn uncontended(server: &Server, round: usize) -> usize {
         );
     }
     commands.len()
+}
+
+/// Locks with a `WATCHDOG` whose connections end while they are held.
+fn watched(server: &Server, round: usize) -> usize {
+    let keys = || (0..WATCHED).map(|number| format!("watched:{round}:{number}"));
+    let (ids, holders): (Vec<i64>, Vec<Raw>) = keys()
+        .map(|key| {
+            let mut client = server.raw();
+            let granted = client.call(format!("LOCK.ACQUIRE {key} h {LONG} WATCHDOG"));
+            assert!(granted.as_int() > 0);
+            (client.call("CLIENT ID").as_int(), client)
+        })
+        .unzip();
+    leave(server, holders, &ids);
+    wait_until("the watches to end", || figure(server, "watchdogs") == 0);
+    let releases = keys().map(|key| format!("LOCK.RELEASE {key} h"));
+    let replies = server.raw().pipeline(releases);
+    assert!(replies.iter().all(|reply| *reply == 1));
+    2 * WATCHED
 }
 
 /// Locks that somebody waits for: until the release, until the lease expires, in vain until the time
