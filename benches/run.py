@@ -1,7 +1,7 @@
-"""Runs the benchmarks. docs/benchmarks says what each one measures.
+"""Runs the benchmarks. docs/contributing/performance.md lists them.
 
-Without names it measures every part of those pages and rewrites them. REDIS_LOCK_MODULE names the
-module; the default is the release build.
+Without names it measures every part of docs/benchmarks and rewrites the pages. REDIS_LOCK_MODULE
+names the module; the default is the release build.
 """
 
 import argparse

@@ -11,7 +11,7 @@ from typing import Any
 from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE, servers_of
 from clients import timeline
 from clients.languages import BARE, OURS, build_side_by_side
-from report import figures, pages, results
+from report import figures, pages, provenance, results
 from scale import SMOKE
 
 
@@ -48,7 +48,7 @@ class Runner:
             self.attempt(name, STANDALONE[name], self.servers, self.update)
 
     def check_arithmetic(self) -> None:
-        for module in (timeline, figures):
+        for module in (timeline, figures, provenance):
             if doctest.testmod(module).failed:
                 self.failed.append(module.__name__)
 
@@ -64,7 +64,8 @@ class Runner:
 
     def record(self, part: str, subject: str, measure: Callable[[], object]) -> None:
         """Measures a part for one language or server, and replaces its figures on the pages."""
-        was_busy = not SMOKE and results.is_machine_busy()
+        # Counts of instructions do not depend on what else runs.
+        was_busy = not SMOKE and part != "others" and results.is_machine_busy()
         found = measure()
         server = self.servers[0] if part in BY_LANGUAGE else subject
         entries = self.recorded.setdefault(part, {})

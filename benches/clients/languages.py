@@ -122,13 +122,14 @@ class Setup:
     suffix: str = ""
 
 
-JAVA_RIVALS = ["Redisson", "Redisson fair", "Spring Integration"]
+# Redisson is a Redis client of its own, so it is a rival on both.
+REDISSON = ["Redisson", "Redisson fair"]
 SETUPS = {
     "Python": Setup("Python", ["redis-py", "python-redis-lock"]),
     "Python asyncio": Setup("Python", ["redis-py (asyncio)"], " (asyncio)"),
     "Node.js": Setup("Node.js", ["redlock", "redis-semaphore"]),
-    "Java Lettuce": Setup("Java", JAVA_RIVALS),
-    "Java Jedis": Setup("Java", JAVA_RIVALS, " (Jedis)"),
+    "Java Lettuce": Setup("Java", [*REDISSON, "Spring Integration"]),
+    "Java Jedis": Setup("Java", [*REDISSON, "Spring Integration (Jedis)"], " (Jedis)"),
     "Go": Setup("Go", ["redsync", "bsm/redislock", "rueidislock"]),
     "Rust": Setup("Rust", ["rslock"]),
 }

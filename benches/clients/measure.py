@@ -14,9 +14,20 @@ from testkit import Server, temporary, wait_until
 
 FREE = Workload(1, 1, 0, 0, rounds=5, seconds=0.025, slices=40, is_free=True)
 FREE_MANY = dataclasses.replace(FREE, clients_each=64, seconds=0.1, slices=14)
+# By the number of callers. Many callers take longer to get going, and so get longer slices.
+FREE_BY_CALLERS = {
+    callers: dataclasses.replace(FREE, clients_each=callers, seconds=seconds, slices=slices)
+    for callers, seconds, slices in (
+        (1, 0.025, 10),
+        (2, 0.025, 10),
+        (4, 0.025, 10),
+        (16, 0.05, 6),
+        (64, 0.1, 4),
+    )
+}
 LOOPBACK = Workload(8, 1, delay_us=0, hold_us=0, rounds=3, seconds=1, lead_in_s=0.1)
 NETWORK = Workload(10, 10, delay_us=500, hold_us=1000, rounds=3, seconds=2, lead_in_s=0.3)
-DISTANT = Workload(8, 1, delay_us=10_000, hold_us=1000, rounds=3, seconds=1.2, lead_in_s=0.25)
+DISTANT = Workload(8, 1, delay_us=10_000, hold_us=1000, rounds=2, seconds=1.2, lead_in_s=0.25)
 
 KILLED_WAITERS, KILLED_PROCESSES, KILL_ROUNDS = sized((50, 2, 3), (2, 1, 1))
 
@@ -39,6 +50,11 @@ class Stage(contextlib.ExitStack):
         return self.enter_context(contextlib.closing(Pool(LANGUAGES[language], size)))
 
 
+def free_workload(callers: int) -> str:
+    """The name under which the results have a free lock with so many callers."""
+    return f"free-{callers}"
+
+
 def free(flavour: str, language: str) -> object:
     """Each caller acquires and releases a lock that nobody else wants."""
     with Stage(flavour) as stage:
@@ -46,13 +62,15 @@ def free(flavour: str, language: str) -> object:
         server = stage.server()
         pool = stage.pool(language, 1)
 
-        def entrants(*names: str) -> dict[str, Entrant]:
+        def entrants(callers: int) -> dict[str, Entrant]:
+            names = libraries(language) + (on_each_client(BARE, language) if callers == 1 else [])
             return {name: Entrant(pool, name, [server.port], [server]) for name in names}
 
         # Many callers come first, because they warm the process up sooner.
-        many = race(FREE_MANY, entrants(*libraries(language)))
-        one = race(FREE, entrants(*libraries(language), *on_each_client(BARE, language)))
-        return {"free": one, "free-64": many}
+        return {
+            free_workload(callers): race(load, entrants(callers))
+            for callers, load in reversed(FREE_BY_CALLERS.items())
+        }
 
 
 def contention(flavour: str, language: str) -> object:

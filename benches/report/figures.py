@@ -1,13 +1,18 @@
 """What the rounds of a measurement say together."""
 
 import statistics
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from clients.languages import BARE, LANGUAGES, OURS, SETUPS
+from clients.measure import FREE_BY_CALLERS, free_workload
 from report.results import Results
 
 # By library: each figure by round, or why it "failed".
 Race = dict[str, dict[str, Any]]
+
+# The number of callers in each workload of a free lock.
+FREE = {free_workload(callers): callers for callers in FREE_BY_CALLERS}
 
 TITLES = {
     "rate": "acquisitions a second",
@@ -29,7 +34,9 @@ class Figure(NamedTuple):
 
 
 def part_of(workload: str) -> str:
-    return {"free": "free", "free-64": "free", "killed": "killed"}.get(workload, "contention")
+    if workload in FREE:
+        return "free"
+    return "killed" if workload == "killed" else "contention"
 
 
 def by_language(results: Results, workload: str) -> dict[str, Race]:
@@ -83,6 +90,61 @@ def best_rival(race: Race, metric: str) -> str:
     others = (name for name in race if name not in (OURS, BARE))
     rivals = {name: found for name in others if (found := figure(race, name, metric))}
     return (max if metric == "rate" else min)(rivals, key=lambda name: rivals[name], default="")
+
+
+class Standing(NamedTuple):
+    """A figure of our package beside that of the rival that is best in it."""
+
+    package: str
+    workload: str
+    metric: str
+    rival: str
+    ours: Figure
+    theirs: Figure
+    # Ours over theirs.
+    ratio: float
+
+    @property
+    def lead(self) -> float:
+        """Above 1 if our figure is the better one, whether that is the higher or the lower."""
+        return self.ratio if self.metric == "rate" else 1 / self.ratio
+
+
+def standing(package: str, workload: str, metric: str, race: Race) -> Standing | None:
+    """The slices of a free lock alternate, so its ratio is taken within each round.
+
+    >>> race = {OURS: {"rate": [2, 30, 4], "p99_ms": [3]}}
+    >>> race |= {"fast": {"rate": [1, 10, 4], "p99_ms": [30]}, "fair": {"rate": [1], "p99_ms": [6]}}
+    >>> loads = [("free-4", "rate"), ("network", "rate"), ("network", "p99_ms")]
+    >>> [(one.rival, one.ratio, one.lead) for one in (standing("", *load, race) for load in loads)]
+    [('fast', 2.0, 2.0), ('fast', 1.0, 1.0), ('fair', 0.5, 2.0)]
+    """
+    rival = best_rival(race, metric)
+    ours, theirs = figure(race, OURS, metric), figure(race, rival, metric)
+    if not (ours and theirs and ours.value and theirs.value):
+        return None
+    in_rounds = paired(race, OURS, rival, metric) if workload in FREE else None
+    value = in_rounds.value if in_rounds else ours.value / theirs.value
+    return Standing(package, workload, metric, rival, ours, theirs, value)
+
+
+def standings(results: Results, workloads: Iterable[str], metric: str) -> list[Standing]:
+    """Those of every package that has been measured."""
+    return [
+        found
+        for workload in workloads
+        for package, race in races(results, workload).items()
+        if (found := standing(package, workload, metric, race))
+    ]
+
+
+def worst(found: Iterable[Standing], package: str | None = None) -> Standing | None:
+    own = (one for one in found if package in (None, one.package))
+    return min(own, key=lambda one: one.lead, default=None)
+
+
+def hundredths(found: Standing | None) -> str:
+    return f"{found.ratio:.2f}" if found else "n/a"
 
 
 def digits(value: float | Figure | None) -> str:

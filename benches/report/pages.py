@@ -4,41 +4,21 @@ import sys
 from pathlib import Path
 
 from catalogue import BY_LANGUAGE, BY_SERVER
-from report import plot, tables, targets
-from report.figures import TITLES, by_language
+from report import headline, plot, provenance, tables, targets
+from report.figures import FREE, TITLES, by_language
 from report.results import Results
 from testkit import ROOT
 
 FOLDER = ROOT / "docs/benchmarks"
 END = "<!-- end -->"
 
-PLOTS = {
+CONTENDED_PLOTS = {
     "network": "Network: 100 clients in 10 processes, 0.5 ms each way, holds of 1 ms",
     "loopback": "Loopback: 8 clients in 8 processes, each releases the lock at once",
-    "free": "Free: one caller on loopback, nobody else wants its lock",
-    "free-64": "Free: 64 callers in one process on loopback, each with a lock of its own",
 }
-ENGLISH = {
-    "free": "**A free lock** on loopback, in acquisitions a second:",
-    "contended": "**A contended lock:** 100 clients hold it for 1 ms each, 0.5 ms from the server.",
-    "pair": "redis-lock / rival",
-    "rival": "fastest rival",
-    "one": "one caller",
-    "many": "64 callers",
-    **TITLES,
-}
-CHINESE = {
-    "free": "**无竞争的锁**，本机回环，每秒加锁次数：",
-    "contended": "**有竞争的锁：** 100 个客户端争一把锁，每次持有 1 ms，网络单程 0.5 ms。",
-    "pair": "redis-lock / 对比库",
-    "rival": "最快的对比库",
-    "one": "1 个调用方",
-    "many": "64 个调用方",
-    "rate": "每秒加锁次数",
-    "p99_ms": "p99 等待（ms）",
-    "longest_ms": "最长等待（ms）",
-    "cpu_us": "每次加锁的服务端 CPU（µs）",
-}
+FREE_PLOT = "Free, in acquisitions a second: one process on loopback, a lock for each caller"
+# A fifth panel would leave no room for the bars.
+PLOTTED_CALLERS = (1, 4, 16, 64)
 
 
 def filled(page: Path, passages: dict[str, str]) -> str:
@@ -51,37 +31,59 @@ def filled(page: Path, passages: dict[str, str]) -> str:
     return text
 
 
-def rendered(results: Results) -> dict[Path, str]:
-    passages = {
-        ROOT / "README.md": {"benchmarks": tables.headline(results, ENGLISH)},
-        ROOT / "README.zh-CN.md": {"benchmarks": tables.headline(results, CHINESE)},
+def passages(results: Results) -> dict[Path, dict[str, str]]:
+    def signed(text: str, *parts: str) -> str:
+        return f"{text}\n\n{provenance.measured(results, parts)}".rstrip()
+
+    server = {
+        "cost": tables.cost(results),
+        "bus": tables.by_server(results, "bus", "per hand-over and other node"),
+        "memory": tables.by_server(results, "memory", "bytes"),
+        "handover": tables.by_server(results, "handover", "server CPU per hand-over, µs"),
+        "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
+        "others": tables.others(results),
+        "quorum": tables.by_library(results, "quorum", ["rate", "cpu_us"]),
+        "distant-quorum": tables.distant_quorum(results),
+        "shipped-quorum": tables.shipped_quorum(results),
+        "stores": tables.by_library(results, "stores", ["rate"]),
+    }
+    return {
+        ROOT / "README.md": {"benchmarks": headline.lines(results, headline.ENGLISH)},
+        ROOT / "README.zh-CN.md": {"benchmarks": headline.lines(results, headline.CHINESE)},
         FOLDER / "README.md": {
-            "losses": tables.losses(results),
-            "free-targets": targets.free(results),
-            "contended-targets": targets.contended(results),
-            "server-targets": targets.server(results),
-            "conditions": f"{tables.conditions(results, BY_LANGUAGE)}\n{tables.accuracy(results)}",
+            "free": signed(tables.free(results), "free"),
+            "network": signed(tables.contended(results, "network"), "contention"),
+            "losses": signed(tables.losses(results), "free", "contention"),
         },
-        FOLDER / "server.md": {
-            "conditions": tables.conditions(results, BY_SERVER),
-            "cost": tables.cost(results),
-            "bus": tables.by_server(results, "bus", "per hand-over and other node"),
-            "memory": tables.by_server(results, "memory", "bytes"),
-            "handover": tables.by_server(results, "handover", "server CPU per hand-over, µs"),
-            "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
-            "others": tables.others(results),
-            "quorum": tables.by_library(results, "quorum", ["rate", "cpu_us"]),
-            "distant-quorum": tables.distant_quorum(results),
-            "shipped-quorum": tables.shipped_quorum(results),
-            "stores": tables.by_library(results, "stores", ["rate"]),
+        FOLDER / "server.md": {part: signed(text, part) for part, text in server.items()},
+        ROOT / "docs/contributing/performance.md": {
+            "free-targets": signed(targets.free(results), "free"),
+            "bare": signed(targets.bare(results), "free"),
+            "contended-targets": signed(targets.contended(results), "contention", "killed"),
+            "quorum-targets": signed(targets.distant_quorum(results), "distant-quorum"),
+            "server-targets": targets.instructions(),
+            "accuracy": provenance.accuracy(results),
+            "machines": provenance.machines(results, [*BY_LANGUAGE, *BY_SERVER]),
         },
     }
-    files = {page: filled(page, its) for page, its in passages.items()}
-    for name, title in PLOTS.items():
-        files[FOLDER / f"{name}.svg"] = plot.bars(
-            title, by_language(results, name), tables.COMPARED[name]
-        )
+
+
+def plots(results: Results) -> dict[Path, str]:
+    free = [
+        plot.Panel(f"callers: {callers}", "rate", by_language(results, workload))
+        for workload, callers in FREE.items()
+        if callers in PLOTTED_CALLERS
+    ]
+    files = {FOLDER / "free.svg": plot.bars(FREE_PLOT, free)}
+    for workload, title in CONTENDED_PLOTS.items():
+        races = by_language(results, workload)
+        panels = [plot.Panel(name, metric, races) for metric, name in TITLES.items()]
+        files[FOLDER / f"{workload}.svg"] = plot.bars(title, panels)
     return files
+
+
+def rendered(results: Results) -> dict[Path, str]:
+    return {page: filled(page, its) for page, its in passages(results).items()} | plots(results)
 
 
 def write(results: Results) -> None:

@@ -1,14 +1,22 @@
 """A bar chart as SVG: a row for each library, and a panel for each figure."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 from xml.sax.saxutils import escape
 
 from clients.languages import OURS
-from report.figures import TITLES, Figure, Race, digits, figure
+from report.figures import Figure, Race, digits, figure
 
-WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 236, 62
+WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 244, 62
 HEADER, ROW, GROUP_GAP = 62, 16, 8
 BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
+
+
+class Panel(NamedTuple):
+    title: str
+    metric: str
+    # By language.
+    races: dict[str, Race]
 
 
 def text(x: float, y: float, content: str, bold: bool = False, colour: str = INK) -> str:
@@ -26,29 +34,30 @@ def bar(x: float, y: int, found: Figure, scale: float, is_ours: bool) -> Iterato
     yield text(x + found.high * scale + 5, y, digits(found), is_ours)
 
 
-def bars(title: str, races: dict[str, Race], metrics: list[str]) -> str:
+def bars(title: str, panels: list[Panel]) -> str:
+    """The rows are the libraries of the first panel."""
     parts = [text(10, 20, title, bold=True)]
-    width = (WIDTH - PANELS_X) / len(metrics)
-    panels = []
-    for index, metric in enumerate(metrics):
+    width = (WIDTH - PANELS_X) / len(panels)
+    placed = []
+    for index, panel in enumerate(panels):
         x = PANELS_X + index * width
-        rounds = (
-            v for race in races.values() for own in race.values() for v in own.get(metric, ())
-        )
-        panels.append((metric, x, (width - LABEL_WIDTH) / (max(rounds, default=0) or 1)))
-        hint = "more is better" if metric == "rate" else "less is better"
-        parts += [text(x, 42, TITLES[metric]), text(x, 56, hint, colour=FAINT)]
+        entrants = (own for race in panel.races.values() for own in race.values())
+        rounds = (value for own in entrants for value in own.get(panel.metric, ()))
+        placed.append((panel, x, (width - LABEL_WIDTH) / (max(rounds, default=0) or 1)))
+        hint = "more is better" if panel.metric == "rate" else "less is better"
+        parts += [text(x, 42, panel.title), text(x, 56, hint, colour=FAINT)]
     y = HEADER
-    for language, race in races.items():
+    for language, libraries in panels[0].races.items():
         parts += [box(10, y, WIDTH - 20, 1, "#e3e7eb"), text(10, y + ROW, language, bold=True)]
-        for library, own in race.items():
+        for library in libraries:
             y += ROW
             parts.append(text(LIBRARY_X, y, library, library.startswith(OURS)))
-            if "failed" in own:
-                parts.append(text(PANELS_X, y, f"failed: {own['failed']}", colour=FAINT))
-            for metric, x, scale in panels:
-                if found := figure(race, library, metric):
+            for panel, x, scale in placed:
+                race = panel.races[language]
+                if found := figure(race, library, panel.metric):
                     parts += bar(x, y, found, scale, library.startswith(OURS))
+                elif "failed" in race.get(library, {}):
+                    parts.append(text(x, y, "failed", colour=FAINT))
         y += GROUP_GAP
     head = (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" '

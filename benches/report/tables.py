@@ -1,21 +1,28 @@
-"""The generated passages of the pages. Every verdict in them follows from the results."""
+"""The tables of the users' pages. Every verdict in them follows from the results."""
 
-import statistics
 from collections.abc import Iterable, Sequence
 
 from clients.languages import OURS, SETUPS
-from clients.race import GRACE_S
-from report.figures import TITLES, Race, best_rival, by_language, digits, figure, races
+from report.figures import (
+    FREE,
+    TITLES,
+    Standing,
+    digits,
+    figure,
+    hundredths,
+    races,
+    standing,
+    standings,
+    worst,
+)
 from report.results import Results
 
-# The figures that are compared in each workload.
-COMPARED = {
-    "free": ["rate", "cpu_us"],
-    "free-64": ["rate", "cpu_us"],
-    "network": list(TITLES),
-    "loopback": list(TITLES),
+# The workloads and figures in which rivals are compared.
+COMPARED: dict[str, tuple[list[str], list[str]]] = {
+    "free": (list(FREE), ["rate", "cpu_us"]),
+    "network": (["network"], list(TITLES)),
+    "loopback": (["loopback"], list(TITLES)),
 }
-BUSY = "**Measured on a busy machine: do not rely on these times.**"
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -25,98 +32,67 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
-def loss(race: Race, metric: str) -> str:
-    """The best rival and the factor by which it beats us, or "" if it does not."""
-    rival = best_rival(race, metric)
-    ours, theirs = figure(race, OURS, metric), figure(race, rival, metric)
-    if not (ours and theirs and ours.value and theirs.value):
-        return "n/a"
-    factor = theirs.value / ours.value if metric == "rate" else ours.value / theirs.value
-    if factor <= 1:
-        return ""
-    cell = f"{rival} {digits(factor)}×"
-    return f"({cell})" if ours.overlaps(theirs) else cell
+def rival_of(found: Standing) -> str:
+    """Without its Redis client, which is that of the package."""
+    return found.rival.removesuffix(SETUPS[found.package].suffix)
+
+
+def free(results: Results) -> str:
+    found = standings(results, FREE, "rate")
+    rows = []
+    for package in SETUPS:
+        own = {one.workload: one for one in found if one.package == package}
+        if not (lowest := worst(own.values())):
+            continue
+        cells = [hundredths(own.get(workload)) for workload in FREE]
+        column = list(FREE).index(lowest.workload)
+        cells[column] = f"**{cells[column]}**"
+        callers: dict[str, list[str]] = {}
+        for workload, one in own.items():
+            callers.setdefault(rival_of(one), []).append(str(FREE[workload]))
+        rivals = (
+            f"{rival} ({', '.join(counts)})" if len(callers) > 1 else rival
+            for rival, counts in callers.items()
+        )
+        rows.append([package, *cells, ", ".join(rivals)])
+    return table(["callers", *map(str, FREE.values()), "fastest rival"], rows)
+
+
+def contended(results: Results, workload: str) -> str:
+    def cell(found: Standing | None) -> str:
+        if not found:
+            return "n/a"
+        ours, theirs = digits(found.ours), digits(found.theirs)
+        pair = f"**{ours}**/{theirs}" if found.lead > 1 else f"{ours}/**{theirs}**"
+        return f"{pair} {rival_of(found)}"
+
+    rows = [
+        [package, *(cell(standing(package, workload, metric, race)) for metric in TITLES)]
+        for package, race in races(results, workload).items()
+        if race
+    ]
+    return table(["ours/best rival's", *TITLES.values()], rows)
 
 
 def losses(results: Results) -> str:
-    labels = {"free": "free, one caller", "free-64": "free, 64 callers"}
     rows = []
-    for workload, metrics in COMPARED.items():
+    for title, (workloads, metrics) in COMPARED.items():
         for metric in metrics:
-            cells = [loss(race, metric) for race in races(results, workload).values()]
-            if any(cells):
-                title = f"{labels.get(workload, workload)}: {TITLES[metric].split(',')[0]}"
-                rows.append([title, *cells])
-    return table(["", *SETUPS], rows) if rows else "No rival had a better figure in this run."
-
-
-def accuracy(results: Results) -> str:
-    """How closely the run kept to the network workload."""
-    entrants = [own for race in by_language(results, "network").values() for own in race.values()]
-
-    def span(metric: str, factor: float = 1) -> str:
-        medians = [statistics.median(own[metric]) * factor for own in entrants if metric in own]
-        return f"{min(medians):.2f} to {max(medians):.2f}" if medians else "n/a"
-
-    lines = [
-        f"During the network rounds a `PING` through the proxy took {span('ping_ms')} ms,",
-        f"a hold {span('hold_ms')} ms,",
-        f"and a JVM compiled for {span('jit_share', 100)} % of the time.",
-    ]
-    starving = [
-        f"{library} ({language}, {workload})"
-        for workload in COMPARED
-        for language, race in by_language(results, workload).items()
-        for library, own in race.items()
-        if any(own.get("starved", ()))
-    ]
-    if starving:
-        lines.append(f"Some waits were cut off {GRACE_S} s after a round: {', '.join(starving)}.")
-    return "\n".join(lines)
-
-
-def conditions(results: Results, parts: Iterable[str]) -> str:
-    entries = [entry for part in parts for entry in results.get(part, {}).values()]
-
-    def listed(field: str) -> str:
-        return " and ".join(dict.fromkeys(entry[field] for entry in entries))
-
-    software = dict.fromkeys(name for entry in entries for name in entry["software"])
-    lines = [
-        f"Measured on {listed('date')} on {listed('machine')},",
-        f"with {', '.join([listed('server'), *software])}.",
-    ]
-    return "\n".join([*lines, BUSY] if any(entry["busy"] for entry in entries) else lines)
-
-
-def headline(results: Results, words: dict[str, str]) -> str:
-    """Each package beside its fastest rival. The better figure of a pair is bold."""
-
-    def pairs(race: Race, metrics: Iterable[str]) -> list[str]:
-        rival = best_rival(race, "rate")
-        cells = [rival.removesuffix(" (asyncio)") or "n/a"]
-        for metric in metrics:
-            both = [figure(race, name, metric) for name in (OURS, rival)]
-            best = (max if metric == "rate" else min)(filter(None, both), default=None)
-            marked = (f"**{digits(one)}**" if one and one is best else digits(one) for one in both)
-            cells.append(" / ".join(marked))
-        return cells
-
-    one, many, network = (races(results, name) for name in ("free", "free-64", "network"))
-    passages = [
-        words["free"],
-        table(
-            [words[name] for name in ("pair", "rival", "one", "rival", "many")],
-            ([name, *pairs(one[name], ["rate"]), *pairs(many[name], ["rate"])] for name in SETUPS),
-        ),
-        words["contended"],
-        table(
-            [words[name] for name in ("pair", "rival", *TITLES)],
-            ([name, *pairs(network[name], TITLES)] for name in SETUPS),
-        ),
-    ]
-    entries = (entry for part in ("free", "contention") for entry in results.get(part, {}).values())
-    return "\n\n".join([*passages, BUSY] if any(entry["busy"] for entry in entries) else passages)
+            lost = [one for one in standings(results, workloads, metric) if one.lead < 1]
+            if not (lowest := worst(lost)):
+                continue
+            load = f" ({FREE[lowest.workload]})" if lowest.workload in FREE else ""
+            noise = ", may be noise" if lowest.ours.overlaps(lowest.theirs) else ""
+            rows.append(
+                [
+                    f"{title}: {TITLES[metric].split(',')[0]}",
+                    str(len({one.package for one in lost})),
+                    f"{lowest.package}{load}",
+                    f"{rival_of(lowest)} {digits(1 / lowest.lead)}×{noise}",
+                ]
+            )
+    header = ["", f"behind, of {len(SETUPS)}", "furthest (callers)", "rival's lead"]
+    return table(header, rows) if rows else "No rival had a better figure in this run."
 
 
 def cost(results: Results) -> str:
@@ -151,24 +127,15 @@ def by_library(results: Results, part: str, metrics: list[str]) -> str:
 
 
 def distant_quorum(results: Results) -> str:
-    def over(rate: float, other: float) -> str:
-        return digits(rate / other if other else None)
+    def span(rates: list[float]) -> str:
+        return " to ".join(dict.fromkeys([digits(min(rates)), digits(max(rates))]))
 
-    rows = [
-        [
-            name,
-            digits(own["one"]),
-            over(own["one"], entry["figures"]["redlock"]["one"]),
-            digits(own["many"]),
-            over(own["many"], own["one"]),
-            str(own.get("lost", "")),
-            own.get("failed", ""),
-        ]
-        for entry in results.get("distant-quorum", {}).values()
-        for name, own in entry["figures"].items()
-    ]
-    header = ["", "one caller", "÷ redlock", "64 callers", "÷ one caller", "locks lost", "missed"]
-    return table(header, rows)
+    rows = []
+    for entry in results.get("distant-quorum", {}).values():
+        for title, prefix in ((f"{OURS}, all packages", OURS), ("redlock", "redlock")):
+            own = [found for name, found in entry["figures"].items() if name.startswith(prefix)]
+            rows.append([title, *(span([one[load] for one in own]) for load in ("one", "many"))])
+    return table(["acquisitions a second", "one caller", "64 callers"], rows)
 
 
 def shipped_quorum(results: Results) -> str:

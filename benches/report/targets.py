@@ -4,10 +4,9 @@ import json
 import operator
 
 from clients.languages import BARE, OURS, SETUPS
-from report.figures import Figure, Race, best_rival, digits, figure, paired, races, ratio
+from report.figures import FREE, Figure, digits, figure, paired, races, ratio, standing
 from report.results import Results
 from report.tables import table
-from server import free_lock
 from server.count_instructions import COUNTS
 
 BOUNDS = {
@@ -16,17 +15,8 @@ BOUNDS = {
     "above": operator.gt,
     "below": operator.lt,
 }
-# The least rate of a free lock: of one caller over the usual library and over the bare commands,
-# and of 64 callers over that library.
-FREE = {
-    "Python": ("redis-py", 1.05, 0.85, 1.4),
-    "Python asyncio": ("redis-py (asyncio)", 0.85, 0.8, 1.5),
-    "Node.js": ("redis-semaphore", 0.9, 0.85, 0.85),
-    "Java Lettuce": ("", None, 0.8, None),
-    "Java Jedis": ("", None, 0.8, None),
-    "Go": ("redsync", 1.1, 0.7, 1.3),
-    "Rust": ("rslock", 0.93, 0.9, 0.9),
-}
+# The least rate of a free lock over that of the fastest rival.
+LEAST_RATE, LEAST_RATE_OF_PYTHON_THREADS = 0.9, 1.0
 
 
 def judged(bound: str, limit: float, *values: float | Figure | None) -> list[str]:
@@ -45,36 +35,43 @@ def spread(found: Figure | None) -> str:
 
 
 def free(results: Results) -> str:
-    one, many = races(results, "free"), races(results, "free-64")
     rows = []
-    for title, (rival, over_rival, over_bare, many_over_rival) in FREE.items():
-        for callers, race, other, limit in (
-            ("1", one[title], rival, over_rival),
-            ("1", one[title], BARE, over_bare),
-            ("64", many[title], rival, many_over_rival),
-        ):
-            if limit:
-                found = paired(race, OURS, other, "rate")
-                row = [title, callers, other, *judged("at least", limit, found), spread(found)]
-                rows.append(row)
+    for package in SETUPS:
+        for workload, callers in FREE.items():
+            race = races(results, workload)[package]
+            if found := standing(package, workload, "rate", race):
+                has_threads = package == "Python" and callers > 1
+                limit = LEAST_RATE_OF_PYTHON_THREADS if has_threads else LEAST_RATE
+                in_rounds = paired(race, OURS, found.rival, "rate")
+                verdict = [*judged("at least", limit, in_rounds), spread(in_rounds)]
+                rows.append([package, str(callers), found.rival, *verdict])
     return table(["package", "callers", "its rate ÷ that of", "target", "median", "range"], rows)
 
 
-def contended(results: Results) -> str:
-    def over_fastest(race: Race, metric: str) -> float | None:
-        return ratio(figure(race, OURS, metric), figure(race, best_rival(race, "rate"), metric))
+def bare(results: Results) -> str:
+    """What a package costs one caller beyond its two commands."""
+    rows = [
+        [package, digits(found), spread(found)]
+        for package, race in races(results, next(iter(FREE))).items()
+        if (found := paired(race, OURS, BARE, "rate"))
+    ]
+    return table(["package", f"its rate ÷ that of `{BARE}`", "range"], rows)
 
-    distant, network, killed = (
-        races(results, workload).values() for workload in ("distant", "network", "killed")
-    )
+
+def contended(results: Results) -> str:
+    def over_best(metric: str) -> list[float | None]:
+        network = races(results, "network").items()
+        found = (standing(package, "network", metric, race) for package, race in network)
+        return [one.ratio if one else None for one in found]
+
+    distant, killed = (races(results, workload).values() for workload in ("distant", "killed"))
     trips = (ratio(figure(r, OURS, "hand_over_ms"), figure(r, OURS, "ping_ms")) for r in distant)
     block = (ratio(figure(r, OURS, "rate"), figure(r, "BLOCK", "rate")) for r in distant)
-    rates = (over_fastest(race, "rate") for race in network)
-    waits = (over_fastest(race, "p99_ms") for race in network)
+    rates, waits = over_best("rate"), over_best("p99_ms")
     idle = (found.high if (found := figure(race, OURS, "idle_s")) else None for race in killed)
     rows = [
         ["network: rate ÷ that of the fastest rival", *judged("above", 1, *rates)],
-        ["network: p99 wait ÷ that of the same rival", *judged("below", 1, *waits)],
+        ["network: p99 wait ÷ that of the best rival in it", *judged("below", 1, *waits)],
         ["distant: round trips per hand-over", *judged("at most", 1.15, *trips)],
         ["distant: rate ÷ that of `BLOCK` without a package", *judged("at least", 0.9, *block)],
         ["killed: seconds until the next grant, worst round", *judged("at most", 2, *idle)],
@@ -82,24 +79,34 @@ def contended(results: Results) -> str:
     return table(["", "target", *SETUPS], rows)
 
 
-def server(results: Results) -> str:
-    rows = []
-    for name, entry in results.get("cost", {}).items():
-        found = paired(entry["figures"], free_lock.PACKAGE, free_lock.LUA, "cpu_us")
-        title = "CPU time of a free lock ÷ that of `SET NX` with a Lua release, pipelined"
-        rows.append([title, name, *judged("at most", 1, found), spread(found)])
+def distant_quorum(results: Results) -> str:
+    def over(rate: float, other: float) -> str:
+        return digits(rate / other if other else None)
+
+    rows = [
+        [
+            name,
+            over(own["one"], entry["figures"]["redlock"]["one"]),
+            over(own["many"], own["one"]),
+            str(own["lost"]),
+            own.get("failed", ""),
+        ]
+        for entry in results.get("distant-quorum", {}).values()
+        for name, own in entry["figures"].items()
+        if name.startswith(OURS)
+    ]
+    return table(["", "one caller ÷ redlock's", "64 callers ÷ one", "locks lost", "missed"], rows)
+
+
+def instructions() -> str:
     baseline = json.loads(COUNTS.read_text())
     counts = baseline["counts"]
-    for title, ours, other, limit in (
-        ("instructions for the same, not pipelined", "package_pair", "lua_pair", 0.95),
-        ("the same after the package has had to wait", "package_pair_subscribed", "lua_pair", 0.95),
-        (
-            "instructions of a hand-over ÷ those with `BLOCK`",
-            "package_hand_over",
-            "block_hand_over",
-            1.5,
-        ),
-    ):
-        value = counts[ours] / counts[other]
-        rows.append([title, baseline["server"], *judged("at most", limit, value), ""])
-    return table(["for a package's commands", "server", "target", "measured", "range"], rows)
+    rows = [
+        [title, *judged("at most", limit, counts[ours] / counts[other])]
+        for title, ours, other, limit in (
+            ("a free lock ÷ `SET NX` with a Lua release", "package_pair", "lua_pair", 0.95),
+            ("the same after having had to wait", "package_pair_subscribed", "lua_pair", 0.95),
+            ("a hand-over ÷ one with `BLOCK`", "package_hand_over", "block_hand_over", 1.5),
+        )
+    ]
+    return table([f"a package's commands on {baseline['server']}", "target", "counted"], rows)

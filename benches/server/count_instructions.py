@@ -240,6 +240,16 @@ def beside_a_waiter(load):
     return run
 
 
+def under_eviction(load: Load) -> Load:
+    """A load on a server that may evict keys, and has room for all."""
+
+    def run(path: Path, turns: int) -> None:
+        checked(Client(path), "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", is_ok)
+        load(path, turns)
+
+    return run
+
+
 VALUE = "value" * 8
 # What others send who use no locks, and beside what: whether the module is loaded, and what is there.
 OTHERS = {
@@ -247,6 +257,7 @@ OTHERS = {
         (f"SET other {VALUE}", is_ok), ("GET other", lambda answer: answer == VALUE.encode())
     ),
     "SET PX": each_turn((f"SET other {VALUE} PX 600000", is_ok)),
+    "SET, with allkeys-lru": under_eviction(each_turn((f"SET other {VALUE}", is_ok))),
 }
 STATES = {
     "without the module": (False, beside_a_key),
@@ -314,7 +325,7 @@ def measure_others(module):
                 for state, (is_loaded, beside) in STATES.items()
             }
         )
-        for name, load in list(OTHERS.items())[: sized(None, 1)]
+        for name, load in list(OTHERS.items())[sized(0, -1) :]
     }
 
 

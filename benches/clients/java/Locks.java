@@ -11,6 +11,8 @@ import io.lettuce.core.protocol.ProtocolKeyword;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.integration.redis.util.RedisLockRegistry;
 
@@ -83,6 +85,12 @@ final class Locks {
             case "Redisson fair" -> of(redisson(url)::getFairLock);
             case "Spring Integration" -> {
                 var factory = new LettuceConnectionFactory("127.0.0.1", port);
+                factory.start();
+                yield of(new RedisLockRegistry(factory, "registry")::obtain);
+            }
+            case "Spring Integration (Jedis)" -> {
+                var server = new RedisStandaloneConfiguration("127.0.0.1", port);
+                var factory = new JedisConnectionFactory(server);
                 factory.start();
                 yield of(new RedisLockRegistry(factory, "registry")::obtain);
             }
