@@ -53,8 +53,11 @@ export abstract class Acquisition<S extends Session> {
   async run(): Promise<Lease> {
     this.session.addWaiter(this);
     try {
-      const lease = await this.obtain();
-      this.throwIfCancelled();
+      let lease: Lease | undefined;
+      do {
+        lease = await this.obtain();
+        this.throwIfCancelled();
+      } while (!lease);
       this.token = lease.token;
       const { holdAtMost } = this.settings;
       if (holdAtMost) lease.term.limit = this.clock.now() + holdAtMost;
@@ -79,7 +82,8 @@ export abstract class Acquisition<S extends Session> {
     await this.giveUp();
   }
 
-  protected abstract obtain(): Promise<Lease>;
+  /** Resolves to undefined to be called again. */
+  protected abstract obtain(): Promise<Lease | undefined>;
 
   /** Undoes what was sent. May be called several times. */
   protected abstract giveUp(): Promise<void>;

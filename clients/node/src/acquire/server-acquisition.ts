@@ -21,24 +21,11 @@ const STALL = 20;
 
 /** One call's wait for a lock in a server's queue. */
 export class ServerAcquisition extends Acquisition<ServerSession> {
-  #id = randomId();
+  #id = "";
   #withdrawal: Promise<void> | undefined;
 
   get #holder(): Holder {
     return this.session.holder(this.settings.key, this.settings.owner, this.ttl);
-  }
-
-  protected async obtain(): Promise<Lease> {
-    for (;;) {
-      try {
-        const lease = await this.#waitForGrant();
-        if (lease) return lease;
-        this.throwIfCancelled();
-      } finally {
-        this.session.subscriber.remove(this.#id);
-      }
-      this.#id = randomId();
-    }
   }
 
   protected async giveUp(): Promise<void> {
@@ -47,32 +34,41 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
   }
 
   /** Resolves to undefined if the id is used up, by a grant that ended before it could be used. */
-  async #waitForGrant(): Promise<Lease | undefined> {
+  protected async obtain(): Promise<Lease | undefined> {
     const { subscriber } = this.session;
     const { keep } = this.settings;
+    const id = randomId();
+    this.#id = id;
     let joinsQueue = subscriber.isRunning;
     const firstSent = this.clock.now();
-    for (let now = firstSent; now < this.deadline; now = this.clock.now()) {
-      this.throwIfCancelled();
-      // Set up first: a notification can overtake the reply.
-      const notified = joinsQueue && this.nextWake();
-      if (joinsQueue) subscriber.add(this.#id, (message) => this.wake?.(message));
-      const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
-      const reply = await this.#send(this.#command(this.#id, options), "acquire", this.deadline);
-      if (!reply || this.lowerTtl(reply.error)) continue;
-      const result = decodeAcquire(reply);
-      if (result.kind === "failed") throw result.error;
-      if (result.kind === "granted") return this.#accept(result.token, reply.sent);
-      if (result.kind === "ended") return undefined;
-      if (notified) {
-        const until = Math.min(reply.sent + this.#pollInterval(), this.deadline);
-        const message = await this.clock.before(until, notified);
-        const lease = message && this.#announcedLease(message, firstSent);
-        if (lease) return lease;
+    try {
+      for (let now = firstSent; now < this.deadline; now = this.clock.now()) {
+        this.throwIfCancelled();
+        // Set up first: a notification can overtake the reply.
+        const notified = joinsQueue && this.nextWake();
+        if (joinsQueue) subscriber.add(id, (message) => this.wake?.(message));
+        const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
+        const reply = await this.#send(this.#command(id, options), "acquire", this.deadline);
+        if (!reply || this.lowerTtl(reply.error)) continue;
+        const result = decodeAcquire(reply);
+        if (result.kind === "failed") throw result.error;
+        if (result.kind === "granted") {
+          const { token } = result;
+          return this.#accept(token, reply.sent) ?? (await this.#acceptLate(token, reply.sent));
+        }
+        if (result.kind === "ended") return undefined;
+        if (notified) {
+          const until = Math.min(reply.sent + this.#pollInterval(), this.deadline);
+          const message = await this.clock.before(until, notified);
+          const lease = message && this.#announcedLease(message, firstSent);
+          if (lease) return lease;
+        }
+        joinsQueue = true;
       }
-      joinsQueue = true;
+      return await this.#lastRequest();
+    } finally {
+      subscriber.remove(id);
     }
-    return this.#lastRequest();
   }
 
   #pollInterval(): number {
@@ -118,7 +114,8 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
       if (codeOf(reply.error) === "QUIET") this.#noteQuiet(reply.error);
       throw this.busy();
     }
-    const lease = await this.#accept(result.token, reply.sent);
+    const { token } = result;
+    const lease = this.#accept(token, reply.sent) ?? (await this.#acceptLate(token, reply.sent));
     if (!lease) throw this.failure(TOO_SLOW);
     return lease;
   }
@@ -132,12 +129,13 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     warn(`lock ${JSON.stringify(key)} is free but was not granted: ${messageOf(error)}`);
   }
 
-  /** Turns a grant into a lease that is still running, or releases it. */
-  #accept(token: number, sent: number): Lease | Promise<Lease | undefined> {
+  /** The lease of a grant, unless its reply was late. */
+  #accept(token: number, sent: number): Lease | undefined {
     this.session.hasLoggedQuiet = false;
-    return this.freshLease(this.#holder, token, sent) ?? this.#acceptLate(token, sent);
+    return this.freshLease(this.#holder, token, sent);
   }
 
+  /** Turns a late grant into a lease that is still running, or releases it. */
   async #acceptLate(token: number, sent: number): Promise<Lease | undefined> {
     const holder = this.#holder;
     const lease = await this.runningLease(holder, token, sent, holder.ttl);

@@ -1,5 +1,5 @@
 import { confirms, type Holder, isTtlRefusal, type Reply } from "../protocol/protocol.js";
-import { type Priority, Request } from "../transport/request.js";
+import { Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
 import type { Term } from "./term.js";
 
@@ -14,7 +14,29 @@ interface Loss {
  * Gives a lock back: at once, or at the end of its minimum hold. Resolves to why the lock counts as
  * lost, if it does, and no later than `until`.
  */
-export async function release(
+export function release(
+  session: Session,
+  holder: Holder,
+  token: number,
+  term: Term,
+  until: number,
+): Promise<Loss | undefined> {
+  const now = session.clock.now();
+  if (term.holdLeft(now) > 0) return releaseWithinHold(session, holder, token, term, until);
+  // Not `clock.before`, whose further promise every free lock would pay for.
+  return new Promise((resolve, reject) => {
+    const request = newRelease(holder, token, term, until, now);
+    const end = (reply: Reply | undefined) => {
+      timer.cancel();
+      if (reply?.error) reject(reply.error);
+      else resolve(lossOf(holder, request, reply));
+    };
+    void session.send(request).then(end);
+    const timer = session.clock.at(until, end);
+  });
+}
+
+async function releaseWithinHold(
   session: Session,
   holder: Holder,
   token: number,
@@ -22,8 +44,6 @@ export async function release(
   until: number,
 ): Promise<Loss | undefined> {
   const { clock } = session;
-  const newRelease = (priority: Priority) =>
-    new Request(holder.release(token), priority, clock.now() + term.ttl);
   let failures = 0;
   for (;;) {
     const now = clock.now();
@@ -31,7 +51,9 @@ export async function release(
     if (hold === 0) break;
     if (holder.isQuorum) {
       // Its nodes never shorten a lease. A timer can be a millisecond early.
-      clock.after(hold + 1, () => session.send(newRelease("withdrawal")));
+      clock.after(hold + 1, () =>
+        session.send(new Request(holder.release(token), "withdrawal", clock.now() + term.ttl)),
+      );
       return undefined;
     }
     const request = new Request(holder.renew(token, hold), "release", until, "single");
@@ -46,11 +68,22 @@ export async function release(
     failures++;
     await clock.sleepUntil(Math.min(clock.now() + session.retryPause(failures), until));
   }
-  const request = newRelease("release");
-  if (until > 0 && until < term.end) request.patience = until - clock.now();
+  const request = newRelease(holder, token, term, until, clock.now());
   const reply = await clock.before(until, session.send(request));
   // An attempt without a reply may have cut the lease to the hold, which has ended since.
   return failures > 0 && reply ? undefined : lossOf(holder, request, reply);
+}
+
+function newRelease(
+  holder: Holder,
+  token: number,
+  term: Term,
+  until: number,
+  now: number,
+): Request {
+  const request = new Request(holder.release(token), "release", now + term.ttl);
+  if (until > 0 && until < term.end) request.patience = until - now;
+  return request;
 }
 
 function lossOf(holder: Holder, request: Request, reply: Reply | undefined): Loss | undefined {

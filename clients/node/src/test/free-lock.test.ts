@@ -87,7 +87,9 @@ test("callers that lock at once share writes, and leave the connection uncorked"
     return server.stop();
   });
   await redis.ping();
-  const pending = Array.from({ length: 20 }, (_, n) => acquire(redis, `k${n}`));
+  const pending = [acquire(redis, "first"), acquire(redis, "second")];
+  assert.equal(redis.stream.writableCorked, 0);
+  for (let n = 0; n < 20; n++) pending.push(acquire(redis, `k${n}`));
   assert.equal(redis.stream.writableCorked, 1);
   for (const lock of await Promise.all(pending)) assert(await lock.release());
   assert.equal(redis.stream.writableCorked, 0);

@@ -64,36 +64,40 @@ export class Clock {
     });
   }
 
-  /**
-   * Rejects when the process could have read a reply for the length of the limit.
-   * `onFailure` gets the error first, whichever it is.
-   */
-  attempt<T>(
-    promise: Promise<T>,
-    limit = ATTEMPT_TIMEOUT,
-    onFailure?: (error: unknown) => void,
-  ): Promise<T> {
+  /** Rejects when the process could have read a reply for the length of the limit. */
+  attempt<T>(promise: Promise<T>, limit = ATTEMPT_TIMEOUT): Promise<T> {
     return new Promise((resolve, reject) => {
-      let stepsLeft = STEPS;
-      let isOver = false;
-      const fail = (error: unknown) => {
-        if (isOver) return;
-        isOver = true;
-        timer.cancel();
-        onFailure?.(error);
-        reject(error);
-      };
-      const step = () => {
-        if (--stepsLeft > 0) timer = this.after(limit / STEPS, step);
-        else afterReading(() => fail(new TimeoutError("timeout waiting for a reply")));
-      };
-      let timer = this.timeout(this.now() + limit / STEPS, step);
-      promise.then((value) => {
-        isOver = true;
-        timer.cancel();
-        resolve(value);
-      }, fail);
+      this.watch(promise, this.now(), limit, resolve, reject);
     });
+  }
+
+  /** Like `attempt`, without a further promise. Calls one of the listeners, once, and later. */
+  watch<T>(
+    promise: Promise<T>,
+    sent: number,
+    limit: number,
+    onReply: (value: T) => void,
+    onFailure: (error: unknown) => void,
+  ): void {
+    let stepsLeft = STEPS;
+    let isOver = false;
+    const fail = (error: unknown) => {
+      if (isOver) return;
+      isOver = true;
+      timer.cancel();
+      onFailure(error);
+    };
+    const step = () => {
+      if (--stepsLeft > 0) timer = this.after(limit / STEPS, step);
+      else afterReading(() => fail(new TimeoutError("timeout waiting for a reply")));
+    };
+    promise.then((value) => {
+      if (isOver) return;
+      isOver = true;
+      timer.cancel();
+      onReply(value);
+    }, fail);
+    let timer = this.timeout(sent + limit / STEPS, step);
   }
 }
 

@@ -54,26 +54,38 @@ export class Router {
     return this.#connections.size > 0;
   }
 
-  /** `onLateReply` gets the reply to an attempt that has timed out. May also throw at once. */
-  send(command: Command, onLateReply: Listener): Promise<unknown> {
+  /**
+   * Calls `onReply` or `onFailure` later, unless it throws at once. `onLateReply` gets the reply to
+   * an attempt that has timed out.
+   */
+  send(
+    command: Command,
+    sent: number,
+    onReply: Listener,
+    onFailure: Listener,
+    onLateReply: Listener,
+  ): void {
     const { adapter } = this;
     const server = adapter.serverOf(command[1]);
     if (!adapter.isClosed()) {
       // A client may send a command again after a broken connection, and a write would run twice.
       const isOwn = command[0] === GUARD ? adapter.bypass !== "never" : adapter.bypass === "always";
-      if (isOwn || this.#bypasses.has(server)) return this.bypass(command, onLateReply);
+      if (isOwn || this.#bypasses.has(server)) {
+        this.bypass(command, onLateReply).then(onReply, onFailure);
+        return;
+      }
       // Retries would pile up in the client's offline queue.
       const outage = adapter.outage();
       if (outage) throw this.#suspect(server, server, outage);
     }
     const reply = adapter.send(command);
-    return this.clock.attempt(reply, ATTEMPT_TIMEOUT, (error) => {
+    this.clock.watch(reply, sent, ATTEMPT_TIMEOUT, onReply, (error) => {
       const onRecovery = (value: unknown) => {
         this.#bypasses.delete(server);
         onLateReply(value);
       };
       reply.then(onRecovery, () => {});
-      this.#suspect(server, server, error);
+      onFailure(this.#suspect(server, server, error));
     });
   }
 

@@ -22,7 +22,12 @@ export class Scheduler {
 
   remove(lease: Scheduled, due: number): void {
     const group = this.#groups.get(due);
-    if (!group?.leases.delete(lease) || group.leases.size > 0) return;
+    if (!group?.leases.has(lease)) return;
+    // The last one goes with its group: a Set that becomes empty allocates a new table.
+    if (group.leases.size > 1) {
+      group.leases.delete(lease);
+      return;
+    }
     group.timer.cancel();
     this.#groups.delete(due);
   }

@@ -4,6 +4,12 @@ import type { Clock } from "./clock.js";
 import { type Priority, Queue, type Request } from "./request.js";
 import type { Router } from "./router.js";
 
+/**
+ * With so many requests in flight, the next waits for others to share its write. That has a cost,
+ * and the second of two callers has nobody to wait for.
+ */
+const GATHER_FROM = 2;
+
 /** The renewals for a server, or its other requests. */
 class Lane {
   readonly urgent = new Queue<Request>();
@@ -25,7 +31,7 @@ export class Transport {
   send(request: Request): Promise<Reply | undefined> {
     const lane = this.#laneOf(request);
     // Requests wait only while the lane is full.
-    if (lane.inFlight < IN_FLIGHT) void this.#attempt(lane, request);
+    if (lane.inFlight < IN_FLIGHT) this.#attempt(lane, request);
     else (request.priority === "acquire" ? lane.ordinary : lane.urgent).push(request);
     return request.reply;
   }
@@ -41,34 +47,49 @@ export class Transport {
     return lane;
   }
 
-  #drain(lane: Lane): void {
+  /** Gives the place of an attempt that is over to the requests that wait. */
+  #makeRoom(lane: Lane): void {
+    lane.inFlight--;
     while (lane.inFlight < IN_FLIGHT) {
       const request = lane.urgent.shift() ?? lane.ordinary.shift();
       if (!request) return;
-      void this.#attempt(lane, request);
+      this.#attempt(lane, request);
     }
   }
 
-  async #attempt(lane: Lane, request: Request): Promise<void> {
+  /** Has listeners in place of promises, each of which would make a free lock dearer. */
+  #attempt(lane: Lane, request: Request): void {
     const { command, priority } = request;
     const sent = this.clock.now();
     if (!request.isWanted(sent)) return;
-    const finish = (value: unknown) => request.finish({ sent, value });
     const isLast = priority === "withdrawal" && this.adapter.isClosed();
-    if (lane.inFlight++ > 0) this.adapter.gatherWrites?.();
+    const finish = (value: unknown) => request.finish({ sent, value });
+    const onReply = (value: unknown) => {
+      finish(value);
+      this.#makeRoom(lane);
+    };
+    const onFailure = (error: unknown) => {
+      this.#fail(request, sent, error, isLast);
+      this.#makeRoom(lane);
+    };
+    if (lane.inFlight >= GATHER_FROM) this.adapter.gatherWrites?.();
     request.attempts++;
     try {
-      finish(await (isLast ? this.router.bypass(command) : this.router.send(command, finish)));
+      if (isLast) this.router.bypass(command).then(onReply, onFailure);
+      else this.router.send(command, sent, onReply, onFailure, finish);
+      lane.inFlight++;
     } catch (error) {
-      if (!isLast && request.retries === "repeated" && this.#mayRetry(priority, error)) {
-        request.noteRetry(error);
-        this.clock.after(backoff(request.attempts), () => this.send(request));
-      } else {
-        request.finish({ sent, error });
-      }
-    } finally {
-      lane.inFlight--;
-      this.#drain(lane);
+      // Took no place. Making room here would nest one call for each request that waits.
+      this.#fail(request, sent, error, isLast);
+    }
+  }
+
+  #fail(request: Request, sent: number, error: unknown, isLast: boolean): void {
+    if (!isLast && request.retries === "repeated" && this.#mayRetry(request.priority, error)) {
+      request.noteRetry(error);
+      this.clock.after(backoff(request.attempts), () => this.send(request));
+    } else {
+      request.finish({ sent, error });
     }
   }
 
