@@ -3,12 +3,14 @@
 import asyncio
 import collections
 import contextlib
+import math
 import os
 import select
 import signal
 import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import gevent.socket
 import pytest
@@ -17,7 +19,9 @@ import redis.asyncio
 
 from redis_lock_client import AsyncLock, Lock, LockBusy
 from redis_lock_client._adapter import direct
+from redis_lock_client._transport import lane
 from redis_lock_client._transport.lane import Lane
+from redis_lock_client._transport.transport import Transport
 from testkit import wait_until
 from testkit.proxy import Proxy
 from testkit.server import temporary
@@ -36,14 +40,14 @@ class Caller:
         # A worker opens the connection.
         self.lock()
 
-    def lock(self, key="k", wait=20):
+    def lock(self, key="k", wait=20, **settings):
         async def main():
-            async with AsyncLock(self.client, key, wait=wait) as lock:
+            async with AsyncLock(self.client, key, wait=wait, **settings) as lock:
                 return lock.token
 
         if self.loop:
             return asyncio.run_coroutine_threadsafe(main(), self.loop).result(30)
-        with Lock(self.client, key, wait=wait) as lock:
+        with Lock(self.client, key, wait=wait, **settings) as lock:
             return lock.token
 
 
@@ -81,9 +85,9 @@ def workers(monkeypatch):
     def record(name):
         method = getattr(Lane, name)
 
-        def recording(lane, *arguments):
-            done[lane._topology._options.get("port")].append(name)
-            return method(lane, *arguments)
+        def recording(self, *arguments):
+            done[self._topology._options.get("port")].append(name)
+            return method(self, *arguments)
 
         monkeypatch.setattr(Lane, name, recording)
 
@@ -111,6 +115,123 @@ def test_a_free_lock_needs_no_worker(server, caller, workers, patient):
     assert "_send_pipeline" not in workers[server.port]
     assert len(workers[server.port]) <= 1
     assert server.call("KEYS", "*") == []
+
+
+@pytest.fixture
+def stalled_try(server, proxy, monkeypatch):
+    """Starts a try of a held lock. The proxy holds it back, and no worker takes it over."""
+    monkeypatch.setattr(direct, "DIRECT_WAIT", 60.0)
+    stalls = []
+
+    def start(caller):
+        key = f"taken:{len(stalls)}:"
+        server.call("LOCK.ACQUIRE", key, "other", 60_000)
+        stalls.append(stall := proxy.stall(key.encode()))
+        outcome = pool.submit(caller.lock, key, wait=0, failover_timeout=20)
+        stall.wait()
+
+        def finish():
+            stall.end()
+            assert isinstance(outcome.exception(), LockBusy)
+
+        return finish
+
+    with ThreadPoolExecutor(3) as pool:
+        yield start
+        for stall in stalls:
+            stall.end()
+
+
+def open_three_connections(caller, proxy, stalled_try):
+    caller.connect(proxy.port)
+    for finish in [stalled_try(caller) for _ in range(3)]:
+        finish()
+    caller.lock()
+
+
+@pytest.mark.parametrize(("near", "loans"), [(math.inf, 3), (0, 1)], ids=["near", "distant"])
+def test_several_callers_send_by_themselves_only_to_a_near_server(
+    proxy, caller, stalled_try, monkeypatch, near, loans
+):
+    monkeypatch.setattr(lane, "NEAR", near)
+    open_three_connections(caller, proxy, stalled_try)
+    ended, end_loan = [], Lane._end_loan
+
+    def recording(self, loan, reply):
+        ended.append(loan.sender)
+        end_loan(self, loan, reply)
+
+    monkeypatch.setattr(Lane, "_end_loan", recording)
+    for finish in [stalled_try(caller) for _ in range(3)]:
+        finish()
+    assert len(ended) == len(set(ended)) == loans
+
+
+@pytest.mark.parametrize(
+    ("caller", "is_starved"),
+    [("threads", False), ("asyncio", False), ("threads", True)],
+    ids=["threads", "asyncio", "no thread can start"],
+    indirect=["caller"],
+)
+def test_a_fourth_caller_gets_the_first_connection_that_comes_back(
+    server, proxy, caller, stalled_try, monkeypatch, is_starved
+):
+    monkeypatch.setattr(lane, "NEAR", math.inf)
+    open_three_connections(caller, proxy, stalled_try)
+    if is_starved:
+        runtime = Lock(caller.client, "k")._session().runtime
+        monkeypatch.setattr(runtime, "start", lambda job: None)
+        monkeypatch.setattr(runtime, "is_starved", lambda: True)
+    before, has_queued, drain = connections(server), threading.Event(), Transport.drain_if_starved
+    first, *others = [stalled_try(caller) for _ in range(3)]
+
+    async def noting(transport):
+        await drain(transport)
+        has_queued.set()
+
+    monkeypatch.setattr(Transport, "drain_if_starved", noting)
+    with ThreadPoolExecutor(1) as pool:
+        fourth = pool.submit(caller.lock)
+        assert has_queued.wait(20)
+        assert not server.call("EXISTS", "k")
+        first()
+        assert fourth.result()
+    for finish in others:
+        finish()
+    assert connections(server) == before
+
+
+def test_a_silent_connection_does_not_hold_up_a_slow_reply(proxy):
+    async def main():
+        client = redis.asyncio.Redis(host="127.0.0.1", port=proxy.port)
+        async with AsyncLock(client, "k") as lock:
+            # Its request blocks one connection, so that the next lock opens a second.
+            stall = proxy.stall(b"LOCK.RENEW")
+            extension = asyncio.create_task(lock.extend(30))
+            await asyncio.to_thread(stall.wait)
+            assert await AsyncLock(client, "other", renew=False).try_acquire()
+            stall.end()
+            await extension
+        # The timers of these requests run out.
+        await asyncio.sleep(direct.DIRECT_WAIT)
+        lock._session().transport._own_lanes[0]._is_near = True
+        sent, silent, slow = proxy.record(), proxy.stall(b"silent"), proxy.stall(b"slow")
+        first, second = (
+            asyncio.create_task(AsyncLock(client, key, renew=False).acquire())
+            for key in ("silent", "slow")
+        )
+        await asyncio.sleep(0)
+        # Both replies are left to workers in one turn of the loop.
+        time.sleep(2 * direct.DIRECT_WAIT)
+        await asyncio.sleep(direct.DIRECT_WAIT)
+        slow.end()
+        await second
+        silent.end()
+        await first
+        # The slow reply was read before the other request timed out.
+        assert sent.count(b"silent") == 1
+
+    asyncio.run(main())
 
 
 def test_slow_replies_cost_no_connection(server, proxy, caller, workers):

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import json
+import math
 import pathlib
 import random
 import re
@@ -16,6 +17,7 @@ from streams import BROKEN, ErrorReply, streamed_client
 
 from redis_lock_client import Deadlock, LockBusy, LockError, LockLost, QueueFull, Quorum
 from redis_lock_client._adapter.direct import DirectSocket, DirectStream
+from redis_lock_client._transport.lane import Loan
 
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
 TIMES = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
@@ -58,12 +60,16 @@ class Case:
         return await method(*arguments)
 
     async def warm_up(self):
-        """Leaves an idle connection, without which a caller sends nothing itself."""
+        """Leaves an idle connection for the caller, and another that stays lent to somebody."""
         self.rules = [{"request": ".*", "reply": 1}]
         lock = self.lock_class(self.client, "first")
-        await self.call(lock.acquire)
-        await self.call(lock.release)
+        # Workers send the first round. The second shows that the server is near.
+        for _ in range(2):
+            await self.call(lock.acquire)
+            await self.call(lock.release)
         self.rules, self.ids = [], []
+        [lane] = lock._session().transport._own_lanes
+        lane._loans.append(Loan(request=None, sender=None, direct=None, epoch=0))
 
     async def run(self):
         self.moments["start"] = self.loop.now()
@@ -287,5 +293,6 @@ def test_case(case, sent_directly):
 )
 def test_case_on_the_path_for_a_free_lock(kind, new_client, case, sent_directly, monkeypatch):
     monkeypatch.setattr(select, "poll", Poll)
+    monkeypatch.setattr("redis_lock_client._transport.lane.NEAR", math.inf)
     run_case(kind, case, new_client, is_warm=True)
     assert [each for each in sent_directly if b"LOCK.ACQUIRE" in each and b"first" not in each]

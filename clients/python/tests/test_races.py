@@ -158,7 +158,8 @@ def test_a_connection_that_is_lent_during_a_failover_is_not_kept(proxy, before, 
     assert idle_connections(lock) == []
 
 
-def test_a_lent_connection_is_not_idle_and_a_second_caller_takes_a_worker(server, client, before):
+@pytest.mark.parametrize("is_near", [False, True])
+def test_a_lent_connection_is_not_idle_for_a_second_caller(server, client, before, is_near):
     def meanwhile():
         assert idle_connections(lock) == []
         # The first opens a connection, which the second finds idle.
@@ -171,6 +172,7 @@ def test_a_lent_connection_is_not_idle_and_a_second_caller_takes_a_worker(server
     server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
     with Lock(client, "k") as lock:
         pass
+    lock._session().transport._own_lanes[0]._is_near = is_near
     before(DirectSocket, "ask", meanwhile)
     assert lock.try_acquire()
-    assert seen == [False]
+    assert seen == [is_near]

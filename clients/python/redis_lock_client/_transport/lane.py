@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from .._adapter.borrowed import BorrowedClient
 from .._adapter.direct import UNREAD, Direct
@@ -15,6 +16,9 @@ from .warnings import Warnings
 
 # Keeps many requests, each with its own back-off, from adding up to a storm of connections.
 RECONNECT_PAUSE = 0.25
+# A server that replies within so many seconds is near, and several callers may send by themselves.
+# The first of a burst can then take all connections, which makes the others wait for a round trip.
+NEAR = 0.001
 
 # Each request with its reply, or with the error of its attempt.
 Outcomes = list[tuple[Request, object]]
@@ -31,7 +35,7 @@ class Bounds:
     reserve: int = 0
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, slots=True)
 class Loan:
     """A connection on which a caller has sent its request."""
 
@@ -65,14 +69,16 @@ class Lane:
         self._idle = idle
         self._busy = 0
         # Not counted in `_busy`: a signal may interrupt a caller between any two assignments.
-        self._loan: Loan | None = None
+        self._loans: list[Loan] = []
+        # By the reply to the latest loan.
+        self._is_near = False
         self._connect_after = 0.0
         # No idle connection is from an earlier epoch. Another lane may have left some already.
         self._epoch = 0
 
     @property
     def has_connections(self) -> bool:
-        return bool(self._busy or self._idle or self._loan)
+        return bool(self._busy or self._idle or self._loans)
 
     def add(self, request: Request) -> None:
         with self._runtime.mutex:
@@ -81,14 +87,16 @@ class Lane:
         self._start_if_needed()
 
     def send_directly(self, request: Request, until: float) -> bool:
-        """Sends without a worker, unless others use the lane. Returns whether it has.
+        """Sends without a worker, unless that would hold others up. Returns whether it has.
 
         A worker takes over if the reply is slow or an error, or a signal interrupts the caller.
         """
         loan = None
         try:
             with self._runtime.mutex:
-                if self._busy or self._loan or not self._idle or any(self._queues.values()):
+                most = self._bounds.connections if self._is_near else 1
+                is_full = self._busy + len(self._loans) >= most
+                if is_full or not self._idle or any(self._queues.values()):
                     return False
                 now, connection = self._runtime.now(), self._idle[-1][0]
                 if self._epoch != self._topology.epoch or not request.is_wanted(now):
@@ -97,9 +105,10 @@ class Lane:
                     return False
                 # A signal before the next line costs the connection, which closes when dropped.
                 self._idle.pop()
-                loan = self._loan = Loan(request, connection, direct, self._epoch)
+                loan = Loan(request, connection, direct, self._epoch)
+                self._loans.append(loan)
                 request.sent = now
-            direct.ask(pack(request.command), until - now, self._end_loan)
+            direct.ask(pack(request.command), until - now, partial(self._end_loan, loan))
         except BaseException:
             self._leave(loan)
             raise
@@ -140,31 +149,35 @@ class Lane:
             self._idle.append((connection, self._runtime.now()))
             return True
 
-    def _end_loan(self, reply: object) -> None:
-        if not (loan := self._loan) or reply is UNREAD:
+    def _end_loan(self, loan: Loan, reply: object) -> None:
+        self._is_near = self._runtime.now() < loan.request.sent + NEAR
+        if reply is UNREAD:
             self._leave(loan)
             return
         loan.request.finish(reply)
         with self._runtime.mutex:
-            self._loan = None
+            self._loans.remove(loan)
             if not self._keep(loan.sender, loan.epoch):
                 self._runtime.start(loan.sender.close)
-        if self._busy:
+        if any(self._queues.values()):
             self._start_if_needed()
 
     def _leave(self, loan: Loan | None) -> None:
         """Leaves the reply to a worker. Can be repeated."""
-        if loan and loan is self._loan:
+        if loan:
             loan.is_left = True
             self._runtime.start(self.drain)
 
     def _take_loan(self) -> Loan | None:
         with self._runtime.mutex:
-            if not (loan := self._loan) or not loan.is_left:
+            if not (left := [loan for loan in self._loans if loan.is_left]):
                 return None
+            if len(left) > 1:
+                # Starts that coincide give one worker, and this reply may never come.
+                self._runtime.start(self.drain)
             self._busy += 1
-            self._loan = None
-            return loan
+            self._loans.remove(left[0])
+            return left[0]
 
     async def _finish_loan(self, loan: Loan, outcomes: Outcomes) -> None:
         batch = [] if loan.request.has_reply else [loan.request]
@@ -180,8 +193,7 @@ class Lane:
     def _next_queue(self, busy: int) -> deque[Request] | None:
         """The most urgent requests that may be sent with so many connections in use by workers."""
         bounds = self._bounds
-        if self._loan:
-            busy += 1
+        busy += len(self._loans)
         for priority, queue in self._queues.items():
             if queue:
                 reserve = bounds.reserve if bounds.reserve and priority is Priority.ACQUIRE else 0

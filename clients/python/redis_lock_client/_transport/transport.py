@@ -99,7 +99,8 @@ class Transport:
             lane = self._usual_lanes.get((address, request.priority))
             if not lane or not is_simple(request.command) or not lane.send_directly(request, until):
                 self.send(request)
-            if not request.has_reply:
+            # Also with the reply at hand, since others may have queued for its connection.
+            if not request.has_reply or self._runtime.is_starved():
                 await self.drain_if_starved()
             return
         self._on_use()

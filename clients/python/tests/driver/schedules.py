@@ -7,6 +7,7 @@ import threading
 import time
 
 from redis_lock_client import AsyncLock, Lock
+from redis_lock_client._transport import lane
 
 SETTINGS = {"ttl": 30, "failover_timeout": 20}
 # A thread stops at one in so many of the package's calls and returns. Most stops are just long
@@ -14,6 +15,11 @@ SETTINGS = {"ttl": 30, "failover_timeout": 20}
 STOP_ODDS = 50
 STOPS_S = [0, 0, 0.0001, 0.001]
 USUAL_DELAY_S = 0.002
+
+
+def count_server_as_near():
+    """But for its longer stalls. On a busy machine callers would seldom send side by side."""
+    lane.NEAR = 0.02
 
 
 def force_switches(seed):

@@ -114,6 +114,8 @@ class Tasks:
             reply(request, outcome)
 
     async def connect(self, request):
+        if "seed" in request:
+            schedules.count_server_as_near()
         self.clients, self.client = connect(request)
         return OK
 

@@ -96,6 +96,7 @@ class Threads:
 
     def connect(self, request):
         if "seed" in request:
+            schedules.count_server_as_near()
             schedules.force_switches(request["seed"])
         self.clients, self.client = connect(request)
         return OK
