@@ -1,4 +1,4 @@
-"""What an operator changes in a quorum, step by step as docs/quorum-operations.md says, between faults."""
+"""What an operator changes in a quorum between faults, as docs/quorum-operations.md says."""
 
 import faults
 
