@@ -146,7 +146,7 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 		a.firstSent = time.Now()
 	}
 	c := a.acquire(a.id, a.mode, queue)
-	switch direct, isAnswered := a.sendDirect(ctx, c); {
+	switch direct, isAnswered := a.sendDirect(c); {
 	case isAnswered:
 		return direct
 	case !direct.sent.IsZero():

@@ -14,9 +14,7 @@ const directTimeout = 100 * time.Millisecond
 // closing the connection, so this uses a copy of the client, with the same pool and a short timeout.
 type directAdapter struct {
 	*clientAdapter
-	impatient interface {
-		Do(ctx context.Context, arguments ...any) *redis.Cmd
-	}
+	executeDirect func(ctx context.Context, commands []command) []result // Returns by the deadline of ctx.
 }
 
 // withDirect leaves out the clients whose calls can outlast a deadline, or for which a closed connection is costly.
@@ -31,7 +29,7 @@ func withDirect(base *clientAdapter) adapter {
 		return base
 	}
 	if impatient := withDeadlines(client, directTimeout); impatient != nil {
-		return &directAdapter{base, impatient}
+		return &directAdapter{base, (&clientAdapter{client: impatient}).execute}
 	}
 	return base
 }
@@ -39,12 +37,13 @@ func withDirect(base *clientAdapter) adapter {
 // allowsDirect reports false once the client has a hook, which the copy lacks.
 func (a *directAdapter) allowsDirect() bool { return !a.mayChangeKeys() }
 
-// executeDirect returns within the direct timeout. It reports false if the client itself has to repeat the command.
-func (a *directAdapter) executeDirect(ctx context.Context, c command) (_ result, isAnswered bool) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), directTimeout)
-	defer cancel()
-	value, err := a.impatient.Do(ctx, c...).Result()
-	code := errorCode(err)
-	// The copy has the password that the client had at first.
-	return result{value: value, err: err}, err == nil || isNil(err) || code != "" && code != "WRONGPASS" && code != "NOAUTH"
+// needsRepeat reports whether the client itself has to send a direct request again.
+func needsRepeat(r result) bool {
+	switch errorCode(r.err) {
+	case "":
+		return r.err != nil && !isNil(r.err)
+	case "WRONGPASS", "NOAUTH": // The copy has the password that the client had at first.
+		return true
+	}
+	return false
 }

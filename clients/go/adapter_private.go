@@ -4,7 +4,9 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -65,13 +67,14 @@ func hookDetector(client redis.UniversalClient) func() bool {
 	load := func() reflect.Value { return mixin }
 	// Newer versions keep the list behind an atomic pointer. Older ones read their hooks without a mutex, too.
 	if state := field(mixin, "state"); state.Kind() == reflect.Pointer && !state.IsNil() {
-		pointer := reflect.NewAt(state.Type().Elem(), state.UnsafePointer())
-		method, ok := pointer.Type().MethodByName("Load")
-		if !ok || method.Type.NumIn() != 1 || method.Type.NumOut() != 1 {
+		kind := state.Type().Elem()
+		method, ok := state.Type().MethodByName("Load")
+		if !ok || kind.PkgPath() != "sync/atomic" || !strings.HasPrefix(kind.Name(), "Pointer[") {
 			return unknown
 		}
-		receiver := []reflect.Value{pointer}
-		load = func() reflect.Value { return reflect.Indirect(method.Func.Call(receiver)[0]) }
+		// Calling Load by reflection takes up to a tenth of the time of a free lock. All atomic.Pointers have one layout.
+		pointer, hooks := (*atomic.Pointer[byte])(state.UnsafePointer()), method.Type.Out(0).Elem()
+		load = func() reflect.Value { return reflect.NewAt(hooks, unsafe.Pointer(pointer.Load())).Elem() }
 	}
 	if load().Kind() != reflect.Struct {
 		return unknown

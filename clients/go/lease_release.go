@@ -61,7 +61,7 @@ func (l *lease) releaseDirect(t term) (_ result, isOver bool) {
 	if time.Until(t.end) <= directTimeout {
 		return result{}, false
 	}
-	r, isAnswered := l.session.sendDirect(l.ctx, t.release(t.token))
+	r, isAnswered := l.session.sendDirect(t.release(t.token))
 	return r, isAnswered && !isTransient(r.err)
 }
 

@@ -28,7 +28,7 @@ type scriptedServer struct {
 	givenUp  []*scriptedRequest // Direct requests that have timed out, until they are repeated.
 	events   chan event         // Of the subscription.
 
-	directRequests int
+	largestDirect int // The most commands in a direct batch.
 }
 
 type scriptedRequest struct {
@@ -140,21 +140,43 @@ func (s *scriptedServer) execute(_ context.Context, commands []command) []result
 	return []result{s.await(nil, s.record(commands[0], 0))}
 }
 
-// Do takes the place of the client for direct requests. It outlasts its deadline by a moment, since many cases answer
-// just then.
-func (s *scriptedServer) Do(ctx context.Context, words ...any) *redis.Cmd {
+// A companion shares a direct batch with the table's requests. No case expects its reply.
+var companion = command{"LOCK.ACQUIRE", "companion"}
+
+// executeDirect outlasts its deadline by a moment, since many cases answer just then.
+func (s *scriptedServer) executeDirect(ctx context.Context, commands []command) []result {
 	deadline, _ := ctx.Deadline()
 	patient, cancel := context.WithDeadline(context.Background(), deadline.Add(time.Millisecond))
 	defer cancel()
-	request := s.record(words, 0)
-	r := s.await(patient.Done(), request)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.directRequests++
-	if r.err == errNoReply {
-		s.givenUp = append(s.givenUp, request)
+	results := make([]result, len(commands))
+	requests := make([]*scriptedRequest, len(commands))
+	for i, c := range commands {
+		if c.key() == companion.key() {
+			results[i].value = int64(999)
+		} else {
+			requests[i] = s.record(c, 0)
+		}
 	}
-	return redis.NewCmdResult(r.value, r.err)
+	for i, request := range requests {
+		if request == nil {
+			continue
+		}
+		results[i] = s.await(patient.Done(), request)
+		s.mu.Lock()
+		s.largestDirect = max(s.largestDirect, len(commands))
+		if results[i].err == errNoReply {
+			s.givenUp = append(s.givenUp, request)
+		}
+		s.mu.Unlock()
+	}
+	return results
+}
+
+// newDirectSession sends over the default four connections while replies are prompt.
+func newDirectSession(server *scriptedServer) *session {
+	s := newSession(server)
+	s.transport.direct = &directAdapter{&clientAdapter{hasOwnHooks: func() bool { return false }}, server.executeDirect}
+	return s
 }
 
 func (s *scriptedServer) timeOf(r *scriptedRequest) time.Time {

@@ -55,18 +55,47 @@ func TestLeaseTable(t *testing.T) {
 		t.Fatal("no cases: ", err)
 	}
 	for _, c := range table.Cases {
-		t.Run(c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c, false) }) })
-		if !c.Quorum {
-			t.Run("direct/"+c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c, true) }) })
+		for _, by := range []path{usual, direct, batched} {
+			if by == usual || !c.Quorum {
+				t.Run(string(by)+c.Name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runCase(t, table, c, by) }) })
+			}
 		}
 	}
 }
 
-func runCase(t *testing.T, table leaseTable, c leaseCase, isDirect bool) {
+// A path is how the first request of each call is sent.
+type path string
+
+const (
+	usual   path = ""
+	direct  path = "direct/"
+	batched path = "batched/" // In the direct batch of another caller.
+)
+
+// openBatch lets a companion wait for a connection, until the function that it returns is called.
+func openBatch(s *session) (send func()) {
+	t := s.transport
+	t.mu.Lock()
+	to := t.serverOf("k")
+	const others = maxConnections - 1
+	to.borrowed, to.mixed, to.direct = to.borrowed+others, to.mixed+others, to.direct+others
+	t.mu.Unlock()
+	go s.sendDirect(companion)
+	synctest.Wait()
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for range others {
+			t.endDirect(to)
+		}
+	}
+}
+
+func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 	server := &scriptedServer{refusesSubscriptions: c.Subscription == "refused", stopped: make(chan struct{})}
 	s := newSession(server)
-	if isDirect {
-		s.transport.direct = &directAdapter{&clientAdapter{hasOwnHooks: func() bool { return false }}, server}
+	if by != usual {
+		s = newDirectSession(server)
 	}
 	if c.Quorum {
 		var dialers []dialer
@@ -94,17 +123,23 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, isDirect bool) {
 		r.passUntil(time.Now().Add(time.Hour))
 	}()
 	for _, next := range slices.Concat(table.Openings[c.Opening], c.Steps) {
-		if isDirect && next.Do == "call" { // As after a prompt reply.
+		sendBatch := func() {}
+		if by != usual && next.Do == "call" { // As after a prompt reply.
 			s.transport.mu.Lock()
 			s.transport.serverOf("k").isPrompt = true
 			s.transport.mu.Unlock()
+			if by == batched {
+				sendBatch = openBatch(s)
+			}
 		}
 		r.take(next)
 		synctest.Wait()
+		sendBatch()
+		synctest.Wait()
 	}
 	server.mu.Lock()
-	if isDirect && server.directRequests == 0 {
-		t.Error("no request was direct")
+	if by == direct && server.largestDirect < 1 || by == batched && server.largestDirect < 2 {
+		t.Error("no request took this path")
 	}
 	server.mu.Unlock()
 	if left := server.next(); left != nil {

@@ -40,7 +40,22 @@ type server struct {
 	outage   outage
 	cause    error // The client's last error, if no reply has come since.
 	replies  int
+
+	direct    int          // Those of the mixed connections on which a caller sends.
+	openBatch *directBatch // The one that callers can still join.
 }
+
+func (s *server) hasQueued() bool {
+	for p := range priorities {
+		if s.queues[p].Len() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// mixedLimit keeps the last connection for renewals, unless it is the only one.
+func mixedLimit(connections int) int { return max(connections-1, 1) }
 
 // A transport sends requests over a bounded number of the client's connections. Requests that find none free wait,
 // and then share a pipeline.
@@ -53,6 +68,7 @@ type transport struct {
 	servers                        map[string]*server
 	lookups, recoveries, diagnosis rateLimit
 	lastSlowDirect                 time.Time
+	directEnd                      context.Context // Shared by the direct batches of one millisecond.
 }
 
 func newTransport(adapter adapter, recovered func()) *transport {
@@ -156,8 +172,7 @@ func (t *transport) dispatch(s *server) {
 	for s.borrowed < connections {
 		batch := s.take(nil, renewing, batchSize)
 		renewals := len(batch)
-		// The last connection is kept for renewals, unless it is the only one.
-		if s.mixed < max(connections-1, 1) && (renewals == 0 || batchSize > 1) {
+		if s.mixed < mixedLimit(connections) && (renewals == 0 || batchSize > 1) {
 			for p := releasing; p < priorities; p++ {
 				batch = s.take(batch, p, renewals+batchSize)
 			}
@@ -238,11 +253,8 @@ func (t *transport) giveBack(s *server, isMixed bool) {
 	if isMixed {
 		s.mixed--
 	}
-	for p := range priorities {
-		if s.queues[p].Len() > 0 {
-			t.dispatch(s)
-			return
-		}
+	if s.hasQueued() {
+		t.dispatch(s)
 	}
 }
 

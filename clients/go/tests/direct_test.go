@@ -2,8 +2,10 @@ package redislock_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -138,4 +140,39 @@ func TestNoConnectionIsClosedWhileSomebodyWaits(t *testing.T) {
 	link.delay.Store(0)
 	check(t, lock.Release(t.Context()))
 	check(t, <-waiter)
+}
+
+func TestASlowSpellAmongManyCallersMixesUpNoReply(t *testing.T) {
+	t.Parallel()
+	link, client := newSlowLink(t), newClient(t)
+	taken := acquire(t, redislock.New(client), t.Context())
+	patient := redislock.FailoverTimeout(time.Minute)
+	var rounds atomic.Int64
+	var callers sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer callers.Wait()
+	defer stop()
+	for n := range 16 {
+		callers.Go(func() {
+			for ; ctx.Err() == nil; rounds.Add(1) {
+				if _, ok, err := link.locks.TryAcquire(t.Context(), t.Name(), patient); ok || err != nil {
+					t.Error("a taken lock:", ok, err)
+				}
+				if err := <-acquireAndRelease(t.Context(), link.locks, fmt.Sprint(t.Name(), n), redislock.Wait(0), patient); err != nil {
+					t.Error("a free lock:", err)
+				}
+			}
+		})
+	}
+	for _, delay := range []time.Duration{0, 150 * time.Millisecond, 0} {
+		link.delay.Store(int64(delay))
+		goal := rounds.Load() + 32
+		until(t, "the callers go on", func() bool { return rounds.Load() >= goal })
+	}
+	stop()
+	callers.Wait()
+	check(t, taken.Release(t.Context()))
+	if left := client.Keys(t.Context(), t.Name()+"*").Val(); len(left) > 0 {
+		t.Error("still locked:", left)
+	}
 }
