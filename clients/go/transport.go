@@ -41,8 +41,10 @@ type server struct {
 	cause    error // The client's last error, if no reply has come since.
 	replies  int
 
-	direct    int          // Those of the mixed connections on which a caller sends.
-	openBatch *directBatch // The one that callers can still join.
+	direct        int             // Those of the mixed connections on which a caller sends.
+	openBatch     *directBatch    // The one that callers can still join.
+	directEnd     context.Context // Shared by the direct batches of one millisecond.
+	stopDirectEnd context.CancelFunc
 }
 
 func (s *server) hasQueued() bool {
@@ -68,7 +70,6 @@ type transport struct {
 	servers                        map[string]*server
 	lookups, recoveries, diagnosis rateLimit
 	lastSlowDirect                 time.Time
-	directEnd                      context.Context // Shared by the direct batches of one millisecond.
 }
 
 func newTransport(adapter adapter, recovered func()) *transport {

@@ -65,7 +65,7 @@ func (t *transport) joinDirect(c command) (_ *directBatch, place int) {
 		return b, len(b.commands) - 1
 	}
 
-	b := &directBatch{ctx: t.directContext(), server: s, commands: []command{c}}
+	b := &directBatch{ctx: s.directContext(), server: s, commands: []command{c}}
 	switch {
 	case s.borrowed < connections && s.mixed < mixedLimit(connections):
 		s.borrowed++
@@ -80,18 +80,19 @@ func (t *transport) joinDirect(c command) (_ *directBatch, place int) {
 	return b, 0
 }
 
-// directContext ends after the direct timeout, or a millisecond sooner: a timer for each request would cost a few
+// directContext ends after the direct timeout, or a millisecond sooner: a timer for each request would cost two
 // callers a tenth of their rate. It needs none of a caller's values, since no hook sees it. It needs t.mu.
-func (t *transport) directContext() context.Context {
-	if t.directEnd != nil {
-		if end, _ := t.directEnd.Deadline(); time.Until(end) > directTimeout-time.Millisecond {
-			return t.directEnd
+func (s *server) directContext() context.Context {
+	if s.directEnd != nil {
+		if end, _ := s.directEnd.Deadline(); time.Until(end) > directTimeout-time.Millisecond {
+			return s.directEnd
+		}
+		if s.direct == 0 { // No batch has it, and its timer would wake the process for nothing.
+			s.stopDirectEnd()
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), directTimeout)
-	_ = cancel // Its users come and go, so it is left to expire.
-	t.directEnd = ctx
-	return ctx
+	s.directEnd, s.stopDirectEnd = context.WithTimeout(context.Background(), directTimeout)
+	return s.directEnd
 }
 
 // runDirect sends a batch, unless it gets no connection.

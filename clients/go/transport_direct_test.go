@@ -122,6 +122,7 @@ func TestCallersWithoutAConnectionShareTheNextAndGetTheirOwnReplies(t *testing.T
 
 		inFlight[1].answer()
 		shared := s.expect("direct d e f")
+		time.Sleep(promptReply / 2) // A later batch has its own timeout, and ends no other.
 		s.send("g")
 		s.expect("")
 		shared.answer()
