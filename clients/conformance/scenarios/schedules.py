@@ -26,6 +26,8 @@ BURST_MS = 400
 CASTS = [
     [["try"], ["extend"]],
     [["try", "take"], ["extend"], ["extend"]],
+    # More callers than a package has connections, so that they share pipelines.
+    [["try", "take"]] * 12,
     [["try", "take", "extend"]] * 4,
 ]
 LONGEST_PAUSES_MS = [0, 1, 3]
