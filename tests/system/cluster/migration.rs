@@ -62,6 +62,33 @@ on_every_server! {
         }
     }
 
+    /// The transaction stands for a lease that ends after the server has routed a request, and before it runs that.
+    fn a_lock_is_not_granted_here_once_its_waiters_are_sent_there(flavour) {
+        let (source, target) = two_nodes(flavour);
+        let cases = [
+            ("{t}a", "PING", "LOCK.ACQUIRE {t}a late 600000"),
+            ("{t}b", "LOCK.RELEASE {t}b nobody", "LOCK.ACQUIRE {t}b late 600000 SHARED"),
+            ("{t}c", "PING", "LOCK.MACQUIRE 1 {t}c late 600000"),
+        ];
+        let waiters = cases.map(|(key, ..)| {
+            assert!(source.call(("LOCK.ACQUIRE", key, "holder", 600_000)).as_int() > 0);
+            let mut waiter = source.raw();
+            waiter.send(("LOCK.ACQUIRE", key, "waiter", 600_000, "BLOCK", 0));
+            waiter
+        });
+        source.wait_for_blocked(3);
+        assert_eq!(source.call("SET {t}other 1"), "OK");
+        migrate(&source, &target, "{t}other");
+        for ((key, between, request), mut waiter) in cases.into_iter().zip(waiters) {
+            let expire = format!("PEXPIREAT {key} 1");
+            let replies = source.raw().pipeline(["MULTI", &expire, between, request, "EXEC"]).remove(4);
+            assert_eq!(waiter.read().error_code(), Some("ASK"), "{request}");
+            assert!(asking(&target, &format!("LOCK.ACQUIRE {key} waiter 600000")).as_int() > 0);
+            assert_eq!(replies.items()[2].error_code(), Some("ASK"), "{request}: {replies:?}");
+        }
+        assert_eq!(source.dbsize(), 0);
+    }
+
     fn everybody_who_depends_on_a_lock_hears_that_it_moved(flavour) {
         let (source, target) = two_nodes(flavour);
         assert_eq!(target.call("CONFIG SET cluster-announce-hostname localhost"), "OK");

@@ -32,6 +32,7 @@ impl<C: Client> Engine<C> {
             self.adopt(lock, &asked, caller, steady);
         }
         self.catch_up(keys, lock, now);
+        self.check_still_here(keys, &[lock])?;
         asked.granted = self.earlier_grant(lock, &asked)?;
         let state = keys.state(lock, asked.asker(), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
@@ -179,6 +180,7 @@ impl<C: Client> Engine<C> {
         for lock in locks {
             self.catch_up_in_slice(keys, *lock, now);
         }
+        self.check_still_here(keys, locks)?;
         let mut found = Vec::with_capacity(locks.len());
         let mut are_free = true;
         for lock in locks {

@@ -269,8 +269,32 @@ impl<C: Client> Engine<C> {
         }
     }
 
+    /// Refuses a request for locks whose waiters may just have been sent to another server.
+    ///
+    /// While a slot migrates, the server lets a command in if its keys are here. One can be gone when the command runs,
+    /// because it has expired since, or by an earlier command of the transaction. Its waiters then get the lock on the
+    /// other server, so nobody may get it on this one.
+    pub(super) fn check_still_here(
+        &self,
+        keys: &mut impl Keyspace,
+        locks: &[Lock<'_>],
+    ) -> Result<(), Refusal> {
+        if !self.has_redirected {
+            return Ok(());
+        }
+        match locks.iter().find_map(|lock| keys.redirection(*lock)) {
+            None => Ok(()),
+            Some(Refusal::Ask(_)) if locks.len() > 1 => Err(Refusal::TryAgain),
+            Some(elsewhere) => Err(elsewhere),
+        }
+    }
+
     /// Sends those away who wait for a lock.
     fn refuse_all(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
+        self.has_redirected |= matches!(
+            refusal,
+            Refusal::Ask(_) | Refusal::Moved(_) | Refusal::TryAgain
+        );
         while self.steps > 0
             && let Some(waiter) = self.waits.take_head(name)
         {

@@ -67,6 +67,8 @@ pub struct Engine<C: Client> {
     undelivered: Vec<Undelivered>,
     /// How many steps are left of the present slice.
     steps: usize,
+    /// Whether waiters were sent to another server since the timer last began, so perhaps by the present transaction.
+    has_redirected: bool,
 }
 
 impl<C: Client> Default for Engine<C> {
@@ -89,6 +91,7 @@ impl<C: Client> Default for Engine<C> {
             in_flight: InFlight::default(),
             undelivered: Vec::new(),
             steps: 0,
+            has_redirected: false,
         }
     }
 }

@@ -82,6 +82,7 @@ impl<C: Client> Engine<C> {
     /// Looks at the locks that may be free, and renews leases. False if the server accepts no writes now: then
     /// it is to be asked again soon.
     pub fn run_timers(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
+        self.has_redirected = false;
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
             self.end_quiet();
         }
