@@ -43,21 +43,38 @@ def advice_on(options, shard, stray, address):
     return advice[1]
 
 
+def with_stray_replica(flavour, check):
+    """A stray that hears of the next failover from the replica it follows finds back by itself.
+
+    That leaves the command nothing to do, so the check then gets another cluster.
+    """
+    for is_last in (False, False, False, True):
+        with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+            lead_astray(shard)
+            try:
+                check(shard)
+            except AssertionError:
+                if is_last or "I'm a sub-replica" not in shard.servers[2].log():
+                    raise
+            else:
+                return
+
+
 def stray_replica(options, flavour):
-    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+    def check(shard):
         _, primary, stray, heir = shard.servers
-        lead_astray(shard)
         assert len({advice_on(options, shard, stray, node) for node in shard.processes}) == 1
         status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
         assert status == 0, output
         assert f"{stray} follows {heir}" in output, output
         wait_until("the replica follows", lambda: follows(stray, heir))
 
+    with_stray_replica(flavour, check)
+
 
 def stray_replica_without_rights(options, flavour):
-    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+    def check(shard):
         _, primary, stray, heir = shard.servers
-        lead_astray(shard)
         for node in shard.servers:
             node.call("ACL", "SETUSER", "maintainer", "-cluster|shards", "-cluster|replicate")
         status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
@@ -65,6 +82,8 @@ def stray_replica_without_rights(options, flavour):
         assert f"WARNING: {stray} does not follow {heir}" in output, output
         stray.call(*advice_on(options, shard, stray, shard.processes[-1]).split())
         wait_until("the replica follows", lambda: follows(stray, heir))
+
+    with_stray_replica(flavour, check)
 
 
 def cluster_forecasts(options, flavour):
