@@ -74,6 +74,7 @@ impl Entry {
             "list" => connection.call(("LRANGE", key, 0, -1)),
             "set" => connection.call(("SMEMBERS", key)),
             "zset" => connection.call(("ZRANGE", key, 0, -1, "WITHSCORES")),
+            "vectorset" => vectors(connection, key),
             _ => connection.call(("DUMP", key)),
         };
         let value = match value {
@@ -83,7 +84,7 @@ impl Entry {
             _ => return None,
         };
         let value = match kind.as_str() {
-            "hash" => sorted(&value, 2),
+            "hash" | "vectorset" => sorted(&value, 2),
             "set" => sorted(&value, 1),
             _ => value,
         };
@@ -93,6 +94,19 @@ impl Entry {
             expires,
         })
     }
+}
+
+/// Each element of a vector set, followed by its vector.
+///
+/// `DUMP` includes the graph for searches, which each server builds with random numbers of its own.
+fn vectors(connection: &mut Raw, key: &[u8]) -> Reply {
+    let count = connection.call(("VCARD", key)).as_int();
+    let mut words = Vec::new();
+    for element in connection.call(("VRANDMEMBER", key, count)).to_words().0 {
+        let vector = connection.call(("VEMB", key, &element[..])).to_words().0;
+        words.extend([element, vector.join(&b' ')].map(Reply::Bulk));
+    }
+    Reply::Array(words)
 }
 
 /// The words in order, where each `size` of them belong together.
