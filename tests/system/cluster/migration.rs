@@ -89,6 +89,25 @@ on_every_server! {
         assert_eq!(source.dbsize(), 0);
     }
 
+    /// Shared leases end by the clock of the module, which runs on in a transaction. The server still sees both keys.
+    fn such_a_lock_is_not_granted_here_as_one_of_several_either(flavour) {
+        let (source, target) = two_nodes(flavour);
+        for key in ["{t}a", "{t}b"] {
+            assert!(source.call(("LOCK.ACQUIRE", key, "reader", 600_000, "SHARED")).as_int() > 0);
+        }
+        let mut waiter = source.raw();
+        waiter.send("LOCK.ACQUIRE {t}a waiter 600000 BLOCK 0");
+        source.wait_for_blocked(1);
+        assert_eq!(source.call("SET {t}other 1"), "OK");
+        migrate(&source, &target, "{t}other");
+        let request = "LOCK.MACQUIRE 2 {t}b {t}a late 600000";
+        let [end_a, end_b] = ["LOCK.RENEW {t}a reader 50", "LOCK.RENEW {t}b reader 50"];
+        let replies = source.raw().pipeline(["MULTI", end_a, end_b, "DEBUG SLEEP 0.1", request, "EXEC"]).remove(5);
+        assert_eq!(waiter.read().error_code(), Some("ASK"));
+        assert_eq!(replies.items()[3].error_code(), Some("TRYAGAIN"), "{replies:?}");
+        assert_eq!(source.dbsize(), 0);
+    }
+
     fn everybody_who_depends_on_a_lock_hears_that_it_moved(flavour) {
         let (source, target) = two_nodes(flavour);
         assert_eq!(target.call("CONFIG SET cluster-announce-hostname localhost"), "OK");
