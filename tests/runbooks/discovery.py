@@ -43,47 +43,54 @@ def advice_on(options, shard, stray, address):
     return advice[1]
 
 
-def with_stray_replica(flavour, check):
-    """A stray that hears of the next failover from the replica it follows finds back by itself.
+def fail_over_past(options, shard):
+    """Stops the replica that the stray follows, and fails over to the last one.
 
-    That leaves the command nothing to do, so the check then gets another cluster.
+    A stray that hears of the failover from that replica first finds back by itself, which would
+    leave the command nothing to do.
     """
-    for is_last in (False, False, False, True):
-        with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
-            lead_astray(shard)
-            try:
-                check(shard)
-            except AssertionError:
-                if is_last or "I'm a sub-replica" not in shard.servers[2].log():
-                    raise
-            else:
-                return
+    followed, primary, _, heir = shard.servers
+    followed.shut_down()
+    status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
+    assert status == 0, output
+    return output
 
 
 def stray_replica(options, flavour):
-    def check(shard):
-        _, primary, stray, heir = shard.servers
+    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+        lead_astray(shard)
+        *_, stray, heir = shard.servers
         assert len({advice_on(options, shard, stray, node) for node in shard.processes}) == 1
-        status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
-        assert status == 0, output
+        output = fail_over_past(options, shard)
         assert f"{stray} follows {heir}" in output, output
         wait_until("the replica follows", lambda: follows(stray, heir))
 
-    with_stray_replica(flavour, check)
-
 
 def stray_replica_without_rights(options, flavour):
-    def check(shard):
+    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+        lead_astray(shard)
+        followed, _, stray, heir = shard.servers
+        for node in shard.servers:
+            node.call("ACL", "SETUSER", "maintainer", "-cluster|replicate")
+        output = fail_over_past(options, shard)
+        assert f"WARNING: {stray} does not follow {heir}" in output, output
+        followed.start_again()
+        wait_until("the link", lambda: stray.info("replication")["master_link_status"] == "up")
+        stray.call(*advice_on(options, shard, stray, shard.processes[-1]).split())
+        wait_until("the replica follows", lambda: follows(stray, heir))
+
+
+def stray_replica_without_list_of_shards(options, flavour):
+    """The command then finds the stray through the replica that it follows."""
+    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+        lead_astray(shard)
         _, primary, stray, heir = shard.servers
         for node in shard.servers:
             node.call("ACL", "SETUSER", "maintainer", "-cluster|shards", "-cluster|replicate")
         status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
         assert status == 0, output
-        assert f"WARNING: {stray} does not follow {heir}" in output, output
-        stray.call(*advice_on(options, shard, stray, shard.processes[-1]).split())
-        wait_until("the replica follows", lambda: follows(stray, heir))
-
-    with_stray_replica(flavour, check)
+        assert f"WARNING: {stray} follows another replica" in output, output
+        assert "WARNING: cannot check for replicas that are down" in output, output
 
 
 def cluster_forecasts(options, flavour):

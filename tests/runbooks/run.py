@@ -45,6 +45,7 @@ def cases():
         (advice.one_server, flavours.oldest("valkey")),
         (discovery.stray_replica, redis),
         (discovery.stray_replica_without_rights, redis),
+        (discovery.stray_replica_without_list_of_shards, redis),
         (discovery.cluster_forecasts, redis),
         (refusals.repeated_lines, redis),
         (first_installation.install, valkey, Replicated),
