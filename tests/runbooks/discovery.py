@@ -66,6 +66,16 @@ def stray_replica(options, flavour):
         wait_until("the replica follows", lambda: follows(stray, heir))
 
 
+def stray_behind_running_replica(options, flavour):
+    """It ends up with the new primary, whether it finds back by itself or the command sends it."""
+    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+        lead_astray(shard)
+        _, primary, stray, heir = shard.servers
+        status, output = redis_lock(options, shard, primary, "failover", "--to", str(heir))
+        assert status == 0, output
+        wait_until("the replica follows", lambda: follows(stray, heir))
+
+
 def stray_replica_without_rights(options, flavour):
     with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
         lead_astray(shard)
@@ -91,6 +101,8 @@ def stray_replica_without_list_of_shards(options, flavour):
         assert status == 0, output
         assert f"WARNING: {stray} follows another replica" in output, output
         assert "WARNING: cannot check for replicas that are down" in output, output
+        has_found_back = stray.info("replication")["master_port"] == str(heir.port)
+        assert has_found_back or f"WARNING: {stray} does not follow {heir}" in output, output
 
 
 def cluster_forecasts(options, flavour):

@@ -44,6 +44,7 @@ def cases():
         (advice.quorum, redis),
         (advice.one_server, flavours.oldest("valkey")),
         (discovery.stray_replica, redis),
+        (discovery.stray_behind_running_replica, redis),
         (discovery.stray_replica_without_rights, redis),
         (discovery.stray_replica_without_list_of_shards, redis),
         (discovery.cluster_forecasts, redis),
