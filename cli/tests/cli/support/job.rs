@@ -21,14 +21,16 @@ pub(crate) struct Wrapper {
 
 impl Wrapper {
     pub(crate) fn start(wrapper: &mut Command, script: &str) -> Self {
-        // Tests that a shell starts in the background inherit an ignored INT.
-        let restore_int = || {
-            // SAFETY: it installs no handler.
-            unsafe { nix::libc::signal(nix::libc::SIGINT, nix::libc::SIG_DFL) };
+        // Tests inherit an ignored HUP from nohup, and an ignored INT and QUIT from a shell that starts them in the background.
+        let restore_signals = || {
+            for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT] {
+                // SAFETY: it installs no handler.
+                unsafe { nix::libc::signal(signal as i32, nix::libc::SIG_DFL) };
+            }
             Ok(())
         };
         // SAFETY: `signal` is async-signal-safe.
-        unsafe { wrapper.pre_exec(restore_int) };
+        unsafe { wrapper.pre_exec(restore_signals) };
         wrapper
             .args(["sh", "-c", script])
             .stdin(Stdio::piped())
