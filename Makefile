@@ -15,7 +15,7 @@ on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
 .PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls bench package clean
 
-DAILY := run quorum build cli check test lint test-clients package clean
+DAILY := run quorum build cli check check-python check-node check-go check-java check-rust test lint test-clients package clean
 # Prints the targets that are daily (1), or the others (0).
 list = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / && (index(" $(DAILY) ", " " $$1 " ") > 0) == $(1) \
   { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -47,6 +47,20 @@ top: cli
 check: servers ## Run the unit tests, and the quick tests on one server
 	scripts/test unit server $(call on,default)
 
+.PHONY: check-python check-node check-go check-java check-rust
+check-python: ## Run the Python package's linters and its own tests
+check-node: ## The same for Node.js
+check-go: ## The same for Go
+check-java: ## The same for Java
+check-rust: ## The same for Rust
+check-python check-node check-go check-java check-rust: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+check-python check-node check-go check-java check-rust: check-%:
+	scripts/install-deps --$*
+	scripts/fetch-servers --default
+	$(MAKE) --no-print-directory build
+	scripts/lint $* $(if $(filter java,$*),pmd) --under clients/$*
+	python3 clients/conformance/run.py $*@newest --skip scenarios installs
+
 test: servers ## Run the tests on the oldest and the newest Redis and the newest Valkey
 	scripts/test unit server docs cli system $(call on,full unsupported)
 
@@ -72,7 +86,7 @@ build-clients: servers ## Only build what make test-clients runs
 	python3 tests/clients/run.py $(CLIENTS) --build
 
 # Maven's runs are too short to repay the optimising compiler.
-build-clients test-clients test-clients-long: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+check-java build-clients test-clients test-clients-long test-schedules: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
 .PHONY: test-clients-long
 test-clients-long: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
@@ -81,6 +95,17 @@ test-clients-long: servers ## Run every scenario on every version of the Redis c
 	$(MAKE) --no-print-directory build
 	python3 clients/conformance/run.py --long $(PACKAGES)
 	python3 tests/clients/run.py --long $(CLIENTS)
+
+.PHONY: test-schedules
+test-schedules: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-schedules: servers ## Run the packages' random schedules in their long form, with REDIS_LOCK_SEED
+	scripts/install-deps --clients
+	$(MAKE) --no-print-directory build
+	python3 clients/conformance/run.py --long $(or $(PACKAGES),@newest go@race python@free-threaded) --only schedules. cancelled_at_any_moment
+
+.PHONY: test-long
+test-long: ## Run what CI leaves out: a fresh seed, the other servers, long fuzzing and a real host
+	.ci/run --long
 
 .PHONY: test-monitoring
 test-monitoring: servers ## Check the alerts and the dashboard with a real Prometheus and redis_exporter
