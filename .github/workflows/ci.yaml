@@ -4,12 +4,19 @@ on:
   push:
     branches: [main]
   pull_request:
+  # These two start the long run.
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions: {}
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
+
+env:
+  LONG: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'yes' || '' }}
 
 jobs:
   list:
@@ -23,7 +30,7 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "stages=$(.ci/run --list | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+        run: echo "stages=$(.ci/run ${LONG:+--long} --list | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
 
   stages:
     name: ${{ matrix.stage }}
@@ -33,7 +40,7 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     permissions: {contents: read}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -67,7 +74,7 @@ jobs:
             target
           key: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'scripts/install-deps', 'clients/conformance/packages/*') }}
           restore-keys: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-
-      - run: .ci/run "$STAGE"
+      - run: .ci/run ${LONG:+--long} "$STAGE"
         env:
           STAGE: ${{ matrix.stage }}
           CARGO_INCREMENTAL: "0"
