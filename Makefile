@@ -255,6 +255,7 @@ COMMIT_0.1.0 := 4eb956f
 COMMIT_0.1.1 := ed93e7a
 COMMIT_0.1.2 := c3d81f5
 COMMIT_0.1.3 := 7cd4e72
+COMMIT_0.1.4 := 608234c
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -267,7 +268,7 @@ $(RELEASES)/%/$(LIBRARY):
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
-BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3
+BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
 test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(RELEASES)/0.1.3/$(LIBRARY)
 test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) 0.1.3 $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
@@ -286,7 +287,7 @@ $(RELEASES)/%-source:
 # RELEASE=0.1.1 names the earlier one, and ONLY="tour. limits." some scenarios. Released packages run their own scenarios, all
 # of which have an underscore in their names. For 0.1.1, the default server stands in for the three that they ask for.
 .PHONY: test-clients-released test-clients-released-quick
-RELEASE ?= 0.1.3
+RELEASE ?= 0.1.4
 test-clients-released: RELEASED := $(RELEASES)/$(RELEASE)-source
 test-clients-released: OLD_MODULE ?= $(RELEASES)/$(RELEASE)/$(LIBRARY)
 test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
@@ -310,7 +311,7 @@ $(TARGET)/runbooks/redis: clients/python/requirements.txt
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 .PHONY: test-runbooks
 test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
-test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.3/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
+test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.4/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	cargo build --locked --workspace --lib --bins --tests
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
 	  $(RELEASES) $(abspath $(TARGET))/debug/redis-lock --on $(ON)
