@@ -31,7 +31,8 @@ impl Locks {
         doubt.is_some() && seen.is_some_and(|seen| seen.has_enough_connections())
     }
 
-    /// A replica has sent `PSYNC id offset`, where the offset is that of the first byte that it lacks.
+    /// A replica has sent `PSYNC id offset`, where the offset is that of the first byte that it lacks. After
+    /// `SYNC` both are empty, so that replica is a stranger.
     pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
         let from = || {
             Some(Position {

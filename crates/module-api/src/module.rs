@@ -62,7 +62,8 @@ pub trait Module: Default + Stated {
         false
     }
 
-    /// A replica asks to go on with this history from this offset. See [`SyncRequests`](crate::SyncRequests).
+    /// A replica asks to go on with this history from this offset. Both are empty if it has sent `SYNC`.
+    /// See [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
 
     /// A client has sent a command. See [`Filter`](crate::Filter).

@@ -1,5 +1,6 @@
 //! A primary loses its replicas and gets one back. It pauses if that one may have followed another primary.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use testkit::waiters::LONG;
@@ -98,15 +99,24 @@ fn follow(replica: &Server, primary: &Server) {
     });
 }
 
-/// Sends `PSYNC` without the right to, and with an offset that is no number.
+/// Sends `PSYNC` and `SYNC` without the right to, and `PSYNC` with an offset that is no number.
 fn ask_in_vain(primary: &Server) {
     assert_eq!(primary.call("ACL SETUSER stray on nopass"), "OK");
     let mut stray = primary.raw();
     assert_eq!(stray.call("AUTH stray any"), "OK");
     for _ in 0..3 {
         assert_eq!(stray.call("PSYNC ? -1").error_code(), Some("NOPERM"));
+        assert_eq!(stray.call("SYNC").error_code(), Some("NOPERM"));
         assert_eq!(primary.call("PSYNC ? none").error_code(), Some("ERR"));
     }
+}
+
+/// Fetches a snapshot as an operator does.
+fn back_up(primary: &Server) {
+    let mut fetch = Command::new("redis-cli");
+    fetch.args(["-p", &primary.port().to_string(), "--rdb"]);
+    let fetched = fetch.arg(primary.dir().join("copy.rdb")).output().unwrap();
+    assert!(fetched.status.success(), "{fetched:?}");
 }
 
 fn assert_pauses(server: &Server) {
@@ -149,6 +159,26 @@ on_servers! {
     /// The statistics count this kind of full sync as a partial one, too.
     fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext) {
         comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
+    }
+}
+
+// Redis 7.0 does not tell whose `SYNC` it is.
+on_servers! {
+    [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
+
+    /// The test plays that replica, since a real one acknowledges offsets that are right only by chance.
+    fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext) {
+        let servers = Servers::<2>::start(|| build(flavour, LONG));
+        servers.cut();
+        let old = &servers.old;
+        old.call("CLIENT KILL TYPE replica");
+        let mut stranger = old.replication_stream();
+        wait_until("the primary to distrust it", || {
+            stranger.acknowledge(old.info_number("replication", "master_repl_offset"));
+            let reply = old.call("LOCK.ACQUIRE k b 1000");
+            assert!(matches!(reply.error_code(), Some("NOREPLICAS" | "QUIET")), "{reply:?}");
+            old.info_number("lock", "lock_quiet_reason") == MAY_BE_REPLACED
+        });
     }
 }
 
@@ -212,12 +242,15 @@ on_every_server! {
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 
-    /// Each refusal would be a stranger. `costs` has the other events that cost nothing.
-    fn requests_that_the_server_refuses_cost_no_pause(flavour) needs(replicaof, plaintext) {
+    /// Each of them would be a stranger, and two strangers outweigh both replicas. `costs` has the other events that
+    /// cost nothing.
+    fn refused_requests_and_backups_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
         servers.old.call("CLIENT KILL TYPE replica");
         ask_in_vain(&servers.old);
+        back_up(&servers.old);
+        back_up(&servers.old);
         servers.network.heal();
         assert_grants(&servers.old, "k");
     }

@@ -1,4 +1,4 @@
-//! Tells which `PSYNC` makes a replica of its connection.
+//! Tells which `PSYNC` or `SYNC` makes a replica of its connection.
 //!
 //! A command filter sees a command before the server has looked at it. The command's statistics say afterwards whether
 //! it was refused. A request is left out only on such evidence: one too many costs a pause, and one too few a second
@@ -6,13 +6,15 @@
 
 use std::collections::BTreeSet;
 
-/// How many connections are remembered that want only a snapshot. Those of `redis-cli --rdb` never send `PSYNC`.
+/// How many connections are remembered that want only a snapshot. The filter does not see them close.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 
 /// The commands by which a replica introduces itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Psync,
+    /// What a replica falls back on when its `PSYNC` is refused.
+    Sync,
     Replconf,
 }
 
@@ -46,7 +48,7 @@ impl Calls {
     }
 }
 
-/// The arguments of a `PSYNC`.
+/// The arguments of a `PSYNC`. Both are empty for a `SYNC`, which names no history.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) id: Vec<u8>,
@@ -56,7 +58,7 @@ pub(super) struct Request {
 /// A command whose outcome is not known yet.
 #[derive(Debug)]
 enum Pending {
-    Sync(Request),
+    Sync(Command, Request),
     SnapshotOnly { client: u64 },
 }
 
@@ -65,7 +67,8 @@ enum Pending {
 pub(super) struct Handshakes {
     /// With the statistics from before it.
     pending: Option<(Pending, Calls)>,
-    /// The server closes these connections after the snapshot. Redis 8 opens one for each full resync.
+    /// The server closes these connections after the snapshot. `redis-cli --rdb` opens one, and so does a full
+    /// resync over two connections.
     snapshot_clients: BTreeSet<u64>,
 }
 
@@ -85,22 +88,22 @@ impl Handshakes {
     ) -> Option<Request> {
         let earlier = self.settle(&calls);
         let pending = match command {
-            Command::Psync => self.psync(arguments, client),
+            // Without the client's id, each backup by `redis-cli --rdb` would count as a replica.
+            Command::Sync if client.is_none() => None,
+            Command::Psync | Command::Sync => self.sync(command, arguments, client),
             Command::Replconf => client.and_then(|client| self.replconf(arguments, client)),
         };
         self.pending = pending.map(|pending| (pending, calls(command)));
         earlier
     }
 
-    fn psync(&self, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
+    fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
         if client.is_some_and(|client| self.snapshot_clients.contains(&client)) {
             return None;
         }
         let argument = |index: usize| arguments.get(index).copied().unwrap_or_default().to_vec();
-        Some(Pending::Sync(Request {
-            id: argument(0),
-            offset: argument(1),
-        }))
+        let (id, offset) = (argument(0), argument(1));
+        Some(Pending::Sync(command, Request { id, offset }))
     }
 
     fn replconf(&mut self, arguments: &[&[u8]], client: u64) -> Option<Pending> {
@@ -112,11 +115,11 @@ impl Handshakes {
         (*value.last()? == b"1").then_some(Pending::SnapshotOnly { client })
     }
 
-    /// Returns the last command if it is a `PSYNC` that may have made a replica, once.
+    /// Returns the last command if it is a request that may have made a replica, once.
     pub(super) fn settle(&mut self, calls: impl Fn(Command) -> Calls) -> Option<Request> {
         match self.pending.take()? {
-            (Pending::Sync(request), before) => {
-                (!calls(Command::Psync).is_one_refusal_after(before)).then_some(request)
+            (Pending::Sync(command, request), before) => {
+                (!calls(command).is_one_refusal_after(before)).then_some(request)
             }
             (Pending::SnapshotOnly { client }, before) => {
                 if calls(Command::Replconf).is_one_success_after(before) {
@@ -150,13 +153,14 @@ mod tests {
     /// The replication ids of the requests that count.
     fn counted(commands: &[(Option<u64>, &str, Outcome)]) -> Vec<String> {
         let mut handshakes = Handshakes::NONE;
-        let mut calls = [Calls::default(); 2];
+        let mut calls = [Calls::default(); 3];
         let mut requests = Vec::new();
         for (client, line, outcome) in commands {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             let (name, arguments) = words.split_first().expect("a name");
             let command = match *name {
                 b"PSYNC" => Command::Psync,
+                b"SYNC" => Command::Sync,
                 _ => Command::Replconf,
             };
             requests.extend(handshakes.note(command, arguments, *client, |of| calls[of as usize]));
@@ -183,6 +187,26 @@ mod tests {
                 (client, "PSYNC d 1", Accepted),
             ];
             assert_eq!(counted(&commands), ["a", "c", "d"]);
+        }
+    }
+
+    #[test]
+    fn a_replica_that_falls_back_on_sync_counts_once_and_has_no_history() {
+        for (outcome, expected) in [(Accepted, &[""][..]), (Unknown, &[""]), (Refused, &[])] {
+            let commands = [(Some(1), "PSYNC a 1", Refused), (Some(1), "SYNC", outcome)];
+            assert_eq!(counted(&commands), expected);
+        }
+    }
+
+    #[test]
+    fn a_backup_is_left_out_whether_or_not_the_server_names_its_client() {
+        for client in [Some(1), None] {
+            let commands = [
+                (client, "REPLCONF capa eof", Accepted),
+                (client, "REPLCONF rdb-only 1", Accepted),
+                (client, "SYNC", Accepted),
+            ];
+            assert_eq!(counted(&commands), [""; 0]);
         }
     }
 

@@ -35,8 +35,8 @@ impl Context<'_> {
     }
 }
 
-/// Reports each `PSYNC` that may make a replica to [`Module::on_sync_request`]. No event and no statistic says where a
-/// replica wants to go on, so this is a [`Filter`].
+/// Reports each `PSYNC` and `SYNC` that may make a replica to [`Module::on_sync_request`]. No event and no statistic
+/// says where a replica wants to go on, so this is a [`Filter`].
 #[derive(Debug, Default)]
 pub struct SyncRequests(Filter);
 
@@ -68,6 +68,8 @@ impl<M: Module> Listener for ForModule<M> {
     fn hear(incoming: Incoming<'_>) {
         let command = if incoming.is(b"PSYNC") {
             Command::Psync
+        } else if incoming.is(b"SYNC") {
+            Command::Sync
         } else if incoming.is(b"REPLCONF") {
             Command::Replconf
         } else {
@@ -93,6 +95,7 @@ fn report(module: &mut impl Module, request: Option<Request>) {
 fn calls(command: Command) -> Calls {
     let field = match command {
         Command::Psync => c"cmdstat_psync",
+        Command::Sync => c"cmdstat_sync",
         Command::Replconf => c"cmdstat_replconf",
     };
     // SAFETY: a filter has no context, and these functions need none. The names end with a NUL. So does the line, which
