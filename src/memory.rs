@@ -14,13 +14,8 @@ use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
 /// Commands that may stand between guards that are refused: they carry no data, so nothing is left half done.
-const HARMLESS: [&[u8]; 5] = [
-    b"EXEC",
-    b"LOCK.RELEASE",
-    b"LOCK.RENEW",
-    b"LOCK.MRELEASE",
-    b"LOCK.MRENEW",
-];
+/// A release is not among them, since its client could not repeat the refused write without the lock.
+const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
 /// Clients that disconnect leave their entries behind.
 const MAX_TRANSACTIONS: usize = 10_000;

@@ -20,7 +20,12 @@ impl Full {
             client,
             token,
         };
-        for command in ["SET {k}old v", "RPUSH {k}jobs 1 2", "DEL {k}new"] {
+        for command in [
+            "SET {k}old v",
+            "RPUSH {k}jobs 1 2",
+            "DEL {k}new",
+            "LOCK.RELEASE k nobody",
+        ] {
             full.client.call(full.guard(command));
         }
         assert_eq!(full.server.call("CONFIG SET maxmemory 1"), "OK");
@@ -93,6 +98,32 @@ on_every_server! {
             full.transaction(&if is_guard_first { [&*set, "DEL {k}old"] } else { ["DEL {k}old", &set] });
             assert_ne!(full.exists("{k}old"), full.exists("{k}new"));
         }
+    }
+
+    /// Without its lock, the client could not repeat a write that was refused.
+    fn a_transaction_that_releases_the_lock_is_never_cut_in_half(flavour) {
+        for release in ["LOCK.RELEASE k o", "LOCK.MRELEASE 1 k o"] {
+            let mut full = Full::start(flavour);
+            let is_plain_refused = is_refused(&full.transaction(&["DEL {k}new"]));
+            let reply = full.transaction(&[&full.guard("SET {k}new v"), release]);
+            assert_eq!([full.exists("{k}new"), !full.exists("k")], [!is_plain_refused; 2], "{release}: {reply:?}");
+        }
+        let mut full = Full::start(flavour);
+        let (set, release) = (full.guard("SET {k}new v"), "LOCK.RELEASE k o");
+        for commands in [&[&*set, &full.guard(release)][..], &["SETRANGE {k}unused 0 x", &set, release]] {
+            full.transaction(commands);
+            assert!(full.exists("k") && !full.exists("{k}new"), "{commands:?}");
+        }
+    }
+
+    /// The server takes any guard for a write, after which it refuses nothing in that script.
+    fn a_script_that_begins_with_a_guarded_read_is_refused_only_if_it_declares_its_writes(flavour) {
+        let mut full = Full::start(flavour);
+        let commands = [&*full.guard("GET {k}old"), "SET {k}new v"];
+        assert_eq!(full.script("#!lua\n", &commands).error_code(), Some("OOM"));
+        assert!(!full.exists("{k}new"));
+        assert_eq!(full.script("", &commands).error_code(), None);
+        assert!(full.exists("{k}new"));
     }
 
     fn a_script_is_refused_only_before_its_first_write(flavour) {
