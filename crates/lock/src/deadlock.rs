@@ -26,7 +26,7 @@ use super::users::User;
 use std::collections::{HashSet, VecDeque};
 
 /// The most keys and waits that a search visits.
-const MAX_STEPS: usize = 500;
+pub(super) const MAX_STEPS: usize = 500;
 
 /// The most shared locks that are read to avoid a search.
 const MAX_SHARED_CHECKED: usize = 2;
@@ -69,6 +69,7 @@ pub(super) fn cycle<C: Client>(
     keys: &mut impl Keyspace,
     asking: &Asking<'_>,
     locks: &[LockName],
+    max_steps: usize,
 ) -> Option<String> {
     if !may_be_waited_for(table, keys, asking) {
         return None;
@@ -80,7 +81,7 @@ pub(super) fn cycle<C: Client>(
         steps: Vec::new(),
         seen: HashSet::new(),
         waits: VecDeque::new(),
-        left: MAX_STEPS,
+        left: max_steps,
     };
     search.waits.extend(locks.iter().map(|lock| Wait {
         owner: asking.owner.clone(),
@@ -188,7 +189,12 @@ impl<C: Client> Search<'_, C> {
                 }
                 let known = self.table.take_sharers(&wait.lock, shares.highest);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
-                let owners = sharers.owners.clone();
+                // Without steps left, nobody can be followed, and the note may still name holders that have released.
+                let owners = if self.left > 0 {
+                    sharers.owners.clone()
+                } else {
+                    Vec::new()
+                };
                 self.table.note_sharers(&wait.lock, shares.highest, sharers);
                 owners
             }

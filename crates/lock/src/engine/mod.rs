@@ -22,6 +22,7 @@ mod watching;
 pub use requests::{Caller, Lease, Outcome, Request, Timeout, Wait};
 
 use crate::announcements::Announcements;
+use crate::deadlock::MAX_STEPS;
 use crate::delivery::{InFlight, Undelivered};
 use crate::fence::{Fence, Token};
 use crate::keyspace::Keyspace;
@@ -54,6 +55,8 @@ pub struct Engine<C: Client> {
     /// Holds that are renewed here for as long as their connection lives.
     pub watches: WatchTable,
     pub limits: Limits,
+    /// When the search for a deadlock gives up. Only the model lowers it.
+    pub(crate) max_search_steps: usize,
     pub max_ttl: MaxTtl,
     /// While it lasts nobody becomes a holder. Those who are renew and release as ever.
     pub quiet: Quiet,
@@ -80,6 +83,7 @@ impl<C: Client> Default for Engine<C> {
             watches: WatchTable::default(),
             // Until there are settings, nobody can wait.
             limits: Limits::default(),
+            max_search_steps: MAX_STEPS,
             max_ttl: MaxTtl::default(),
             quiet: Quiet::default(),
             stats: Stats::default(),

@@ -177,7 +177,14 @@ impl<C: Client> Engine<C> {
     ) -> Result<(), Refusal> {
         let deadlock = match found.iter().find(|(_, found)| found.is_own) {
             Some((lock, _)) => Some(own_cycle(asking.owner.as_owner(), lock.key)),
-            None => cycle(&self.waits, &self.undelivered, keys, asking, locks),
+            None => cycle(
+                &self.waits,
+                &self.undelivered,
+                keys,
+                asking,
+                locks,
+                self.max_search_steps,
+            ),
         };
         let Some(cycle) = deadlock else {
             return Ok(());

@@ -3,6 +3,7 @@
 //! The engine is the one that ships, over a [`Memory`] instead of a server. `Model` keeps its waiters in a
 //! `Vec` and walks all of it for every question.
 
+use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Answer, Grant};
 use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
 use crate::keyspace::Keyspace;
@@ -646,16 +647,18 @@ impl Model {
         })
     }
 
-    fn is_deadlock(&self, wish: &Wish) -> bool {
+    /// A search that gives up finds only an owner that would wait for itself.
+    fn is_deadlock(&self, wish: &Wish, gives_up: bool) -> bool {
         let holds = |lock: &u8| {
             self.of(*lock)
                 .iter()
                 .any(|holder| holder.owner == wish.owner)
         };
-        wish.locks.iter().any(holds) || self.leads_to(wish.owner, wish, None, &mut BTreeSet::new())
+        wish.locks.iter().any(holds)
+            || !gives_up && self.leads_to(wish.owner, wish, None, &mut BTreeSet::new())
     }
 
-    fn ask(&mut self, id: u32, wish: Wish) -> Reply {
+    fn ask(&mut self, id: u32, wish: Wish, search_gives_up: bool) -> Reply {
         for lock in &wish.locks {
             self.settle(*lock);
         }
@@ -732,7 +735,7 @@ impl Model {
             (waiter.until, waiter.poll) = (until, poll);
             return reply;
         }
-        if rank.is_none() && !is_held_back && self.is_deadlock(&wish) {
+        if rank.is_none() && !is_held_back && self.is_deadlock(&wish, search_gives_up) {
             return Reply::Deadlock;
         }
         let places: usize = self
@@ -826,7 +829,10 @@ impl Pair {
             Op::Ask(wish) => {
                 self.wanted.insert(id, wish.locks.clone());
                 let reply = self.server.ask(id, &wish, now);
-                prop_assert_eq!(reply, self.model.ask(id, wish));
+                // A short search may miss a cycle, but the model has to confirm each one that it reports.
+                let is_short = self.server.engine.max_search_steps < MAX_STEPS;
+                let gives_up = is_short && reply != Reply::Deadlock;
+                prop_assert_eq!(reply, self.model.ask(id, wish, gives_up));
             }
             Op::Release(lock, index) => {
                 self.model.settle(lock);
@@ -1016,7 +1022,16 @@ impl Pair {
 
 /// The engine does what the model does.
 pub fn check(history: impl IntoIterator<Item = Op>) -> Result<(), TestCaseError> {
+    check_with_steps(history, MAX_STEPS)
+}
+
+/// [`check`], with a search for deadlocks that gives up after so many steps.
+fn check_with_steps(
+    history: impl IntoIterator<Item = Op>,
+    max_search_steps: usize,
+) -> Result<(), TestCaseError> {
     let mut pair = Pair::default();
+    pair.server.engine.max_search_steps = max_search_steps;
     pair.model.wall = 1_000_000;
     let start = pair.now().steady.as_millis();
     pair.server.engine.max_ttl.set(MAX_TTL, start);
@@ -1037,6 +1052,8 @@ mod tests {
     use crate::engine::SLICE;
     use crate::time::{SteadyMillis, UnixMillis};
     use crate::watchdog::WatchLimits;
+    use proptest::sample::Index;
+    use proptest::test_runner::RngSeed;
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
@@ -1047,6 +1064,45 @@ mod tests {
         ) {
             check(history)?;
         }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            ..ProptestConfig::with_cases(300)
+        })]
+
+        #[test]
+        fn a_search_that_runs_out_of_steps_invents_no_deadlock(
+            changes in prop::collection::vec((any::<Index>(), any::<[u8; 8]>()), 0..4),
+            later in prop::collection::vec(any::<[u8; 8]>(), 0..40),
+            max_steps in 1..6_usize,
+        ) {
+            let mut history = a_waiting_reader_releases_its_share();
+            for (index, bytes) in changes {
+                history.insert(index.index(history.len()), bytes.into());
+            }
+            history.extend(later.into_iter().map(Op::from));
+            check_with_steps(history, max_steps)?;
+        }
+    }
+
+    /// The search of "c" notes that "a" shares lock 0 and waits. That is out of date when "a" starts a search itself.
+    /// Random histories almost never get this far.
+    fn a_waiting_reader_releases_its_share() -> Vec<Op> {
+        let ask = |owner, lock, mode| {
+            let (locks, way) = (vec![lock], Way::Block(None));
+            Op::Ask(Wish {
+                locks,
+                mode,
+                ..wish(owner, way)
+            })
+        };
+        let read = |owner, lock| ask(owner, lock, Mode::Shared { limit: None });
+        let write = |owner, lock| ask(owner, lock, Mode::Exclusive { reentrant: false });
+        let holds = [read("a", 0), read("b", 0), write("a", 1), write("c", 2)];
+        let waits = [write("a", 2), write("d", 1), write("e", 0), write("c", 0)];
+        [&holds[..], &waits, &[Op::Release(0, 0), write("a", 2)]].concat()
     }
 
     fn at(ms: u64) -> Now {
