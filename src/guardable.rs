@@ -3,7 +3,7 @@
 use super::error::Error;
 use arguments::Printable;
 use foldhash::HashMap;
-use module_api::{Arg, Args, Context, Module, Value, call};
+use module_api::{Arg, Args, Context, Module, Value, call, is_valkey};
 
 /// The command that stands in front of a guarded one. Under itself it would only nest.
 const GUARD: &[u8] = b"LOCK.GUARD";
@@ -20,6 +20,8 @@ pub(crate) struct Guarded {
     pub(crate) needs_memory: bool,
     /// Whether it is another module's.
     pub(crate) is_foreign: bool,
+    /// Whether it blocks on a primary with replicas, although it lacks the flag. Valkey's `CLUSTER SETSLOT` does.
+    waits_for_replicas: bool,
 }
 
 /// Names can be written in upper and lower case. Nobody writes them in so many ways.
@@ -46,9 +48,24 @@ impl Guardable {
     ) -> Result<Guarded, Error> {
         let name = args.next().ok_or(arguments::Error::WrongArity)?.bytes();
         let first = args.next().map(Arg::bytes);
-        if let Some(guarded) = self.known(name, first) {
-            return Ok(guarded);
+        let guarded = match self.known(name, first) {
+            Some(guarded) => guarded,
+            None => self.look_up::<M>(ctx, name, first)?,
+        };
+        if guarded.waits_for_replicas && ctx.has_replicas() {
+            let reason = "it may block until the replicas have it";
+            return Err(Error::Unguardable(Printable::new(name), reason));
         }
+        Ok(guarded)
+    }
+
+    /// Asks the server about a command, and remembers it if it may be guarded.
+    fn look_up<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        name: &[u8],
+        first: Option<&[u8]>,
+    ) -> Result<Guarded, Error> {
         let refuse = |reason| Err(Error::Unguardable(Printable::new(name), reason));
         if name.eq_ignore_ascii_case(GUARD) {
             return refuse("it is a guard itself");
@@ -80,7 +97,10 @@ impl Guardable {
         if has(b"blocking") || has(b"@blocking") {
             return refuse("it may block");
         }
-        if has(b"@connection") {
+        // The server gives the original name of a command that was renamed.
+        let is = |original: &[u8]| command.item(NAME).text() == original;
+        // `CLUSTER SYNCSLOTS` makes its connection the link of a slot migration.
+        if has(b"@connection") || is(b"cluster|syncslots") {
             return refuse("it is about the connection");
         }
         if has(b"noscript") {
@@ -92,12 +112,16 @@ impl Guardable {
         let guarded = Guarded {
             needs_memory: has(b"denyoom"),
             is_foreign: has(b"module") && !is_own,
+            waits_for_replicas: is(b"cluster|setslot") && is_valkey(),
         };
         if command.item(SUBCOMMANDS).items().is_empty() {
             if self.0.len() >= MAX_KNOWN {
                 self.0.clear();
             }
             self.0.insert(known_as.clone(), guarded);
+        } else if first.is_some_and(|first| first.contains(&0)) {
+            // As with names, the server may still find a subcommand for it, which has not been checked.
+            return refuse("its subcommand is unknown");
         }
         Ok(guarded)
     }
@@ -116,7 +140,9 @@ fn full_name(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
         .map(|first| [name, b"|", first].concat())
 }
 
-/// Where a command's flags stand in the answer of `COMMAND INFO`.
+/// Where a command's name stands in the answer of `COMMAND INFO`.
+const NAME: usize = 0;
+/// Where its flags stand.
 const FLAGS: usize = 2;
 /// Where its ACL categories stand.
 const CATEGORIES: usize = 6;

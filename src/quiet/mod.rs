@@ -25,7 +25,8 @@ use super::error::Error;
 use super::locks::Locks;
 use lock::lease::Ttl;
 use module_api::Context;
-use settings::{has_needed_replicas, has_replicas, timing};
+use settings::{has_needed_replicas, timing};
+use std::mem;
 
 impl Locks {
     /// The module is loaded, in most cases while the server starts.
@@ -115,7 +116,7 @@ impl Locks {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
             Replicas::Needed
-        } else if self.engine.max_ttl.millis() > 0 && has_replicas(ctx) {
+        } else if self.engine.max_ttl.millis() > 0 && ctx.has_replicas() {
             Replicas::Unneeded
         } else {
             Replicas::Irrelevant

@@ -52,11 +52,6 @@ fn good_replicas(ctx: Context<'_>) -> Option<u64> {
     Some(count.parse().unwrap_or(0))
 }
 
-pub(super) fn has_replicas(ctx: Context<'_>) -> bool {
-    let replicas = ctx.info(c"replication", c"connected_slaves");
-    replicas.is_some_and(|count| count != "0")
-}
-
 /// Whether `min-replicas-to-write` is met.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
     good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))

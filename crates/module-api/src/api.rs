@@ -163,7 +163,7 @@ pub(crate) fn missing(name: &'static str) -> ! {
 }
 
 /// Whether the server is Valkey, which has each function by a name of its own as well.
-pub(crate) fn is_valkey() -> bool {
+pub fn is_valkey() -> bool {
     let mut function: *mut c_void = ptr::null_mut();
     // SAFETY: reading a pointer that the server set while loading the module, and calling it with a
     // name and with room for the pointer that it finds.

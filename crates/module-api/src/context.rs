@@ -91,6 +91,12 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_SLAVE)
     }
 
+    /// Whether any replica is connected to this server.
+    pub fn has_replicas(self) -> bool {
+        let replicas = self.info(c"replication", c"connected_slaves");
+        replicas.is_some_and(|count| count != "0")
+    }
+
     /// Whether this server is a replica with `replica-read-only no`.
     pub fn is_writable_replica(self) -> bool {
         self.is_replica() && !self.has_flag(raw::REDISMODULE_CTX_FLAGS_READONLY)

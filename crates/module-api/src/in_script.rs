@@ -5,11 +5,13 @@
 //! transaction, but it can start a script. The script is one `PING`, and a filter does the work when that arrives, so
 //! no argument and no reply passes through Lua.
 
+use super::api::is_valkey;
 use super::call::call;
 use super::context::Context;
 use super::filter::{Filter, Listener, is_inside_batch};
 use super::incoming::Incoming;
 use super::main_thread::MainThread;
+use super::other_modules::is_module_loaded;
 use scopeguard::defer;
 use std::cell::Cell;
 use std::ptr::NonNull;
@@ -52,6 +54,37 @@ impl Listener for Script {
         } else if command.starts_script() {
             // A script inside a script crashes the server. An unknown command is an error that quotes its name.
             command.rename(b"(a guarded command can start a script only in a transaction)");
+        } else if breaks_script(command) {
+            command.rename(b"(a guarded command can send this one only in a transaction)");
         }
     }
+}
+
+/// Whether this server crashes if a module sends the command while a script runs. Commands that it survives are let
+/// through, even those that a script itself may not send.
+fn breaks_script(command: Incoming<'_>) -> bool {
+    let is = |name: &[u8], subcommands: &[&[u8]]| {
+        command.is(name) && subcommands.iter().any(|word| command.has(1, word))
+    };
+    let has_lua_module = || is_valkey() && is_module_loaded(c"lua");
+
+    // Both free the interpreter that is running.
+    if is(b"SCRIPT", &[b"FLUSH"]) {
+        return true;
+    }
+    if is(b"CONFIG", &[b"SET"]) {
+        let mut names = (2..).step_by(2).map_while(|index| command.word(index));
+        return is_valkey()
+            && names.any(|name| name.eq_ignore_ascii_case(b"lua-enable-insecure-api"));
+    }
+    // Before 9.1, Valkey asserts that these come from the script's own client.
+    if command.is(b"WAIT") || command.is(b"WAITAOF") {
+        return is_valkey() && !has_lua_module();
+    }
+    // From Valkey 9.1 on, Lua is a module. Each call into it frees the one context that the running script uses too.
+    let calls_lua = is(b"SCRIPT", &[b"LOAD", b"DEBUG"])
+        || is(b"FUNCTION", &[b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"])
+        || is(b"DEBUG", &[b"RELOAD", b"LOADAOF"])
+        || is(b"MODULE", &[b"UNLOAD"]) && command.has(2, b"lua");
+    calls_lua && has_lua_module()
 }

@@ -43,8 +43,13 @@ impl<'f> Incoming<'f> {
 
     /// Whether it has this name.
     pub fn is(self, name: &[u8]) -> bool {
-        self.word(0)
-            .is_some_and(|word| word.eq_ignore_ascii_case(name))
+        self.has(0, name)
+    }
+
+    /// Whether it has this word at this position, in upper or lower case.
+    pub(crate) fn has(self, index: i32, expected: &[u8]) -> bool {
+        self.word(index)
+            .is_some_and(|word| word.eq_ignore_ascii_case(expected))
     }
 
     /// Whether it starts a script or a function.

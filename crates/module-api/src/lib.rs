@@ -47,6 +47,7 @@ mod state;
 mod string;
 
 pub use alloc::ServerAlloc;
+pub use api::is_valkey;
 pub use args::{Arg, Args};
 pub use blocked::Blocked;
 pub use call::{Value, call};

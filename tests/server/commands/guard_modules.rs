@@ -1,7 +1,7 @@
 //! Guarded commands of other modules, which may block whatever their flags say.
 
 use testkit::guarding::{guard, is_denied, login, scripted};
-use testkit::{Flavour, Server, on_every_server, on_servers};
+use testkit::{Flavour, Server, ToWords, on_every_server, on_servers};
 
 fn take(server: &Server) -> i64 {
     server.call("LOCK.ACQUIRE lock o 1000000").as_int()
@@ -75,6 +75,46 @@ on_every_server! {
         client.call(&guarded);
         assert_eq!(client.call("EXEC").items()[0], 7);
         assert_eq!(client.call(("EVAL", "return 8", 0)), 8);
+    }
+
+    fn a_command_that_would_crash_a_script_runs_only_in_a_transaction(flavour) {
+        let server = Server::build(flavour).config("enable-protected-configs", "yes").start();
+        server.load_relay();
+        let token = take(&server);
+        let has_lua_module = flavour.at_least("valkey-9.1");
+        let library = "#!lua name=library\nredis.register_function('one', function() return 1 end)";
+        let mut commands = vec![
+            ("script flush".to_words(), true),
+            ("SCRIPT FLUSH ASYNC".to_words(), true),
+            (("SCRIPT", "LOAD", "return 1").to_words(), has_lua_module),
+            ("SCRIPT EXISTS none".to_words(), false),
+            (("FUNCTION", "LOAD", library).to_words(), has_lua_module),
+            ("FUNCTION LIST".to_words(), false),
+            ("DEBUG RELOAD".to_words(), has_lua_module),
+            ("FUNCTION DELETE library".to_words(), has_lua_module),
+            ("FUNCTION FLUSH".to_words(), has_lua_module),
+            ("CONFIG SET maxmemory 0".to_words(), false),
+            ("WAIT 0 1".to_words(), !flavour.is_redis() && !has_lua_module),
+        ];
+        if !flavour.is_redis() {
+            commands.push(("CONFIG SET maxmemory 0 lua-enable-insecure-api yes".to_words(), true));
+        }
+        let mut client = server.raw();
+        for (mut command, is_refused) in commands {
+            command.0.insert(0, b"RELAY".to_vec());
+            let guarded = guard("lock", token, &command);
+            let mut reply = client.call(&guarded);
+            if is_refused {
+                for refusal in [reply, client.call(scripted("pcall", &guarded))] {
+                    assert!(refusal.as_text().contains("only in a transaction"), "{command}: {refusal:?}");
+                }
+                assert_eq!(client.call("MULTI"), "OK");
+                client.call(&guarded);
+                reply = client.call("EXEC").items()[0].clone();
+            }
+            assert_eq!(reply.error_code(), None, "{command}: {reply:?}");
+            assert_eq!(client.call(("EVAL", "return 8", 0)), 8, "{command}");
+        }
     }
 
     fn a_server_without_scripts_guards_them_only_in_a_transaction(flavour) needs(own_config) {

@@ -1,5 +1,6 @@
 //! Locks in a cluster: a lock lives where its slot does.
 
+mod guard;
 mod migration;
 
 use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
