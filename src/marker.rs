@@ -23,6 +23,11 @@ impl Marker {
         Self { path, is_on_disk }
     }
 
+    /// Notices if somebody else has deleted the file.
+    pub(crate) fn look_again(&mut self) {
+        self.is_on_disk &= self.path.try_exists().unwrap_or(true);
+    }
+
     pub(crate) fn is_on_disk(&self) -> bool {
         self.is_on_disk
     }

@@ -32,6 +32,18 @@ impl Locks {
     /// too: the next start may have other settings.
     pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
         self.quiet.is_durable = forgets_nothing(ctx);
+        self.write_missing_markers(ctx);
+    }
+
+    /// A start with `preload-file` replaces the folder of the append-only file after the module has written to it.
+    pub(super) fn restore_markers(&mut self, ctx: Context<'_>) {
+        for (marker, _) in self.markers() {
+            marker.look_again();
+        }
+        self.write_missing_markers(ctx);
+    }
+
+    fn write_missing_markers(&mut self, ctx: Context<'_>) {
         let is_durable = self.quiet.is_durable;
         for (marker, quiet) in self.markers() {
             let has_file = is_durable || ctx.has_aof() || marker.has_folder();

@@ -75,8 +75,11 @@ impl Locks {
 
     /// Keeps the quiet times up to date, with every turn of the server's cron.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
-        // The start is over, and a file that is read later proves nothing.
-        self.quiet.safe_file = None;
+        if !mem::replace(&mut self.quiet.is_start_over, true) {
+            // A file that is read later proves nothing.
+            self.quiet.safe_file = None;
+            self.restore_markers(ctx);
+        }
         if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
             self.engine.quiet.resume(steady_clock().as_millis());
         }

@@ -15,6 +15,8 @@ pub(crate) struct QuietTimes {
     pub(super) votes: Quiet,
     /// Set while the server starts, if an append-only file would have every write.
     pub(super) safe_file: Option<SafeFile>,
+    /// Set by the first turn of the server's cron, which comes after the data is loaded.
+    pub(super) is_start_over: bool,
     /// Whether the settings have every write on disk before it is answered.
     pub(super) is_durable: bool,
     /// On disk while the append-only file may lack plain locks.

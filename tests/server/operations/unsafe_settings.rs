@@ -86,25 +86,36 @@ on_every_server! {
 on_servers! {
     [redis_8_10]
 
-    fn a_start_from_a_backup_has_a_quiet_time(flavour) needs(own_config) {
+    fn a_start_from_a_backup_has_a_quiet_time_and_so_has_the_next(flavour) needs(own_config) {
         let build = || Server::build(flavour).aof().without_follower().config("lock.max-ttl", "60000");
-        let server = build().start();
+        let server = build().config("aof-use-rdb-preamble", "yes").start();
         server.call("LOCK.QUIET END");
         server.call("SET data 1");
         assert_eq!(server.call("BACKUP START"), "OK");
         wait_until("the backup", || server.call("BACKUP SEAL") == "OK");
         let backup = server.dir().join("copy");
         fs::create_dir(&backup).unwrap();
-        let mut manifest = None;
+        let mut preloads = Vec::new();
         for path in server.call("BACKUP LIST").items() {
             let name = path.as_text().rsplit('/').next().unwrap();
             fs::copy(path.as_text(), backup.join(name)).unwrap();
-            manifest = manifest.or(name.contains(".manifest").then(|| backup.join(name)));
+            for (extension, kind) in [(".manifest", "aof"), (".rdb", "rdb")] {
+                preloads.extend(name.ends_with(extension).then(|| format!("{kind}:{}", backup.join(name).display())));
+            }
         }
         assert!(server.call("LOCK.ACQUIRE job alice 60000").as_int() > 0);
 
-        let restored = build().config("preload-file", &format!("aof:{}", manifest.unwrap().display())).start();
-        assert_eq!(restored.call("GET data"), "1");
-        assert_eq!(restored.call("LOCK.ACQUIRE job bob 60000").error_code(), Some("QUIET"));
+        assert_eq!(preloads.len(), 2, "{preloads:?}");
+        for preload in preloads {
+            let assert_waits = |server: &Server| {
+                assert_eq!(server.call("GET data"), "1", "{preload}");
+                assert_eq!(server.call("LOCK.ACQUIRE job bob 60000").error_code(), Some("QUIET"), "{preload}");
+                assert_eq!(server.call("LOCK.NODE VOTE v o 1000 5 7").error_code(), Some("NOVOTE"), "{preload}");
+            };
+            let restored = build().config("preload-file", &preload).start();
+            assert_waits(&restored);
+            wait_until("the append-only file", || restored.info_number("persistence", "aof_rewrite_in_progress") == 0);
+            assert_waits(&build().dir_of(restored.kill()).start());
+        }
     }
 }
