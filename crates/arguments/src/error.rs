@@ -6,11 +6,11 @@ pub enum Error {
     /// Answered in the server's own words.
     #[error("ERR wrong number of arguments")]
     WrongArity,
-    #[error("ERR {0} is not an integer or out of range")]
+    #[error("ERR {0} is not an integer or out of range{unit}", unit = unit_of(.0))]
     NotAnInteger(&'static str),
-    #[error("ERR {0} must be positive")]
+    #[error("ERR {0} must be positive{unit}", unit = unit_of(.0))]
     NotPositive(&'static str),
-    #[error("ERR {0} is negative")]
+    #[error("ERR {0} is negative{unit}", unit = unit_of(.0))]
     Negative(&'static str),
     #[error("ERR {name} must be 1 to {max} bytes long")]
     BadLength { name: &'static str, max: usize },
@@ -32,10 +32,18 @@ pub enum Error {
     NotifyWithoutQueue,
     #[error("ERR PLACE is not keep:since:id")]
     BadPlace,
-    #[error("ERR QUEUE is longer than lock.max-keep allows")]
-    KeepOverMax,
+    #[error("ERR QUEUE is longer than lock.max-keep allows: {0} ms")]
+    KeepOverMax(u64),
     #[error("ERR key '{0}' is given twice")]
     RepeatedKey(Printable),
+}
+
+/// Ends an error about a duration with its unit, since many commands of the server take seconds.
+fn unit_of(argument: &str) -> &'static str {
+    match argument {
+        "ttl" | "timeout" | "QUEUE" => "; give it in milliseconds",
+        _ => "",
+    }
 }
 
 /// The start of some bytes from outside, with everything unprintable escaped.

@@ -298,7 +298,7 @@ impl<'a> Options<'a> {
             return Err(Error::NotTogether("QUEUE", "WATCHDOG"));
         }
         if keep_ms > max_keep_ms {
-            return Err(Error::KeepOverMax);
+            return Err(Error::KeepOverMax(max_keep_ms));
         }
         Ok(if keep_ms == 0 {
             Wait::GiveUp

@@ -36,8 +36,8 @@ pub enum Refusal {
     TooManyWatches(&'static str),
     #[error("ERR too many connections have the lease of this hold renewed")]
     TooManyWatchers,
-    #[error("ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG")]
-    WatchTooShort,
+    #[error("ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG: {0} ms")]
+    WatchTooShort(u64),
     #[error("ERR WATCHDOG needs a lock with a token, and other software wrote this one")]
     WatchWithoutToken,
     #[error("NOPERM the user of this request may not use the lock any more")]

@@ -231,7 +231,7 @@ impl WatchTable {
         let own = self.clients.get(&client).map_or(0, BTreeSet::len);
         let is_over = |used: usize, limit| more > 0 && (used + more) as u64 > limit;
         if ttl.millis() < self.limits.min_ttl_ms {
-            Err(Refusal::WatchTooShort)
+            Err(Refusal::WatchTooShort(self.limits.min_ttl_ms))
         } else if is_over(own, self.limits.per_client) {
             Err(Refusal::TooManyWatches("lock.max-watches-per-client"))
         } else if is_over(user.watches.get(), self.limits.per_user) {
@@ -556,7 +556,7 @@ mod tests {
         let room = |table: &WatchTable, client, ms, more| {
             table.check_room(ClientId(client), &user, ttl(ms), &others[..more])
         };
-        assert_eq!(room(&table, 1, 9, 1), Err(Refusal::WatchTooShort));
+        assert_eq!(room(&table, 1, 9, 1), Err(Refusal::WatchTooShort(10)));
         assert_eq!(room(&table, 1, 10, 1), Ok(()));
         let full = |of| Err(Refusal::TooManyWatches(of));
         assert_eq!(room(&table, 1, 10, 2), full("lock.max-watches-per-client"));

@@ -250,11 +250,11 @@ on_every_server! {
 
     fn a_ttl_that_is_no_positive_integer_is_refused(flavour) {
         let server = Server::start(flavour);
-        let no_integer = "ttl is not an integer or out of range";
+        let no_integer = "ttl is not an integer or out of range; give it in milliseconds";
         play(&server, rows_for("100000", &[
-            (b"0", "ttl must be positive"),
-            (b"-1", "ttl must be positive"),
-            (b"-9223372036854775808", "ttl must be positive"),
+            (b"0", "ttl must be positive; give it in milliseconds"),
+            (b"-1", "ttl must be positive; give it in milliseconds"),
+            (b"-9223372036854775808", "ttl must be positive; give it in milliseconds"),
             (b"1.5", no_integer),
             (b"1e3", no_integer),
             (b"9007199254740992", no_integer),
@@ -369,8 +369,9 @@ on_every_server! {
             ("TOKEN", "TOKEN", Some("TOKEN must be positive")),
             ("COUNT", "COUNT", Some("COUNT must be positive")),
         ] {
-            let no_integer = format!("{name} is not an integer or out of range");
-            let negative = format!("{name} is negative");
+            let unit = if option == "BLOCK" { "; give it in milliseconds" } else { "" };
+            let no_integer = format!("{name} is not an integer or out of range{unit}");
+            let negative = format!("{name} is negative{unit}");
             let negative = positive.unwrap_or(&negative);
             rows.extend(rows_for_option(option, &[
                 (b"-1", negative),
@@ -407,9 +408,9 @@ on_every_server! {
             command.0[2] = b"*".to_vec();
             rows.push((command, "ERR REQID needs an owner of yours, not '*'".to_owned()));
         }
-        let keep = "QUEUE is not an integer or out of range";
+        let keep = "QUEUE is not an integer or out of range; give it in milliseconds";
         rows.extend(rows_for_option("QUEUE", &[
-            (b"-1", "QUEUE is negative"),
+            (b"-1", "QUEUE is negative; give it in milliseconds"),
             (b"", keep),
             (b"1.5", keep),
             (b"9223372036854775808", keep),
@@ -432,7 +433,7 @@ on_every_server! {
                 ("NOTIFY c", "NOTIFY needs QUEUE"),
                 ("REQID r BLOCK 0 NOTIFY c", "NOTIFY needs QUEUE"),
                 ("QUEUE 9 REQID r WATCHDOG", "QUEUE and WATCHDOG can't be given together"),
-                ("QUEUE 60001 REQID r", "QUEUE is longer than lock.max-keep allows"),
+                ("QUEUE 60001 REQID r", "QUEUE is longer than lock.max-keep allows: 60000 ms"),
             ] {
                 rows.push((command.and(words), format!("ERR {error}")));
             }
@@ -445,8 +446,8 @@ on_every_server! {
         fill(&server);
         let mut witness = server.witness();
         let bad = [
-            ("LOCK.ACQUIRE free owner 0", "ERR ttl must be positive"),
-            ("LOCK.RACQUIRE free owner 1.5", "ERR ttl is not an integer or out of range"),
+            ("LOCK.ACQUIRE free owner 0", "ERR ttl must be positive; give it in milliseconds"),
+            ("LOCK.RACQUIRE free owner 1.5", "ERR ttl is not an integer or out of range; give it in milliseconds"),
             ("LOCK.RELEASE held owner TOKEN", "ERR option TOKEN needs a value"),
             ("LOCK.RENEW held owner 5 NOPE", "ERR unknown option 'NOPE'"),
         ];

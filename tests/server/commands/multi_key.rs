@@ -246,7 +246,7 @@ on_every_server! {
             }
         }
         let arity = |name: &str| format!("ERR wrong number of arguments for 'LOCK.{name}' command");
-        let ttl = "ERR ttl is not an integer or out of range";
+        let ttl = "ERR ttl is not an integer or out of range; give it in milliseconds";
         for (command, error) in [
             ("MACQUIRE 2 {x}held {x}free o", arity("MACQUIRE")),
             ("MRENEW 2 {x}held {x}free o", arity("MRENEW")),
@@ -254,13 +254,13 @@ on_every_server! {
             ("MRENEW 2 {x}held {x}free o 5 WATCHDOG", arity("MRENEW")),
             ("MRELEASE 2 {x}held {x}free o o", arity("MRELEASE")),
             ("MRELEASE 2 {x}held {x}free o TOKEN 5", arity("MRELEASE")),
-            ("MACQUIRE 2 {x}held {x}free o 0", "ERR ttl must be positive".to_owned()),
-            ("MRENEW 2 {x}held {x}free o -1", "ERR ttl must be positive".to_owned()),
+            ("MACQUIRE 2 {x}held {x}free o 0", "ERR ttl must be positive; give it in milliseconds".to_owned()),
+            ("MRENEW 2 {x}held {x}free o -1", "ERR ttl must be positive; give it in milliseconds".to_owned()),
             ("MACQUIRE 2 {x}held {x}free o x", ttl.to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 9007199254740992", ttl.to_owned()),
             ("MRENEW 2 {x}held {x}free o 1.5", ttl.to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 5 BLOCK", "ERR option BLOCK needs a value".to_owned()),
-            ("MACQUIRE 2 {x}held {x}free o 5 BLOCK -1", "ERR timeout is negative".to_owned()),
+            ("MACQUIRE 2 {x}held {x}free o 5 BLOCK -1", "ERR timeout is negative; give it in milliseconds".to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 5 BLOCK 1 BLOCK 1",
                 "ERR option BLOCK is given twice".to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 5 REQID r", "ERR unknown option 'REQID'".to_owned()),

@@ -123,7 +123,7 @@ on_every_server! {
             Reply::Error(format!("ERR as many leases are renewed here as {limit} allows"))
         };
         let (mut first, mut second) = (server.raw(), server.raw());
-        let short = "ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG";
+        let short = "ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG: 1000 ms";
         assert_eq!(first.call(watch("a", 999)), Reply::Error(short.to_owned()));
         for key in ["a", "b"] {
             assert!(first.call(watch(key, LONG)).as_int() > 0, "{key}");

@@ -168,10 +168,10 @@ on_every_server! {
         server.call("LOCK.ACQUIRE held a 600000");
         let (before, mut stream) = (server.snapshot(), server.replication_stream());
         let mut client = server.raw();
-        let no_integer = "ERR timeout is not an integer or out of range";
+        let no_integer = "ERR timeout is not an integer or out of range; give it in milliseconds";
         for (option, error) in [
-            ("BLOCK -1", "ERR timeout is negative"),
-            ("BLOCK -9223372036854775808", "ERR timeout is negative"),
+            ("BLOCK -1", "ERR timeout is negative; give it in milliseconds"),
+            ("BLOCK -9223372036854775808", "ERR timeout is negative; give it in milliseconds"),
             ("BLOCK -9223372036854775809", no_integer),
             ("BLOCK 9007199254740992", no_integer),
             ("BLOCK 9223372036854775808", no_integer),
