@@ -25,7 +25,8 @@ use super::error::Error;
 use super::locks::Locks;
 use lock::lease::Ttl;
 use module_api::Context;
-use settings::{has_needed_replicas, has_replicas, timing};
+use settings::{has_needed_replicas, timing};
+use std::mem;
 
 impl Locks {
     /// The module is loaded, in most cases while the server starts.
@@ -74,8 +75,11 @@ impl Locks {
 
     /// Keeps the quiet times up to date, with every turn of the server's cron.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
-        // The start is over, and a file that is read later proves nothing.
-        self.quiet.safe_file = None;
+        if !mem::replace(&mut self.quiet.is_start_over, true) {
+            // A file that is read later proves nothing.
+            self.quiet.safe_file = None;
+            self.restore_markers(ctx);
+        }
         if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
             self.engine.quiet.resume(steady_clock().as_millis());
         }
@@ -115,7 +119,7 @@ impl Locks {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
             Replicas::Needed
-        } else if self.engine.max_ttl.millis() > 0 && has_replicas(ctx) {
+        } else if self.engine.max_ttl.millis() > 0 && ctx.has_replicas() {
             Replicas::Unneeded
         } else {
             Replicas::Irrelevant
