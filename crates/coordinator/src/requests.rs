@@ -59,11 +59,11 @@ pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -
         }
         Message::Release { token } => with_token(&mut command, token),
     }
-    let names_mode = matches!(
-        message,
-        Message::Vote { .. } | Message::Settle { .. } | Message::Relock { .. }
-    );
-    if names_mode && job.is_shared.get() {
+    if let Message::Vote { attempt, .. }
+    | Message::Settle { attempt, .. }
+    | Message::Relock { attempt, .. } = message
+        && job.is_shared(attempt)
+    {
         command.arg("SHARED");
     }
     let has_place = matches!(message, Message::Vote { .. } | Message::Unvote { .. });
@@ -109,7 +109,7 @@ fn with_token(command: &mut Cmd, token: Option<Token>) {
     }
 }
 
-/// Reads the answer to a message. That to a renewal also says whether the lock is shared, which is noted in the job.
+/// Reads the answer to a message. That to a renewal also says whether the hold is a share, which is noted in the job.
 pub(super) fn answer_to(job: &Job, message: Message, sent: Sent) -> Answer {
     let value = match sent {
         Sent::Answered(value) => value,
@@ -122,14 +122,14 @@ pub(super) fn answer_to(job: &Job, message: Message, sent: Sent) -> Answer {
                 at: SteadyMillis(at.unsigned_abs()),
             },
             [token, attempt, Value::BulkString(mode)] => {
-                job.is_shared.set(mode == b"shared");
-                number(token)
-                    .and_then(Token::new)
-                    .zip(number(attempt))
-                    .map_or(Answer::Failed, |(token, attempt)| Answer::Renewed {
-                        token,
-                        attempt: Attempt(attempt),
-                    })
+                let token = number(token).and_then(Token::new);
+                let Some((token, attempt)) = token.zip(number(attempt).map(Attempt)) else {
+                    return Answer::Failed;
+                };
+                if mode == b"shared" {
+                    job.found_shares.borrow_mut().push(attempt);
+                }
+                Answer::Renewed { token, attempt }
             }
             _ => Answer::Failed,
         },

@@ -44,7 +44,7 @@ impl Command<Clients> for QuorumAcquire {
         let timeout = options.timeout;
         let owner = owner_arg.owner()?.bytes();
         let mut job = Job::new(key.bytes(), owner, Task::Acquire { ttl, timeout });
-        job.is_shared.set(is_shared);
+        job.wants_share = is_shared;
         job.tells_owner = owner_arg.is_made();
         clients.ask(ctx, job)
     }

@@ -3,10 +3,11 @@
 use lock::engine::Timeout;
 use lock::fence::Token;
 use lock::lease::Ttl;
+use quorum::attempt::Attempt;
 use quorum::info::NodeInfo;
 use quorum::reasons::NodeFailure;
 use quorum::round::{Nodes, Outcome};
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::time::Duration;
 
 /// A request of a client of this server, by a number that is never used again.
@@ -19,8 +20,11 @@ pub(crate) struct Job {
     pub(crate) key: Vec<u8>,
     pub(crate) owner: Vec<u8>,
     pub(crate) task: Task,
-    /// Whether the lock is shared: an acquire asks for that, and a renewal finds it out.
-    pub(crate) is_shared: Cell<bool>,
+    /// Whether an acquire asks for a share.
+    pub(crate) wants_share: bool,
+    /// The attempts whose holds a renewal has found to be shares. A node outside of the majority may have an old hold of
+    /// the same owner in the other mode.
+    pub(crate) found_shares: RefCell<Vec<Attempt>>,
     /// Whether the answer names the owner, because the server chose it.
     pub(crate) tells_owner: bool,
 }
@@ -32,9 +36,15 @@ impl Job {
             key: key.to_vec(),
             owner: owner.to_vec(),
             task,
-            is_shared: Cell::new(false),
+            wants_share: false,
+            found_shares: RefCell::default(),
             tells_owner: false,
         }
+    }
+
+    /// Whether the hold of an attempt is a share.
+    pub(crate) fn is_shared(&self, attempt: Attempt) -> bool {
+        self.wants_share || self.found_shares.borrow().contains(&attempt)
     }
 }
 

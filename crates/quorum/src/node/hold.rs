@@ -16,9 +16,9 @@ pub enum Extended {
     /// The hold has this token and came about by this attempt. Its lease ends at this deadline once that is written;
     /// `None`: never.
     Until(Token, Attempt, Option<Deadline>),
-    /// Somebody else holds the lock, or the owner holds it by another grant, or by no attempt.
+    /// Somebody else holds the lock alone, or the owner holds it by another grant, or by no attempt.
     NotYours,
-    /// Nobody holds the lock at this time of the node's monotonic clock.
+    /// Nobody holds the lock at this time of the node's monotonic clock, or only other readers do.
     NoLock(SteadyMillis),
 }
 
@@ -99,8 +99,16 @@ impl Memory {
     }
 
     /// Decides a renewal.
+    ///
+    /// Other readers leave room for the owner's share, so the coordinator has to learn that it is missing. The message
+    /// does not say whether the owner is a reader. If it is a writer, [`relock`](Self::relock) refuses it.
     pub(crate) fn extend(&mut self, found: &Found<'_>, holder: &Holder<'_>, ttl: Ttl) -> Extended {
-        if *found.state == LockState::Free {
+        let is_missing = match found.state {
+            LockState::Free => true,
+            LockState::Shared(shares) => shares.own.is_none(),
+            LockState::Exclusive(_) => false,
+        };
+        if is_missing {
             return Extended::NoLock(found.now.steady.as_millis());
         }
         let is_shared = found.state.is_shared();

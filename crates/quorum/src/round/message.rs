@@ -72,7 +72,7 @@ pub enum Message {
     Unvote { attempt: Attempt },
     /// Start the lease again.
     Renew { token: Option<Token> },
-    /// A majority holds the lock under this token, and you said that nobody does. Grant it, if less than `within`
+    /// A majority holds the lock under this token, and you said that it is missing. Grant it, if less than `within`
     /// milliseconds have passed since `at`.
     Relock {
         token: Token,
@@ -98,7 +98,7 @@ pub enum Answer {
     Released(Attempt),
     /// Somebody else holds the lock there, or the owner holds it by another grant.
     NotYours,
-    /// Nobody holds the lock there.
+    /// Nobody holds the lock there. A renewal also gets this answer if only other readers do.
     NoLock {
         /// The time of the node's own monotonic clock.
         at: SteadyMillis,

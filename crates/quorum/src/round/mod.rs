@@ -19,8 +19,8 @@
 //! | [`Vote`](Message::Vote) | a free lock is granted under `max(token, highest + 1)`: `Granted`. If this attempt holds it already: `Granted` with the stored token, and the lease starts again. Otherwise `Refused` |
 //! | [`Settle`](Message::Settle) | if this attempt holds the lock under `from` or `to`, `to` becomes its token, even if that is lower, and the lease starts again: `Granted(to)`. Otherwise, *also if the lock is free*, `Refused` |
 //! | [`Unvote`](Message::Unvote) | the attempt has ended, and all that it holds is released, re-entries included |
-//! | [`Renew`](Message::Renew) | `Renewed` and the lease starts again, `NotYours` or `NoLock`. A hold that no round brought about is `NotYours` |
-//! | [`Relock`](Message::Relock) | a free lock is granted under exactly this token and attempt, if less than `within` has passed on the node's clock since it said `NoLock` |
+//! | [`Renew`](Message::Renew) | `Renewed` and the lease starts again, `NotYours` or `NoLock`. A hold that no round brought about is `NotYours`, and the shares of other readers are `NoLock` |
+//! | [`Relock`](Message::Relock) | a free lock, or a share beside other readers, is granted under exactly this token and attempt, if less than `within` has passed on the node's clock since it said `NoLock` |
 //! | [`Release`](Message::Release) | `Released`, and the attempt of the hold has ended; `NotYours` or `NoLock`. A hold that no round brought about is `NotYours` |
 //!
 //! `Vote` and `Relock` of an attempt that has ended are `Refused`.
