@@ -6,7 +6,7 @@
 
 use crate::health::Health;
 use crate::pace::LONGEST_WAIT;
-use crate::round::NodeSet;
+use crate::round::{NodeSet, Stake};
 use lock::time::SteadyMicros;
 
 /// See the [module](self).
@@ -42,12 +42,11 @@ impl Patience {
         }
     }
 
-    /// When to give up on a node whose answer is overdue. `is_at_stake` says that the round is about a lock which a
-    /// majority has granted, and is not decided yet.
+    /// When to give up on a node whose answer is overdue.
     pub fn until(
         &self,
         node: usize,
-        is_at_stake: bool,
+        stake: Stake,
         health: &Health,
         now: SteadyMicros,
     ) -> SteadyMicros {
@@ -56,10 +55,15 @@ impl Patience {
         }
         let after = |moment: SteadyMicros, micros| SteadyMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
+        // A node that lacks the lock says so without a sync, and would always be ahead of a slow one that has it.
+        let is_needed = match stake {
+            Stake::Nothing => false,
+            Stake::Reply => health.is_in_slow_majority(node, now),
+            Stake::Lease => health.slowness(node, now).is_some(),
+        };
         match self.majority_at {
             None => longest,
-            // A node that lacks the lock says so without a sync, and would always be ahead of one that has it.
-            Some(_) if is_at_stake && health.is_in_slow_majority(node, now) => longest,
+            Some(_) if is_needed => longest,
             Some(at) if self.late.contains(node) && at <= after(self.start, self.timeout) => at,
             Some(at) => after(at, self.timeout).min(longest),
         }

@@ -6,7 +6,7 @@ use crate::link::{Report, Sent};
 use lock::time::SteadyMicros;
 use quorum::health::Contact;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Message, Step};
+use quorum::round::{Message, Stake, Step};
 
 impl Coordinator {
     /// Notes what a connection says of a message that [`take_outgoing`](Self::take_outgoing) returned.
@@ -105,14 +105,19 @@ impl Coordinator {
     fn awaited_until(&self, tag: Tag, now: SteadyMicros) -> SteadyMicros {
         let of_round = || {
             let running = self.rounds.get(&tag.round)?;
-            Some((running.patience, running.round.is_hold_at_stake()))
+            Some((running.patience, running.round.stake()))
         };
         let of_survey = || {
             let survey = self.surveys.get(&tag.round)?;
-            Some((survey.patience, survey.is_unclear(self.nodes)))
+            let stake = if survey.is_unclear(self.nodes) {
+                Stake::Reply
+            } else {
+                Stake::Nothing
+            };
+            Some((survey.patience, stake))
         };
-        (of_round().or_else(of_survey)).map_or(now, |(patience, is_at_stake)| {
-            patience.until(tag.node, is_at_stake, &self.health, now)
+        (of_round().or_else(of_survey)).map_or(now, |(patience, stake)| {
+            patience.until(tag.node, stake, &self.health, now)
         })
     }
 

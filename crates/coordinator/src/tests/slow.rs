@@ -305,7 +305,6 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
         play.nodes[1] = No(30);
         for _ in 0..5 {
             assert_eq!(play.ask(one_round()), ("no", TIMEOUT));
-            assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
             assert_eq!(play.ask(RELEASE), ("no quorum", TIMEOUT));
         }
     }
@@ -322,6 +321,31 @@ fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     play.nodes[1] = No(0);
     for task in [renew(), Task::Info, renew(), RELEASE] {
         assert_eq!(play.ask(task), ("yes", 500));
+    }
+}
+
+#[test]
+fn a_renewal_waits_for_one_slow_node_only_if_its_vote_decides() {
+    let mut play = Play::new([Yes(0), No(0), Disk(500)]);
+    assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
+    play.pass(500);
+    assert_eq!(play.ask(renew()), ("yes", 500));
+    play.nodes[1] = Yes(0);
+    assert_eq!(play.ask(renew()), ("yes", 0));
+    play.nodes = [No(0), No(0), Disk(500)];
+    assert_eq!(play.ask(renew()), ("no", 0));
+}
+
+#[test]
+fn a_frozen_node_holds_up_no_release_and_a_renewal_only_if_it_was_slow() {
+    for (before, renewal) in [(Yes(0), TIMEOUT), (Disk(500), LONGEST)] {
+        let mut play = Play::new([Yes(0), Yes(0), before]);
+        play.ask(renew());
+        play.pass(500);
+        play.nodes = [Yes(0), No(0), Frozen];
+        assert_eq!(play.ask(RELEASE), ("no quorum", TIMEOUT));
+        assert_eq!(play.ask(renew()), ("no quorum", renewal));
+        assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
     }
 }
 

@@ -82,6 +82,17 @@ pub(crate) enum Stage {
     Over,
 }
 
+/// What depends on the answers that are still missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stake {
+    /// Nothing, or a lock that no majority has granted yet.
+    Nothing,
+    /// What a client is told about a lock that a majority has granted.
+    Reply,
+    /// Whether a holder keeps its lock.
+    Lease,
+}
+
 /// One request of a client that is under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
@@ -174,11 +185,13 @@ impl Round {
         matches!(self.stage, Stage::Open | Stage::Settling(_))
     }
 
-    /// Whether it is undecided, and about a lock that a majority has granted.
-    pub fn is_hold_at_stake(&self) -> bool {
-        let is_voting =
-            self.stage == Stage::Open && matches!(self.request, Request::Acquire { .. });
-        self.is_undecided() && !is_voting
+    /// What depends on the answers that are still missing.
+    pub fn stake(&self) -> Stake {
+        match (self.stage, self.request) {
+            (Stage::Open, Request::Renew { .. }) => Stake::Lease,
+            (Stage::Open, Request::Release { .. }) | (Stage::Settling(_), _) => Stake::Reply,
+            _ => Stake::Nothing,
+        }
     }
 
     /// When to call [`Round::time_passed`]; `None`: never again.

@@ -218,12 +218,9 @@ impl World {
         };
         let mut steps = Vec::new();
         for node in 0..self.nodes.len() {
-            let is_at_stake = running.round.is_hold_at_stake();
+            let stake = running.round.stake();
             if running.overdue.contains(node)
-                && running
-                    .patience
-                    .until(node, is_at_stake, &state.health, now)
-                    <= now
+                && running.patience.until(node, stake, &state.health, now) <= now
             {
                 running.overdue.remove(node);
                 steps.extend(running.round.answered(node, Answer::Unknown, now));
