@@ -90,6 +90,22 @@ on_every_server! {
         assert_eq!(figure(&node, "oldest_wait_ms"), 0);
     }
 
+    fn silent_waiters_stop_counting_behind_one_that_is_still_there(flavour) needs(own_config) {
+        let node = node(flavour);
+        node.call("LOCK.ACQUIRE k holder 600000");
+        join(&node, "k", "standby", 60);
+        let later = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros();
+        for (number, mode) in ["", "SHARED", ""].into_iter().enumerate() {
+            assert!(node.call(format!("LOCK.NODE VOTE k gone 1000 5 9 {mode} PLACE 1:{later}:crashed{number}")).is_nil());
+        }
+        wait_until("the places to be dropped", || figure(&node, "waiters") == 1);
+        assert_eq!(contended(&node, 10), ["k 1"]);
+        assert_eq!(*node.call("LOCK.INFO k").field("waiters"), 1);
+        let queue = node.call("LOCK.QUEUE k");
+        let owners: Vec<&str> = queue.items().iter().map(|line| line.field("owner").as_text()).collect();
+        assert_eq!(owners, ["standby"]);
+    }
+
     fn a_lease_is_lost_only_if_its_holder_finds_no_majority_with_it(flavour) needs(own_config) {
         let nodes = [(); 3].map(|()| node(flavour));
         let coordinator = coordinator(flavour, &listed(&nodes)).start();

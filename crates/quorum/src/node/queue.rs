@@ -9,7 +9,8 @@
 //! that the node does not know yet, costs time and not safety.
 //!
 //! After a call, the coordinator has to ask within its node time-out. Otherwise its client loses the place until it
-//! asks again, so that nobody waits for longer for a client that is gone.
+//! asks again, so that nobody waits for longer for a client that is gone. A request that has not asked for ten
+//! time-outs loses its place wherever that is, so that operators are not shown clients that are gone.
 
 use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
@@ -81,6 +82,12 @@ impl Waiting {
         };
         SteadyMillis(from.0.saturating_add(ms))
     }
+
+    /// The last moment at which it counts as waiting, unless it asks again.
+    fn remembered_until(&self) -> SteadyMillis {
+        let ms = self.keep_ms.saturating_mul(UNHEARD);
+        SteadyMillis(self.asked.0.saturating_add(ms)).max(self.until())
+    }
 }
 
 /// Who can be granted a lock.
@@ -107,6 +114,8 @@ pub(super) struct Queue {
     places: BTreeMap<Place, Waiting>,
     /// The places of those that do not share the lock.
     writers: BTreeSet<Place>,
+    /// All places, by [`Waiting::remembered_until`].
+    ends: BTreeSet<(SteadyMillis, Place)>,
     /// When to look at the lock, because it is free by then if nobody renews it.
     free_at: Option<SteadyMillis>,
     /// The requests to call.
@@ -144,13 +153,20 @@ impl Queue {
             asked: now,
             called: knows.then_some(now),
         };
-        self.places.insert(place.clone(), waiting);
+        let end = waiting.remembered_until();
+        if let Some(before) = self.places.insert(place.clone(), waiting) {
+            self.ends
+                .remove(&(before.remembered_until(), place.clone()));
+        }
+        self.ends.insert((end, place.clone()));
     }
 
     /// Removes a request that no longer waits.
     pub(super) fn leave(&mut self, place: &Place) {
-        self.places.remove(place);
-        self.writers.remove(place);
+        if let Some((place, waiting)) = self.places.remove_entry(place) {
+            self.writers.remove(&place);
+            self.ends.remove(&(waiting.remembered_until(), place));
+        }
         if self.places.is_empty() {
             self.free_at = None;
         }
@@ -159,6 +175,7 @@ impl Queue {
     /// Calls the requests whose turn it is, unless they know that. `end` says when a lock expires that is held.
     pub(super) fn call(&mut self, room: Room, end: Option<SteadyMillis>, now: SteadyMillis) {
         self.drop_silent(now);
+        self.drop_forgotten(now);
         self.free_at = end.filter(|_| room != Room::Everybody && !self.places.is_empty());
         for (index, (place, waiting)) in self.places.iter_mut().enumerate() {
             let has_turn = match room {
@@ -170,7 +187,11 @@ impl Queue {
                 break;
             }
             if waiting.called.is_none() {
+                self.ends
+                    .remove(&(waiting.remembered_until(), place.clone()));
                 waiting.called = Some(now);
+                self.ends
+                    .insert((waiting.remembered_until(), place.clone()));
                 self.calls.push(place.clone());
             }
             if !waiting.is_shared {
@@ -190,13 +211,25 @@ impl Queue {
             self.places
                 .retain(|place, waiting| is_kept(place, waiting.asked));
             self.writers.retain(|place| self.places.contains_key(place));
+            self.ends
+                .retain(|(_, place)| self.places.contains_key(place));
+        }
+    }
+
+    /// Drops the silent requests behind the first, which would be dropped as soon as they came to the front.
+    fn drop_forgotten(&mut self, now: SteadyMillis) {
+        while self.ends.first().is_some_and(|(end, _)| *end < now)
+            && let Some((_, place)) = self.ends.pop_first()
+        {
+            self.leave(&place);
         }
     }
 
     /// When to use [`call`](Self::call) because time has passed.
     pub(super) fn due(&self) -> Option<SteadyMillis> {
         let (_, first) = self.places.first_key_value()?;
-        let dropped = SteadyMillis(first.until().0.saturating_add(1));
+        let (earliest_end, _) = self.ends.first()?;
+        let dropped = SteadyMillis(first.until().min(*earliest_end).0.saturating_add(1));
         Some(self.free_at.map_or(dropped, |free_at| dropped.min(free_at)))
     }
 
