@@ -15,7 +15,9 @@ pub(crate) enum Error {
     WithoutConnection,
     #[error("ERR LIMIT can't be kept over a quorum: two majorities can each see room")]
     Limit,
-    #[error("ERR ttl is too short for a quorum: the clocks of its nodes may differ by as much")]
+    #[error(
+        "ERR ttl is too short for a quorum: the clocks of its nodes may differ by as much; give it in milliseconds"
+    )]
     TtlTooShort,
     #[error("QUEUEFULL as many clients wait as {0} allows")]
     Full(&'static str),
