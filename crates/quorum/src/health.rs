@@ -193,8 +193,15 @@ impl Health {
     }
 
     /// The nodes that are slow, or whose last message had no answer in time.
-    pub(crate) fn late(&self, now: SteadyMicros) -> NodeSet {
+    pub fn late(&self, now: SteadyMicros) -> NodeSet {
         self.those(|known| known.contact == Contact::Late || known.pace.slowness(now).is_some())
+    }
+
+    /// Whether a round can still find a majority if it leaves these nodes out.
+    pub fn can_spare(&self, nodes: NodeSet, now: SteadyMicros) -> bool {
+        let gone = self.those(|known| known.is_gone(now));
+        let missing = |node: &usize| nodes.contains(*node) || gone.contains(*node);
+        self.is_majority_without((0..self.nodes.count()).filter(missing).collect())
     }
 
     fn those(&self, is: impl Fn(&Known) -> bool) -> NodeSet {

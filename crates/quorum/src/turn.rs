@@ -20,6 +20,19 @@ impl Turn {
         self.is_called = false;
     }
 
+    /// The nodes on which the lock is free, if they are too few. A vote that stayed there for a whole round would keep
+    /// the holder's renewal from copying its lock to them.
+    pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
+        (1..nodes.majority())
+            .contains(&self.free.count())
+            .then_some(self.free)
+    }
+
+    /// Notes that the round is [withdrawn](crate::round::Round::withdraw). If it finds the lock free, another must follow.
+    pub fn withdrawn(&mut self) {
+        self.is_called = true;
+    }
+
     /// Notes the answer to a vote. A node that granted the lock is free again when the round has failed.
     pub fn answered(&mut self, node: usize, answer: Answer) {
         match answer {

@@ -7,12 +7,14 @@
 //! * `running.rs`: a round that is under way.
 //! * `overdue.rs`: answers that are awaited beyond the node timeout.
 //! * `retry.rs`: when a request has another round.
+//! * `polls.rs`: the rounds of waiting requests that no node has called.
 //! * `waiting.rs`: clients that wait for a lock.
 //! * `watch.rs`: which nodes vote, and what their clocks say.
 //! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
 
 mod job;
 mod overdue;
+mod polls;
 mod retry;
 mod running;
 mod survey;
@@ -26,6 +28,7 @@ use super::link::{Outbound, Sent};
 use super::requests::{command_of, may_repeat};
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
+use polls::Polls;
 use quorum::attempt::Attempt;
 use quorum::clock::Clock;
 use quorum::health::Health;
@@ -106,6 +109,7 @@ pub(super) struct Coordinator {
     requests: HashMap<Number, Pending>,
     /// Requests that wait for a lock, by the token that they proposed first.
     waiting: HashMap<Token, Number>,
+    polls: Polls,
     /// Requests that came before the nodes told their time.
     early: Vec<Number>,
     /// Requests whose next round is for the coordinator of the present settings.
@@ -132,6 +136,8 @@ pub(super) struct Pending {
     round: RoundId,
     /// Its place in the queues of the nodes, if it has one.
     waiter: Option<Rc<Waiter>>,
+    /// Whether it is among the postponed [`Polls`] since its last round.
+    is_postponed: bool,
     turn: Turn,
     tie: Tie,
 }
@@ -145,6 +151,7 @@ impl Pending {
             stage: Stage::Asking,
             round: RoundId::NONE,
             waiter: None,
+            is_postponed: false,
             turn: Turn::default(),
             tie: Tie::default(),
         }
@@ -206,6 +213,7 @@ impl Coordinator {
             last_round: 0,
             requests: HashMap::new(),
             waiting: HashMap::new(),
+            polls: Polls::new(nodes.len()),
             early: Vec::new(),
             moved: Vec::new(),
             rounds: HashMap::new(),
@@ -217,6 +225,13 @@ impl Coordinator {
             done: Vec::new(),
             notes: Vec::new(),
         })
+    }
+
+    /// Replaces all that is random, so that a test can be repeated.
+    #[cfg(test)]
+    pub(super) fn seed(&mut self, seed: u64) {
+        self.random.seed(seed);
+        self.channel = format!("{seed:032}").into_bytes().into();
     }
 
     /// Which nodes vote.
@@ -429,15 +444,20 @@ impl Coordinator {
 
     /// Begins a round of a request.
     fn begin_round(&mut self, number: Number, now: SteadyMicros) {
+        if let Some((round, steps)) = self.open_round(number, now) {
+            self.follow(round, steps, now);
+        }
+    }
+
+    /// The next round of a request and its first steps, unless the request has no more rounds here.
+    fn open_round(&mut self, number: Number, now: SteadyMicros) -> Option<(RoundId, Vec<Step>)> {
         if self.is_retired {
             let pending = self.requests.remove(&number);
             self.moved.extend(pending.map(|pending| (number, pending)));
-            return;
+            return None;
         }
         let round = self.next_round();
-        let Some(pending) = self.requests.get_mut(&number) else {
-            return;
-        };
+        let pending = self.requests.get_mut(&number)?;
         let job = Rc::clone(&pending.job);
         let proposal = self.clock.propose(now);
         let request = match (job.task, proposal) {
@@ -450,7 +470,8 @@ impl Coordinator {
             (Task::Release { token }, _) => Request::Release { token },
             // The clock stands beyond the last token, so nobody can be asked.
             (Task::Acquire { .. } | Task::Info, _) => {
-                return self.finish(number, Outcome::NoQuorum(Counts::default()), Vec::new());
+                self.finish(number, Outcome::NoQuorum(Counts::default()), Vec::new());
+                return None;
             }
         };
         pending.since = pending.since.or(proposal);
@@ -458,6 +479,7 @@ impl Coordinator {
         pending.tie.begin(self.nodes);
         pending.stage = Stage::Asking;
         pending.round = round;
+        pending.is_postponed = false;
         let has_place = job.task.is_patient() || pending.tie.is_repeated();
         let of = (
             number,
@@ -466,7 +488,7 @@ impl Coordinator {
         );
         let (running, steps) = Running::begin(of, request, self.nodes, self.patience(now), now);
         self.rounds.insert(round, running);
-        self.follow(round, steps, now);
+        Some((round, steps))
     }
 
     /// Takes the steps of a round.
@@ -485,6 +507,9 @@ impl Coordinator {
                 let Step::Send { node, message } = step else {
                     continue;
                 };
+                if running.left_out.contains(node) {
+                    continue;
+                }
                 running.unanswered += 1;
                 if matches!(message, Message::Vote { .. }) && self.health.is_vote_futile(node, now)
                 {

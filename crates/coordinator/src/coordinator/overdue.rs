@@ -12,6 +12,7 @@ impl Coordinator {
     /// Notes what a connection says of a message that [`take_outgoing`](Self::take_outgoing) returned.
     pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
         self.note_pace(tag, &report, now);
+        self.resume_polls(tag, &report, now);
         if let What::Probe(asked) | What::Status(asked) = tag.what {
             self.status_reported(tag, &report, asked, now);
         }
@@ -105,7 +106,7 @@ impl Coordinator {
     fn awaited_until(&self, tag: Tag, now: SteadyMicros) -> SteadyMicros {
         let of_round = || {
             let running = self.rounds.get(&tag.round)?;
-            Some((running.patience, running.round.stake()))
+            Some((running.patience, running.stake()))
         };
         let of_survey = || {
             let survey = self.surveys.get(&tag.round)?;

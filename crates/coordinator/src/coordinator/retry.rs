@@ -1,8 +1,10 @@
 //! What follows an acquire's round that did not get the lock: a pause and another round, or the answer to the client.
 
+use super::running::Running;
 use super::{Coordinator, Due, Number, RoundId, Stage};
 use lock::time::SteadyMicros;
 use quorum::node::Waiter;
+use quorum::pace::LONGEST_WAIT;
 use quorum::round::{Answer, Outcome};
 use quorum::tie::Next;
 use std::rc::Rc;
@@ -11,7 +13,7 @@ use std::time::Duration;
 /// For how long a refused request that does not wait listens for nodes that are slower than the majority.
 const LISTEN: Duration = Duration::from_millis(250);
 
-/// The longest pause of a request that counts on being called. It bounds what a lost call costs.
+/// The longest pause of a request that counts on being called, while the nodes are quick. It bounds what a lost call costs.
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
 impl Coordinator {
@@ -33,9 +35,14 @@ impl Coordinator {
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         let pause = match outcome {
             Outcome::NotAcquired if !task.is_patient() => Some(LISTEN),
+            // It would have had the lock, so it asks again even if its time is over.
+            Outcome::NotAcquired
+                if running.round.is_withdrawn() && pending.turn.has_come(self.nodes) =>
+            {
+                Some(Duration::ZERO)
+            }
             Outcome::NotAcquired if self.hears_calls && pending.turn.is_held_everywhere() => {
-                // A node keeps a place for ten timeouts.
-                let longest = LONGEST_REST.min(5 * self.node_timeout());
+                let longest = longest_rest(running, now);
                 task.pause(elapsed, delay.max(longest.min(elapsed / 4)))
             }
             Outcome::NotAcquired | Outcome::NoQuorum(_) if !running.is_hopeless() => {
@@ -95,15 +102,23 @@ impl Coordinator {
 
     /// Ends the pause of a request.
     pub(super) fn wake(&mut self, number: Number, now: SteadyMicros) {
-        let Some(pending) = self.requests.get(&number) else {
+        let Some(pending) = self.requests.get_mut(&number) else {
             return;
         };
         let Stage::Pausing(until) = pending.stage else {
             return;
         };
         self.due.remove(&(until, Due::Retry(number)));
+        pending.stage = Stage::Asking;
         let has_turn = pending.turn.has_come(self.nodes);
-        if pending.job.task.is_patient()
+        let is_poll = !has_turn && pending.round != RoundId::NONE && !self.is_retired;
+        let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
+        // There is no pause after the last round, so that round is no poll.
+        if is_poll && let Some(pause) = pending.job.task.pause(elapsed, LONGEST_REST) {
+            if !self.poll(number, now) {
+                self.pause(number, pause, now);
+            }
+        } else if pending.job.task.is_patient()
             || pending.round == RoundId::NONE
             || matches!(
                 pending.tie.next(self.health.down(now), has_turn),
@@ -173,4 +188,13 @@ impl Coordinator {
     fn node_timeout(&self) -> Duration {
         Duration::from_millis(self.node_timeout_ms)
     }
+}
+
+/// The longest pause after a round that has found the lock held everywhere. It grows with the time that the round took.
+fn longest_rest(running: &Running, now: SteadyMicros) -> Duration {
+    let took = now.0.saturating_sub(running.round.start().0);
+    let rest = LONGEST_REST.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
+    // A node keeps a place for ten times what the round has told it.
+    let keep_ms = running.waiter.as_ref().map_or(0, |waiter| waiter.keep_ms);
+    rest.min(5 * Duration::from_millis(keep_ms))
 }

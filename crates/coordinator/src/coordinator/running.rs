@@ -1,13 +1,13 @@
 //! A round that is under way, with the request that it belongs to.
 
-use super::job::{Job, Number};
+use super::job::{Job, Number, Task};
 use crate::link::Sent;
 use crate::requests::{answer_to, rejects_request};
 use lock::time::SteadyMicros;
 use quorum::node::Waiter;
 use quorum::patience::Patience;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Answer, Message, Nodes, Outcome, Request, Round, Step};
+use quorum::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
 use std::rc::Rc;
 
 /// What the client is told about a node that did not answer before the ttl was over, or whose answer does not fit.
@@ -25,6 +25,8 @@ pub(super) struct Running {
     /// The deadline of the round, as the list of timers has it.
     pub(super) deadline: Option<SteadyMicros>,
     pub(super) unanswered: usize,
+    /// The nodes that are sent nothing, because they are busy with other polls.
+    pub(super) left_out: NodeSet,
     /// The first error of each node, or why it did not answer.
     reasons: Vec<Option<String>>,
     /// Whether the round no longer depends on what becomes of the client.
@@ -50,6 +52,7 @@ impl Running {
             outcome: None,
             deadline: None,
             unanswered: 0,
+            left_out: NodeSet::default(),
             reasons: vec![None; nodes.count()],
             is_settled: false,
         };
@@ -71,6 +74,17 @@ impl Running {
         }
         let answer = answer_to(&self.job, message, sent);
         (answer, self.round.answered(node, answer, now))
+    }
+
+    /// What depends on the answers that are still missing. After its outcome, a renewal still has to learn which nodes
+    /// need a copy of the lock, and a waiter on which of those its votes would be in the way.
+    pub(super) fn stake(&self) -> Stake {
+        let task = self.job.task;
+        if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_patient()) {
+            Stake::Lease
+        } else {
+            self.round.stake()
+        }
     }
 
     /// Whether nothing more comes of the round.

@@ -55,10 +55,12 @@ impl Coordinator {
     }
 
     /// For how long a node is to keep a place after its call. A slow majority delays both the call and the vote that
-    /// follows it.
+    /// follows it. A place lasts ten times as long without a call, and has to outlast the postponed polls.
     fn keep_ms(&self, now: SteadyMicros) -> u64 {
         let slowness = self.health.slowness_of_majority(now).unwrap_or(0);
-        self.node_timeout_ms + slowness.saturating_mul(2).min(LONGEST_WAIT) / 1_000
+        let for_call = slowness.saturating_mul(2).min(LONGEST_WAIT);
+        let for_backlog = self.polls.backlog() * slowness.min(LONGEST_WAIT) / 8;
+        self.node_timeout_ms + (for_call + for_backlog) / 1_000
     }
 
     /// Gives up the place of a request on these nodes, if it still has one.

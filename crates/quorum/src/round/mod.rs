@@ -103,6 +103,8 @@ pub struct Round {
     /// One for each node.
     pub(crate) members: Vec<Member>,
     pub(crate) stage: Stage,
+    /// See [`Round::withdraw`].
+    is_withdrawn: bool,
 }
 
 impl Round {
@@ -114,6 +116,7 @@ impl Round {
             start: now,
             members: vec![Member::Asked; nodes.count()],
             stage: Stage::Open,
+            is_withdrawn: false,
         };
         let steps = round.to_all(request.message());
         (round, steps)
@@ -166,6 +169,30 @@ impl Round {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Undoes the votes of an acquire that has just begun on these nodes, without waiting for their answers. The round
+    /// then only finds out where the lock is free: it fails even if a majority grants the lock.
+    pub fn withdraw(&mut self, nodes: NodeSet) -> Vec<Step> {
+        let (Request::Acquire { attempt, .. }, Stage::Open) = (self.request, self.stage) else {
+            return Vec::new();
+        };
+        self.is_withdrawn = true;
+        let message = Message::Unvote { attempt };
+        (0..self.nodes.count())
+            .filter(|node| nodes.contains(*node))
+            .map(|node| Step::Send { node, message })
+            .collect()
+    }
+
+    /// Whether [`Round::withdraw`] was called.
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn
+    }
+
+    /// When the round began.
+    pub fn start(&self) -> SteadyMicros {
+        self.start
     }
 
     /// Whether a node has said that it granted the lock.
@@ -242,6 +269,9 @@ impl Round {
             if granted().count() >= majority
                 && let Some(highest) = granted().max()
             {
+                if self.is_withdrawn {
+                    return self.fail(attempt);
+                }
                 self.stage = Stage::Settling(highest);
             }
         }
@@ -288,9 +318,9 @@ impl Round {
         self.stage = Stage::Over;
         let counts = self.counts(self.count(|member| member.granted().is_some()));
         let mut steps = self.to_all(Message::Unvote { attempt });
-        // A majority that granted the lock did so too late.
         let majority = self.nodes.majority();
-        let is_refused = counts.agreed < majority && counts.agreed + counts.refused >= majority;
+        let is_too_late = counts.agreed >= majority && !self.is_withdrawn;
+        let is_refused = !is_too_late && counts.agreed + counts.refused >= majority;
         steps.push(Step::Answer(if is_refused {
             Outcome::NotAcquired
         } else {

@@ -107,6 +107,22 @@ fn acquired(value: u64, validity: u64) -> Outcome {
     Outcome::Acquired { token, validity }
 }
 
+/// The vote of the first node is undone already, so it must not count.
+#[test]
+fn a_withdrawn_round_grants_nothing() {
+    for others in [
+        [granted(5); 2],
+        [Answer::Refused, granted(6)],
+        [Answer::Refused; 2],
+    ] {
+        let mut round = begin(acquire(), 3);
+        assert_eq!(round.withdraw([0].into_iter().collect()), unvotes(1));
+        let steps = all_answer(&mut round, &[granted(5), others[0], others[1]]);
+        assert_eq!(outcomes(&steps), [Outcome::NotAcquired]);
+        assert_eq!(steps[..3], unvotes(3));
+    }
+}
+
 #[test]
 fn a_majority_is_more_than_half_of_those_configured() {
     assert_eq!(Nodes::new(0), None);

@@ -1,0 +1,122 @@
+//! Polls: the rounds that a waiting request begins because its pause is over, and not because the nodes have called it.
+//!
+//! Polls keep the request's places, and make up for a lost call. They must not cost a holder its lock, which they could
+//! in two ways:
+//!
+//! * They share a connection with the renewals, and a node reads only 16 KB of it between two syncs. So a slow node gets
+//!   only [`AT_ONCE`] polls at a time. Further polls leave that node out, or are postponed if a majority needs it.
+//! * Their votes occupy a node that lacks the holder's lock, so that no renewal can copy the lock to it. So those votes
+//!   are withdrawn at once.
+
+use super::{Coordinator, Number, RoundId, Stage, Tag, What};
+use crate::link::Report;
+use lock::time::SteadyMicros;
+use quorum::round::{Answer, Message, NodeSet, Step};
+use std::collections::{HashSet, VecDeque};
+
+/// How many polls a slow node has to answer at most. With the owners of the client packages, these fit into one read.
+const AT_ONCE: usize = 32;
+
+/// The polls that slow nodes hold up.
+pub(super) struct Polls {
+    /// For each node, the polls that it was sent while it was slow, and has not answered.
+    unanswered: Vec<HashSet<RoundId>>,
+    /// The requests whose polls are postponed, each with its last round. The first has waited longest.
+    postponed: VecDeque<(Number, RoundId)>,
+}
+
+impl Polls {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            unanswered: vec![HashSet::new(); nodes],
+            postponed: VecDeque::new(),
+        }
+    }
+
+    /// How many answers in a row it takes a slow majority to get through the postponed polls.
+    pub(super) fn backlog(&self) -> u64 {
+        (self.postponed.len() / AT_ONCE) as u64
+    }
+
+    /// The nodes that get no more polls for now.
+    fn full(&self) -> NodeSet {
+        let nodes = self.unanswered.iter().enumerate();
+        nodes
+            .filter_map(|(node, rounds)| (rounds.len() >= AT_ONCE).then_some(node))
+            .collect()
+    }
+}
+
+impl Coordinator {
+    /// Begins a poll of a request. False if it is postponed.
+    pub(super) fn poll(&mut self, number: Number, now: SteadyMicros) -> bool {
+        let has_room = self.has_room_for_poll(now);
+        let Some(pending) = self.requests.get_mut(&number) else {
+            return true;
+        };
+        if !has_room {
+            if !pending.is_postponed {
+                pending.is_postponed = true;
+                self.polls.postponed.push_back((number, pending.round));
+            }
+            return false;
+        }
+        if let Some((round, mut steps)) = self.open_round(number, now) {
+            steps.extend(self.restrain(round, now));
+            self.follow(round, steps, now);
+        }
+        true
+    }
+
+    /// Notes what a connection says of a message, and begins the postponed polls for which that makes room.
+    pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+        if let What::Round(Message::Vote { .. }) | What::BeforeVote(_) = tag.what
+            && !matches!(report, Report::Overdue(_))
+            && let Some(rounds) = self.polls.unanswered.get_mut(tag.node)
+        {
+            rounds.remove(&tag.round);
+        }
+        while !self.polls.postponed.is_empty()
+            && self.has_room_for_poll(now)
+            && let Some((number, round)) = self.polls.postponed.pop_front()
+        {
+            // A call may have led to another round since.
+            if self.requests.get(&number).is_some_and(|pending| {
+                pending.round == round && matches!(pending.stage, Stage::Pausing(_))
+            }) {
+                self.wake(number, now);
+            }
+        }
+    }
+
+    fn has_room_for_poll(&self, now: SteadyMicros) -> bool {
+        let full = self.polls.full();
+        full.count() == 0 || self.health.can_spare(full, now)
+    }
+
+    /// Makes a poll of a round that has sent nothing yet. Returns what has to follow its votes.
+    fn restrain(&mut self, round: RoundId, now: SteadyMicros) -> Vec<Step> {
+        let Some(running) = self.rounds.get_mut(&round) else {
+            return Vec::new();
+        };
+        let Some(pending) = self.requests.get_mut(&running.number) else {
+            return Vec::new();
+        };
+        let mut steps = Vec::new();
+        if let Some(free) = pending.turn.free_minority(self.nodes) {
+            pending.turn.withdrawn();
+            steps = running.round.withdraw(free);
+        }
+        let late = self.health.late(now);
+        running.left_out = self.polls.full();
+        for (node, rounds) in self.polls.unanswered.iter_mut().enumerate() {
+            if running.left_out.contains(node) {
+                pending.turn.answered(node, Answer::Failed);
+                steps.extend(running.round.answered(node, Answer::Failed, now));
+            } else if late.contains(node) {
+                rounds.insert(round);
+            }
+        }
+        steps
+    }
+}
