@@ -279,6 +279,43 @@ on_every_server! {
         }
     }
 
+    fn every_reader_is_copied_to_a_node_unless_its_share_has_ended(flavour) {
+        let quorum = Quorum::start(flavour, 3);
+        let [first, second, released, evicted] = ["first", "second", "released", "evicted"].map(|owner| {
+            let token = token(&quorum[0].call(("LOCK.QACQUIRE", "k", owner, LONG, "SHARED")));
+            wait_held(&quorum, owner, token);
+            (owner, token)
+        });
+        let renew = |(owner, token): (&str, i64)| quorum[2].call(("LOCK.QRENEW", "k", owner, LONG, "TOKEN", token)).as_int();
+        quorum[1].call("DEL k");
+        assert!(renew(first) > 0);
+        wait_held(&quorum, first.0, first.1);
+
+        assert_eq!(quorum[2].call("LOCK.QRELEASE k released"), 1);
+        // One node still has this share, which is no majority.
+        assert_eq!(quorum[0].call("LOCK.RELEASE k evicted"), 1);
+        assert_eq!([renew(released), renew(evicted)], [-1, -1]);
+
+        assert!(renew(second) > 0);
+        wait_held(&quorum, second.0, second.1);
+        for node in &quorum[..2] {
+            assert_eq!([held(node, "released"), held(node, "evicted")], [None, None]);
+        }
+    }
+
+    fn a_writer_is_not_copied_to_a_node_with_a_reader(flavour) {
+        let quorum = Quorum::start(flavour, 3);
+        let token = take(&quorum[0], "writer");
+        wait_held(&quorum, "writer", token);
+        quorum[1].call("DEL k");
+        assert!(quorum[1].call(format!("LOCK.NODE VOTE k reader {LONG} 5 7 SHARED")).as_int() > 0);
+        let refused = || quorum[1].info_number("lock", "lock_refused_votes");
+        let before = refused();
+        assert!(quorum[2].call(("LOCK.QRENEW", "k", "writer", LONG)).as_int() > 0);
+        wait_until("the copy to be refused", || refused() > before);
+        assert_eq!(held(&quorum[1], "writer"), None);
+    }
+
     fn tokens_rise_whichever_nodes_and_coordinators_there_are(flavour) {
         let quorum = Quorum::start(flavour, 5);
         let mut last = 0;

@@ -374,8 +374,13 @@ on_every_server! {
                 assert_eq!(node.call("LOCK.NODE EXTEND k o 1"), expected, "{mode}");
                 assert_eq!(hold(&node, "o"), before, "{mode}");
                 let mut witness = node.witness();
-                for other in ["x 100000".to_owned(), format!("o 100000 TOKEN {}", token + 1)] {
-                    assert_eq!(node.call(format!("LOCK.NODE EXTEND k {other}")), 0, "{mode} {other}");
+                assert_eq!(node.call(format!("LOCK.NODE EXTEND k o 100000 TOKEN {}", token + 1)), 0, "{mode}");
+                let of_other = node.call("LOCK.NODE EXTEND k x 100000");
+                if mode.is_empty() {
+                    assert_eq!(of_other, 0);
+                } else {
+                    // There is room for a copy of that owner's share.
+                    assert!(matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)]), "{of_other:?}");
                 }
                 witness.saw_nothing("renewals of others");
             }

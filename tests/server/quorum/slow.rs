@@ -54,6 +54,17 @@ on_servers! {
         });
     }
 
+    fn a_lock_that_needs_one_slow_node_is_renewed_and_copied(flavour) {
+        let (nodes, host) = quorum(flavour);
+        let token = take(&host, "o");
+        wait_held(&nodes, "o", token);
+        syncs_take(&nodes[1..2], SYNC_MS);
+        nodes[2].call("DEL k");
+        // The first renewal may only show that the node is slow.
+        wait_until("a renewal", || host.call(("LOCK.QRENEW", "k", "o", LONG)).error_code().is_none());
+        wait_held(&nodes, "o", token);
+    }
+
     fn a_waiter_outlasts_a_majority_that_is_frozen_before_the_login(flavour) {
         let (nodes, host) = quorum(flavour);
         let frozen = [nodes[1].pause(), nodes[2].pause()];

@@ -10,7 +10,7 @@
 //!
 //! What must be true in every state:
 //!
-//! * two clients never hold the lock at once, each by the validity that it was told;
+//! * two clients never hold the lock at once, each by the validity that it was told, unless both are readers;
 //! * a client that is told of a new hold gets a higher token than the one who held it last, and
 //!   nobody is told of a hold that is older than that;
 //! * where it is looked for: once every message has arrived and every client has released what it was
@@ -53,6 +53,8 @@ enum Op {
 struct Setup {
     /// What each client does, in this order. It can begin at any time.
     scripts: [&'static [Op]; 2],
+    /// Whether each client asks for a share.
+    shares: [bool; 2],
     /// The nodes that each client's rounds count as configured.
     reach: [&'static [usize]; 2],
     /// How far the clock of each client's coordinator is behind.
@@ -94,6 +96,7 @@ const ALL: &[usize] = &[0, 1, 2];
 /// Three nodes without any history, clocks that agree, and almost no faults.
 const PLAIN: Setup = Setup {
     scripts: [&[], &[]],
+    shares: [false; 2],
     reach: [ALL, ALL],
     behind: [0, 0],
     highest: &[0, 0, 0],
@@ -550,7 +553,7 @@ impl World {
         let sender = Sender {
             owner: u8::try_from(client).expect("two"),
             ttl: running.ttl,
-            is_shared: false,
+            is_shared: setup.shares[client],
             waiter: None,
         };
         let node = &mut self.nodes[setup.reach[client][link]];
@@ -648,6 +651,9 @@ impl World {
         let state = &mut self.clients[client];
         state.until = state.until.max(until);
         state.token = Some(token);
+        if setup.shares == [true; 2] {
+            return Ok(());
+        }
         if self.clients[1 - client].until > now {
             return Err("two holders");
         }
@@ -752,6 +758,8 @@ impl World {
                 hash.put(hold.attempt.0);
                 hash.put(hold.token.get());
                 hash.put(hold.until.into());
+            } else {
+                node.put_key(&mut hash);
             }
             node.memory.hash(&mut hash);
             for (client, state) in self.clients.iter().enumerate() {
@@ -1157,6 +1165,36 @@ fn nothing_stays_behind_when_every_message_has_arrived() {
     // If a release ended with its answer, nodes with another token, or without a vote, would keep their holds.
     let fault = Some(Fault::ReleasesOnce);
     fails(Setup { fault, ..TIDY }, LEFT);
+}
+
+#[test]
+fn a_copy_beside_another_reader_brings_no_released_share_back() {
+    let right = Setup {
+        scripts: [
+            &[Op::Acquire(3), Op::Renew(3, true), Op::Release(true)],
+            RELEASES,
+        ],
+        shares: [true; 2],
+        highest: &[0, 0, 0],
+        behind: [0, 0],
+        ..TIDY
+    };
+    holds(right);
+    let fault = Some(Fault::ForgetsEnds);
+    fails(Setup { fault, ..right }, LEFT);
+}
+
+#[test]
+fn a_copy_never_puts_a_reader_and_a_writer_together() {
+    for shares in [[true, false], [false, true]] {
+        holds(Setup {
+            scripts: [&[Op::Acquire(3), Op::Renew(3, true)], ONCE],
+            shares,
+            highest: &[0, 0, 0],
+            step: 2,
+            ..BASE
+        });
+    }
 }
 
 #[test]

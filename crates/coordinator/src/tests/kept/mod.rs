@@ -1,0 +1,158 @@
+//! Holders keep their locks: a simulation of whole coordinators and nodes, with readers, writers and waiters.
+//!
+//! While a majority answers in time and restarts keep to the runbook, no lock that is renewed may be lost.
+//!
+//! * `server.rs`: a node with its event loop and its disk.
+//! * `world.rs`: the clients, the coordinators and the connections.
+
+#[path = "../../../../quorum/src/tests/key.rs"]
+mod key;
+mod server;
+mod world;
+
+use world::{Client, LOST, Verdict, World};
+
+/// Times are in milliseconds.
+const TTL: u64 = 6_000;
+const SEEDS: u64 = 12;
+
+/// Replaces [`SEEDS`], for a longer run.
+const MORE_SEEDS: &str = "REDIS_LOCK_KEPT_SEEDS";
+
+/// Restarts each node in turn. Meanwhile locks change hands, so the node comes back with old holds and without new ones.
+fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
+    let mut world = World::new(nodes, TTL, seed);
+    for server in &mut world.servers {
+        server.sync = [0, 0, 30, 200, 400][random.usize(..5)];
+        server.distance = [0, 0, 20, 60][random.usize(..4)];
+        server.hides_missing_shares = !copies_shares;
+    }
+    for node in 0..nodes {
+        world.stop(node);
+        world.release_some(&mut random);
+        let (leader, catalog) = (format!("leader{node}"), format!("catalog{node}"));
+        world.join(Client::writer(&leader));
+        for _ in 0..3 {
+            world.join(Client::reader(&catalog));
+            world.pass(random.u64(..1_000))?;
+        }
+        if node < 2 {
+            for key in [&leader, &leader, &catalog] {
+                world.join(Client::writer(key));
+            }
+        }
+        // A lock that is not on all other nodes expires in this time.
+        world.pass(TTL)?;
+        world.start(node);
+        world.pass(2 * TTL)?;
+    }
+    assert!(world.holders() >= 2 * nodes, "seed {seed}");
+    Ok(())
+}
+
+#[test]
+fn restarts_by_the_runbook_cost_no_lock() {
+    let seeds = std::env::var(MORE_SEEDS).map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
+    for seed in 0..seeds {
+        assert_eq!(rolling_restart(seed, true), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn shares_have_to_be_copied_to_a_node_with_other_readers() {
+    assert!((0..SEEDS).any(|seed| rolling_restart(seed, false) == Err(LOST)));
+}
+
+const SHARDS: usize = 100;
+const STANDBYS: usize = 6 * SHARDS;
+
+/// A holder for each shard, and standbys that wait for it.
+fn add_shards(world: &mut World) -> Verdict {
+    for shard in 0..SHARDS + STANDBYS {
+        world.join(Client::writer(&format!("shard{}", shard % SHARDS)));
+        if shard < SHARDS {
+            world.pass(40)?;
+        }
+    }
+    world.pass(2_000)
+}
+
+#[test]
+fn a_crowd_of_waiters_on_a_slow_majority_costs_no_lock_and_is_served() -> Verdict {
+    let mut world = World::new(3, 15_000, 0);
+    add_shards(&mut world)?;
+    assert_eq!(world.waiters(), [STANDBYS; 3]);
+    world.servers[1].sync = 500;
+    world.servers[2].sync = 500;
+    world.pass(45_000)?;
+    assert_eq!((world.holders(), world.waiters()[0]), (SHARDS, STANDBYS));
+
+    world.release("shard7");
+    world.pass(4_000)?;
+    assert_eq!(world.holders(), SHARDS);
+
+    world.servers[1].sync = 0;
+    world.servers[2].sync = 0;
+    // The longest pause is four times the longest round.
+    world.pass(8_000)?;
+    assert_eq!(world.waiters(), [STANDBYS - 1; 3]);
+    Ok(())
+}
+
+#[test]
+fn a_crowd_of_waiters_leaves_one_slow_node_time_for_the_renewals_that_need_it() -> Verdict {
+    let mut world = World::new(3, 15_000, 0);
+    world.stop(2);
+    add_shards(&mut world)?;
+    world.servers[1].sync = 500;
+    // It comes back with none of the locks.
+    world.start(2);
+    world.pass(16_000)?;
+    assert_eq!((world.holders(), world.waiters()[0]), (SHARDS, STANDBYS));
+    Ok(())
+}
+
+#[test]
+fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Verdict {
+    let mut votes = Vec::new();
+    for distance in [0, 300, 900] {
+        let mut world = World::new(3, 30_000, 0);
+        for server in &mut world.servers {
+            server.distance = distance;
+        }
+        for _ in 0..4 {
+            world.join(Client::writer("leader"));
+        }
+        world.pass(20_000)?;
+        let before = world.servers[0].votes;
+        for _ in 0..200 {
+            world.pass(100)?;
+            assert_eq!(world.waiters(), [3; 3], "{distance}");
+        }
+        votes.push(world.servers[0].votes - before);
+    }
+    assert!(
+        votes[0] > 2 * votes[1] && votes[1] > 2 * votes[2],
+        "{votes:?}"
+    );
+    Ok(())
+}
+
+/// The first waiter polls with withdrawn votes, since one node lacks the lock.
+#[test]
+fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Verdict {
+    let mut world = World::new(3, 30_000, 0);
+    world.loses_calls = true;
+    world.stop(2);
+    world.join(Client::writer("leader"));
+    world.pass(100)?;
+    world.start(2);
+    world.join(Client::writer("leader"));
+    world.pass(3_000)?;
+    world.release("leader");
+    world.pass(250)?;
+    assert_eq!(world.holders(), 1);
+    Ok(())
+}

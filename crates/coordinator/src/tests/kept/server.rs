@@ -1,0 +1,227 @@
+//! A node as a server runs it. In each turn of its event loop it reads some bytes of each connection, syncs if it has
+//! written anything, and only then replies. Its decisions are the real ones.
+
+use super::key::Key;
+use lock::fence::{Fence, Token};
+use lock::lease::Ttl;
+use lock::name::Lock;
+use lock::record::Owner;
+use lock::time::{Now, SteadyMillis};
+use quorum::attempt::Attempt;
+use quorum::node::{
+    Ballot, Call, Extended, Found, Holder, Node, PartEnded, Place, Voted, Waiter, Window,
+};
+use redis::Value;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How many bytes a server reads of a connection in one turn.
+const READ_AT_ONCE: usize = 16 * 1024;
+
+/// A command on its way to a server.
+pub(super) struct Command {
+    pub(super) sent: u64,
+    pub(super) words: Vec<String>,
+}
+
+pub(super) enum Output {
+    /// The next answer on the connection of this coordinator.
+    Answer(usize, Value),
+    Call(Call),
+}
+
+#[derive(Default)]
+pub(super) struct Server {
+    /// How many milliseconds a sync takes, and the way to this server.
+    pub(super) sync: u64,
+    pub(super) distance: u64,
+    /// With this, a renewal gets 0 if only other readers have the lock.
+    pub(super) hides_missing_shares: bool,
+    pub(super) is_down: bool,
+    /// How many votes it was asked for.
+    pub(super) votes: u64,
+    pub(super) node: Node,
+    /// What each coordinator has sent.
+    pub(super) inputs: BTreeMap<usize, VecDeque<Command>>,
+    keys: BTreeMap<String, Key>,
+    fence: Fence,
+    /// What goes out when the sync is over, at `busy_until`.
+    outputs: Vec<Output>,
+    busy_until: u64,
+}
+
+impl Server {
+    /// Forgets all that is not on the disk.
+    pub(super) fn stop(&mut self) {
+        self.is_down = true;
+        self.node = Node::default();
+        self.inputs.clear();
+        self.outputs.clear();
+    }
+
+    /// Runs the event loop until it has to wait. Returns what goes out now.
+    pub(super) fn run(&mut self, id: usize, now: Now) -> Vec<Output> {
+        let ms = now.steady.as_millis().0;
+        let mut outputs = Vec::new();
+        while !self.is_down && self.busy_until <= ms {
+            outputs.append(&mut self.outputs);
+            self.node.run_timers(now, usize::MAX);
+            let mut has_written = false;
+            for (coordinator, words) in self.read(ms) {
+                let answer = if words[1] == "STATUS" {
+                    Value::Array(vec![integer(now.wall.0), text(&id.to_string())])
+                } else {
+                    let before = self.keys.get(&words[2]).cloned().unwrap_or_default();
+                    let (answer, after) = self.execute(&words, before.clone(), now);
+                    has_written |= after != before;
+                    self.keys.insert(words[2].clone(), after);
+                    answer
+                };
+                self.outputs.push(Output::Answer(coordinator, answer));
+                self.publish_calls();
+            }
+            self.publish_calls();
+            if self.outputs.is_empty() {
+                break;
+            }
+            self.busy_until = if has_written { ms + self.sync } else { ms };
+        }
+        outputs
+    }
+
+    fn publish_calls(&mut self) {
+        let calls = self.node.take_calls(usize::MAX);
+        self.outputs.extend(calls.into_iter().map(Output::Call));
+    }
+
+    /// The commands of one turn, each with its coordinator.
+    fn read(&mut self, ms: u64) -> Vec<(usize, Vec<String>)> {
+        let mut commands = Vec::new();
+        for (coordinator, input) in &mut self.inputs {
+            let mut bytes = 0;
+            while bytes < READ_AT_ONCE
+                && input
+                    .front()
+                    .is_some_and(|first| first.sent + self.distance <= ms)
+                && let Some(Command { words, .. }) = input.pop_front()
+            {
+                bytes += words.iter().map(|word| word.len() + 7).sum::<usize>();
+                commands.push((*coordinator, words));
+            }
+        }
+        commands
+    }
+
+    /// Carries out a message about a lock. Returns the answer, and what has become of the key.
+    fn execute(&mut self, words: &[String], mut key: Key, now: Now) -> (Value, Key) {
+        let name = words[1].as_str();
+        let number = |index: usize| words[index].parse::<u64>().expect("a number");
+        let token = |index| Token::new(number(index)).expect("a token");
+        let ttl = || Ttl::from_millis(number(4).cast_signed()).expect("a ttl");
+        let option = |name| words.iter().position(|word| word == name);
+        let owner = Owner::new(words[3].as_bytes()).expect("an owner");
+        let initial = owner.bytes()[0];
+        let attempt = match name {
+            "UNVOTE" => Attempt(number(4)),
+            "SETTLE" => Attempt(number(5)),
+            "VOTE" | "RELOCK" => Attempt(number(6)),
+            _ => Attempt::NONE,
+        };
+        let id = attempt.id();
+        let waiter = option("PLACE").map(|index| waiter_of(&words[index + 1]));
+
+        key.expire(now.wall.as_millis());
+        let before = key.clone();
+        let state = before.state(initial, id.as_request());
+        let found = Found {
+            lock: Lock {
+                db: 0,
+                key: words[2].as_bytes(),
+            },
+            state: &state,
+            is_queued: false,
+            now,
+        };
+        let holder = Holder {
+            owner,
+            token: option("TOKEN").map(|index| token(index + 1)),
+            of_share: before.request_of_share(initial),
+        };
+        let ballot = || Ballot::new(owner, ttl(), attempt, option("SHARED").is_some());
+        let mut write = |voted| match voted {
+            Voted::Granted(token, write) | Voted::Settled(token, write) => {
+                key.grant(initial, id.as_request().expect("an id"), token, &write);
+                integer(token.get())
+            }
+            Voted::Kept(token, deadline) => {
+                key.move_deadline(initial, deadline);
+                integer(token.get())
+            }
+            Voted::Refused | Voted::NoTokenLeft => Value::Nil,
+        };
+        let (node, fence) = (&mut self.node, &mut self.fence);
+        let answer = match name {
+            "VOTE" => {
+                self.votes += 1;
+                write(node.vote(&found, &ballot(), token(5), waiter.as_ref(), fence))
+            }
+            "SETTLE" => write(node.settle(&found, &ballot(), (token(6), token(7)), fence)),
+            "RELOCK" => {
+                let (at, within) = (SteadyMillis(number(7)), number(8));
+                write(node.relock(&found, &ballot(), token(5), Window { at, within }, fence))
+            }
+            "UNVOTE" => {
+                let ended = node.unvote(&found, owner, attempt, waiter.as_ref());
+                if let Some((_, remainder)) = &ended {
+                    key.end(initial, remainder);
+                }
+                Value::Int(ended.is_some().into())
+            }
+            "EXTEND" => match node.extend(&found, &holder, ttl()) {
+                Extended::Until(token, attempt, deadline) => {
+                    key.move_deadline(initial, deadline);
+                    let mode = if state.is_shared() {
+                        "shared"
+                    } else {
+                        "exclusive"
+                    };
+                    let attempt = text(&attempt.0.to_string());
+                    Value::Array(vec![integer(token.get()), attempt, text(mode)])
+                }
+                Extended::NoLock(at) if !(self.hides_missing_shares && state.is_shared()) => {
+                    Value::Array(vec![Value::Int(-1), integer(at.0)])
+                }
+                Extended::NoLock(_) | Extended::NotYours => Value::Int(0),
+            },
+            _ => match node.end(&found, &holder) {
+                PartEnded::By(_, attempt, remainder) => {
+                    key.end(initial, &remainder);
+                    text(&attempt.0.to_string())
+                }
+                PartEnded::NotYours => Value::Int(0),
+                PartEnded::NoLock => Value::Int(-1),
+            },
+        };
+        (answer, key)
+    }
+}
+
+/// Reads `keep:since:id`.
+fn waiter_of(place: &str) -> Waiter {
+    let parts: Vec<&str> = place.split(':').collect();
+    let number = |index: usize| parts[index].parse().expect("a number");
+    Waiter {
+        keep_ms: number(0),
+        place: Place {
+            since: Token::new(number(1)).expect("a token"),
+            channel: parts[2].as_bytes().into(),
+        },
+    }
+}
+
+fn integer(number: u64) -> Value {
+    Value::Int(number.cast_signed())
+}
+
+fn text(text: &str) -> Value {
+    Value::BulkString(text.into())
+}

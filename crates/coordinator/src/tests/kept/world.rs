@@ -1,0 +1,336 @@
+//! Clients that behave as the packages do, two coordinators, and their connections to the nodes. Times are in
+//! milliseconds.
+
+use super::server::{Command, Output, Server};
+use crate::coordinator::{Coordinator, Finished, Job, Number, Tag, Task};
+use crate::link::{Report, Sent};
+use lock::engine::Timeout;
+use lock::fence::Token;
+use lock::lease::Ttl;
+use lock::time::{Now, SteadyMicros, UnixMicros};
+use quorum::round::Outcome;
+use quorum::settings::{Address, Settings};
+use redis::Arg;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+const TICK: u64 = 10;
+const TIMEOUT: u64 = 100;
+/// The pause before a renewal that found no quorum is sent again.
+const BACKOFF: u64 = 200;
+const COORDINATORS: usize = 2;
+
+/// What went wrong, if anything.
+pub(super) type Verdict = Result<(), &'static str>;
+pub(super) const LOST: &str = "a renewed lock was lost";
+
+/// Waits for a lock, and renews it after each third of its lease until it is told to release it.
+pub(super) struct Client {
+    key: String,
+    is_shared: bool,
+    /// Its token, and until when it relies on the lock.
+    hold: Option<(Token, u64)>,
+}
+
+impl Client {
+    pub(super) fn writer(key: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            is_shared: false,
+            hold: None,
+        }
+    }
+
+    pub(super) fn reader(key: &str) -> Self {
+        Self {
+            is_shared: true,
+            ..Self::writer(key)
+        }
+    }
+}
+
+/// The messages to a node that it has not answered, with the times at which they were sent.
+#[derive(Default)]
+struct Link {
+    overdue: VecDeque<(Tag, u64)>,
+    in_time: VecDeque<(Tag, u64)>,
+}
+
+impl Link {
+    /// What the connection reports of the next answer.
+    fn answered(&mut self, sent: Sent, now: u64) -> Option<(Tag, Report)> {
+        match self.overdue.pop_front() {
+            Some((tag, since)) => Some((tag, Report::Late(sent, (now - since) * 1_000))),
+            None => Some((self.in_time.pop_front()?.0, Report::Final(sent))),
+        }
+    }
+}
+
+pub(super) struct World {
+    pub(super) servers: Vec<Server>,
+    pub(super) loses_calls: bool,
+    coordinators: Vec<(Coordinator, Vec<Link>)>,
+    clients: Vec<Client>,
+    /// The client of each request that is under way.
+    requests: BTreeMap<Number, usize>,
+    last_request: u64,
+    /// When which client renews.
+    renewals: BTreeSet<(u64, usize)>,
+    ttl: u64,
+    now: u64,
+}
+
+impl World {
+    pub(super) fn new(nodes: usize, ttl: u64, seed: u64) -> Self {
+        let settings = Settings {
+            node_timeout_ms: TIMEOUT,
+            retry_delay_ms: 50,
+            retry_jitter_ms: 100,
+            ..Settings::default()
+        };
+        let address = |node: usize| Address {
+            host: node.to_string(),
+            port: 1,
+        };
+        let addresses: Vec<Address> = (0..nodes).map(address).collect();
+        let coordinator = |index: usize| {
+            let mut coordinator = Coordinator::new(&settings, &addresses, None).expect("nodes");
+            coordinator.seed(seed * 10 + index as u64);
+            coordinator.hears_calls = true;
+            (coordinator, (0..nodes).map(|_| Link::default()).collect())
+        };
+        Self {
+            servers: (0..nodes).map(|_| Server::default()).collect(),
+            loses_calls: false,
+            coordinators: (0..COORDINATORS).map(coordinator).collect(),
+            clients: Vec::new(),
+            requests: BTreeMap::new(),
+            last_request: 0,
+            renewals: BTreeSet::new(),
+            ttl,
+            now: 0,
+        }
+    }
+
+    pub(super) fn holders(&self) -> usize {
+        let holds = self.clients.iter().filter_map(|client| client.hold);
+        holds.count()
+    }
+
+    /// How many places each node has.
+    pub(super) fn waiters(&self) -> Vec<usize> {
+        let servers = self.servers.iter();
+        servers.map(|server| server.node.waiters()).collect()
+    }
+
+    pub(super) fn join(&mut self, client: Client) {
+        self.clients.push(client);
+        let (ttl, timeout) = (self.ttl(), Some(Timeout::Forever));
+        self.ask(self.clients.len() - 1, Task::Acquire { ttl, timeout });
+    }
+
+    /// Lets all holders of a lock release it.
+    pub(super) fn release(&mut self, key: &str) {
+        for client in 0..self.clients.len() {
+            if self.clients[client].key == key
+                && let Some((token, _)) = self.clients[client].hold.take()
+            {
+                self.requests.retain(|_, asker| *asker != client);
+                self.ask(client, Task::Release { token: Some(token) });
+            }
+        }
+    }
+
+    /// Lets some of the locks change hands for which others wait.
+    pub(super) fn release_some(&mut self, random: &mut fastrand::Rng) {
+        let askers = self.requests.values().map(|client| &self.clients[*client]);
+        let waiters = askers.filter(|client| client.hold.is_none());
+        let keys: BTreeSet<String> = waiters.map(|client| client.key.clone()).collect();
+        for key in keys.iter().filter(|_| random.bool()) {
+            self.release(key);
+        }
+    }
+
+    pub(super) fn stop(&mut self, node: usize) {
+        self.servers[node].stop();
+        let (now, steady) = (self.now, self.clocks().steady);
+        for (coordinator, links) in &mut self.coordinators {
+            while let Some((tag, report)) = links[node].answered(Sent::Unknown("reset".into()), now)
+            {
+                coordinator.reported(tag, report, steady);
+            }
+        }
+    }
+
+    pub(super) fn start(&mut self, node: usize) {
+        self.servers[node].is_down = false;
+    }
+
+    pub(super) fn pass(&mut self, ms: u64) -> Verdict {
+        for _ in 0..ms / TICK {
+            self.now += TICK;
+            for node in 0..self.servers.len() {
+                self.run_server(node);
+            }
+            self.renew()?;
+            for index in 0..COORDINATORS {
+                self.run_coordinator(index);
+                self.tell_clients(index)?;
+            }
+        }
+        let mut holds = self.clients.iter().filter_map(|client| client.hold);
+        if holds.any(|(_, until)| until <= self.now) {
+            return Err(LOST);
+        }
+        Ok(())
+    }
+
+    fn clocks(&self) -> Now {
+        Now {
+            steady: SteadyMicros(self.now * 1_000),
+            wall: UnixMicros(1_800_000_000_000_000 + self.now * 1_000),
+        }
+    }
+
+    fn ttl(&self) -> Ttl {
+        Ttl::from_millis(self.ttl.cast_signed()).expect("a ttl")
+    }
+
+    fn ask(&mut self, client: usize, task: Task) {
+        let Client { key, is_shared, .. } = &self.clients[client];
+        // The first letter tells the owners of a lock apart. The length is that of the packages' owners.
+        let rank = self.clients[..client]
+            .iter()
+            .filter(|other| other.key == *key);
+        let mut owner = vec![b'-'; 80];
+        owner[0] = b'a' + u8::try_from(rank.count()).expect("a few");
+        let mut job = Job::new(key.as_bytes(), &owner, task);
+        job.wants_share = *is_shared && matches!(task, Task::Acquire { .. });
+        self.last_request += 1;
+        let (number, now) = (Number(self.last_request), self.clocks());
+        self.requests.insert(number, client);
+        let (coordinator, _) = &mut self.coordinators[client % COORDINATORS];
+        coordinator.ask(number, job, now.steady, now.wall);
+    }
+
+    fn renew(&mut self) -> Verdict {
+        while let Some(&(due, client)) = self.renewals.first()
+            && due <= self.now
+        {
+            self.renewals.pop_first();
+            match self.clients[client].hold {
+                Some((_, until)) if until <= self.now => return Err(LOST),
+                Some((token, _)) => {
+                    let (ttl, token) = (self.ttl(), Some(token));
+                    self.ask(client, Task::Renew { ttl, token });
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn run_server(&mut self, node: usize) {
+        let now = self.clocks();
+        for output in self.servers[node].run(node, now) {
+            match output {
+                Output::Answer(index, value) => {
+                    let (coordinator, links) = &mut self.coordinators[index];
+                    let answered = links[node].answered(Sent::Answered(value), self.now);
+                    let (tag, report) = answered.expect("a message");
+                    coordinator.reported(tag, report, now.steady);
+                }
+                Output::Call(_) if self.loses_calls => {}
+                Output::Call(call) => {
+                    for (coordinator, _) in &mut self.coordinators {
+                        if coordinator.channel().ends_with(&call.place.channel) {
+                            coordinator.called(node, &call.key, call.place.since, now.steady);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn run_coordinator(&mut self, index: usize) {
+        let Now { steady, wall } = self.clocks();
+        let (coordinator, links) = &mut self.coordinators[index];
+        for link in links.iter_mut() {
+            while let Some((tag, sent)) = link.in_time.front().copied()
+                && sent + TIMEOUT <= self.now
+            {
+                link.overdue.extend(link.in_time.pop_front());
+                let overdue = Report::Overdue(Sent::Unknown("timed out".into()));
+                coordinator.reported(tag, overdue, steady);
+            }
+        }
+        coordinator.watch(steady);
+        coordinator.run_timers(steady, wall);
+        while let outgoing = coordinator.take_outgoing()
+            && !outgoing.is_empty()
+        {
+            for message in outgoing {
+                let (tag, server) = (message.tag, &mut self.servers[message.tag.node]);
+                if server.is_down {
+                    coordinator.reported(
+                        tag,
+                        Report::Final(Sent::Failed("refused".into())),
+                        steady,
+                    );
+                    continue;
+                }
+                let words = message.command.args_iter().filter_map(|arg| match arg {
+                    Arg::Simple(word) => Some(String::from_utf8_lossy(word).into_owned()),
+                    _ => None,
+                });
+                let (sent, words) = (self.now, words.collect());
+                let input = server.inputs.entry(index).or_default();
+                input.push_back(Command { sent, words });
+                links[tag.node].in_time.push_back((tag, sent));
+            }
+        }
+    }
+
+    fn tell_clients(&mut self, index: usize) -> Verdict {
+        for done in self.coordinators[index].0.take_done() {
+            self.coordinators[index].0.client_told(done.number);
+            let (Some(client), Finished::Round(outcome, _)) =
+                (self.requests.remove(&done.number), done.result)
+            else {
+                continue;
+            };
+            match (outcome, self.clients[client].hold) {
+                (_, Some((_, until))) if until <= self.now => return Err(LOST),
+                (
+                    Outcome::Acquired { token, validity } | Outcome::Renewed { token, validity },
+                    _,
+                ) => {
+                    let until = self.now + validity;
+                    self.clients[client].hold = Some((token, until));
+                    self.renewals.insert((until - 2 * self.ttl / 3, client));
+                    self.check_alone(client)?;
+                }
+                (Outcome::NoQuorum(_), Some(_)) => {
+                    self.renewals.insert((self.now + BACKOFF, client));
+                }
+                (_, Some(_)) => return Err(LOST),
+                // The reply to a release.
+                (_, None) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_alone(&self, client: usize) -> Verdict {
+        let Client { key, is_shared, .. } = &self.clients[client];
+        let is_rival = |(index, other): (usize, &Client)| {
+            index != client
+                && other.hold.is_some()
+                && other.key == *key
+                && !(other.is_shared && *is_shared)
+        };
+        if self.clients.iter().enumerate().any(is_rival) {
+            return Err("two holders");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,42 @@
+//! The commands that nodes are sent.
+
+use crate::coordinator::{Job, Task};
+use crate::link::Sent;
+use crate::requests::{answer_to, command_of};
+use lock::fence::Token;
+use lock::lease::Ttl;
+use lock::time::SteadyMillis;
+use quorum::attempt::Attempt;
+use quorum::round::Message;
+use redis::Value;
+
+/// A writer that was copied as a share would let readers in.
+#[test]
+fn a_copy_has_the_mode_of_its_own_hold_whatever_else_the_renewal_has_found() {
+    let ttl = Ttl::from_millis(1_000).expect("a ttl");
+    for holds in [
+        [(1, "shared"), (2, "exclusive")],
+        [(2, "exclusive"), (1, "shared")],
+    ] {
+        let job = Job::new(b"k", b"o", Task::Renew { ttl, token: None });
+        for (attempt, mode) in holds {
+            let answer = vec![
+                Value::Int(5),
+                Value::Int(attempt),
+                Value::BulkString(mode.into()),
+            ];
+            let sent = Sent::Answered(Value::Array(answer));
+            answer_to(&job, Message::Renew { token: None }, sent);
+        }
+        for (attempt, is_shared) in [(1, true), (2, false)] {
+            let relock = Message::Relock {
+                token: Token::MIN,
+                attempt: Attempt(attempt),
+                at: SteadyMillis(0),
+                within: 1,
+            };
+            let command = command_of(&job, relock, None).get_packed_command();
+            assert_eq!(command.ends_with(b"SHARED\r\n"), is_shared, "{holds:?}");
+        }
+    }
+}
