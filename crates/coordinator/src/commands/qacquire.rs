@@ -14,7 +14,7 @@ pub(crate) struct QuorumAcquire;
 impl Command<Clients> for QuorumAcquire {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QACQUIRE",
-        summary: c"Acquires a lock over a quorum of independent servers, or tries until it can",
+        summary: c"Acquires a lock over a quorum of independent servers, or tries until it can; times are in milliseconds",
         complexity: c"O(N) where N is the number of nodes",
         arity: -4,
         flags: c"write blocking",
@@ -44,7 +44,7 @@ impl Command<Clients> for QuorumAcquire {
         let timeout = options.timeout;
         let owner = owner_arg.owner()?.bytes();
         let mut job = Job::new(key.bytes(), owner, Task::Acquire { ttl, timeout });
-        job.is_shared.set(is_shared);
+        job.wants_share = is_shared;
         job.tells_owner = owner_arg.is_made();
         clients.ask(ctx, job)
     }

@@ -19,8 +19,8 @@
 //! | [`Vote`](Message::Vote) | a free lock is granted under `max(token, highest + 1)`: `Granted`. If this attempt holds it already: `Granted` with the stored token, and the lease starts again. Otherwise `Refused` |
 //! | [`Settle`](Message::Settle) | if this attempt holds the lock under `from` or `to`, `to` becomes its token, even if that is lower, and the lease starts again: `Granted(to)`. Otherwise, *also if the lock is free*, `Refused` |
 //! | [`Unvote`](Message::Unvote) | the attempt has ended, and all that it holds is released, re-entries included |
-//! | [`Renew`](Message::Renew) | `Renewed` and the lease starts again, `NotYours` or `NoLock`. A hold that no round brought about is `NotYours` |
-//! | [`Relock`](Message::Relock) | a free lock is granted under exactly this token and attempt, if less than `within` has passed on the node's clock since it said `NoLock` |
+//! | [`Renew`](Message::Renew) | `Renewed` and the lease starts again, `NotYours` or `NoLock`. A hold that no round brought about is `NotYours`, and the shares of other readers are `NoLock` |
+//! | [`Relock`](Message::Relock) | a free lock, or a share beside other readers, is granted under exactly this token and attempt, if less than `within` has passed on the node's clock since it said `NoLock` |
 //! | [`Release`](Message::Release) | `Released`, and the attempt of the hold has ended; `NotYours` or `NoLock`. A hold that no round brought about is `NotYours` |
 //!
 //! `Vote` and `Relock` of an attempt that has ended are `Refused`.
@@ -82,6 +82,17 @@ pub(crate) enum Stage {
     Over,
 }
 
+/// What depends on the answers that are still missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stake {
+    /// Nothing, or a lock that no majority has granted yet.
+    Nothing,
+    /// What a client is told about a lock that a majority has granted.
+    Reply,
+    /// Whether a holder keeps its lock.
+    Lease,
+}
+
 /// One request of a client that is under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
@@ -92,6 +103,8 @@ pub struct Round {
     /// One for each node.
     pub(crate) members: Vec<Member>,
     pub(crate) stage: Stage,
+    /// See [`Round::withdraw`].
+    is_withdrawn: bool,
 }
 
 impl Round {
@@ -103,6 +116,7 @@ impl Round {
             start: now,
             members: vec![Member::Asked; nodes.count()],
             stage: Stage::Open,
+            is_withdrawn: false,
         };
         let steps = round.to_all(request.message());
         (round, steps)
@@ -157,6 +171,30 @@ impl Round {
         }
     }
 
+    /// Undoes the votes of an acquire that has just begun on these nodes, without waiting for their answers. The round
+    /// then only finds out where the lock is free: it fails even if a majority grants the lock.
+    pub fn withdraw(&mut self, nodes: NodeSet) -> Vec<Step> {
+        let (Request::Acquire { attempt, .. }, Stage::Open) = (self.request, self.stage) else {
+            return Vec::new();
+        };
+        self.is_withdrawn = true;
+        let message = Message::Unvote { attempt };
+        (0..self.nodes.count())
+            .filter(|node| nodes.contains(*node))
+            .map(|node| Step::Send { node, message })
+            .collect()
+    }
+
+    /// Whether [`Round::withdraw`] was called.
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn
+    }
+
+    /// When the round began.
+    pub fn start(&self) -> SteadyMicros {
+        self.start
+    }
+
     /// Whether a node has said that it granted the lock.
     pub fn has_granted(&self, node: usize) -> bool {
         let member = self.members.get(node);
@@ -174,11 +212,13 @@ impl Round {
         matches!(self.stage, Stage::Open | Stage::Settling(_))
     }
 
-    /// Whether it is undecided, and about a lock that a majority has granted.
-    pub fn is_hold_at_stake(&self) -> bool {
-        let is_voting =
-            self.stage == Stage::Open && matches!(self.request, Request::Acquire { .. });
-        self.is_undecided() && !is_voting
+    /// What depends on the answers that are still missing.
+    pub fn stake(&self) -> Stake {
+        match (self.stage, self.request) {
+            (Stage::Open, Request::Renew { .. }) => Stake::Lease,
+            (Stage::Open, Request::Release { .. }) | (Stage::Settling(_), _) => Stake::Reply,
+            _ => Stake::Nothing,
+        }
     }
 
     /// When to call [`Round::time_passed`]; `None`: never again.
@@ -229,6 +269,9 @@ impl Round {
             if granted().count() >= majority
                 && let Some(highest) = granted().max()
             {
+                if self.is_withdrawn {
+                    return self.fail(attempt);
+                }
                 self.stage = Stage::Settling(highest);
             }
         }
@@ -275,9 +318,9 @@ impl Round {
         self.stage = Stage::Over;
         let counts = self.counts(self.count(|member| member.granted().is_some()));
         let mut steps = self.to_all(Message::Unvote { attempt });
-        // A majority that granted the lock did so too late.
         let majority = self.nodes.majority();
-        let is_refused = counts.agreed < majority && counts.agreed + counts.refused >= majority;
+        let is_too_late = counts.agreed >= majority && !self.is_withdrawn;
+        let is_refused = !is_too_late && counts.agreed + counts.refused >= majority;
         steps.push(Step::Answer(if is_refused {
             Outcome::NotAcquired
         } else {
