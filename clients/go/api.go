@@ -6,6 +6,7 @@
 package redislock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -126,8 +127,17 @@ func (l *Locks) Run(ctx context.Context, key string, work func(context.Context, 
 	if err != nil {
 		return err
 	}
-	defer func() { err = joinNew(err, lock.Release(ctx)) }()
+	defer func() { err = joinRelease(err, lock.Release(ctx), lock.LossCause) }()
 	return work(lock.Context(), lock)
+}
+
+// joinRelease adds the error of a release to that of the work. A loss comes with its cause, unless it is the only error:
+// programs compare that with ==.
+func joinRelease(err, failure error, lossCause func() error) error {
+	if err != nil && failure == ErrLost && !errors.Is(err, ErrLost) {
+		failure = cmp.Or(lossCause(), failure)
+	}
+	return joinNew(err, failure)
 }
 
 // joinNew adds a failure to err, unless err says so already.

@@ -42,6 +42,11 @@ func (l *Lock) Held() bool { return !l.hasLeft.Load() && l.lease.state() == nil 
 // [ErrLost] as its cause, when the lock is released, and with the context that Acquire got.
 func (l *Lock) Context() context.Context { return l.work }
 
+// LossCause returns an error that wraps [ErrLost] and says why the lock was lost, or nil if it was not. It reads the
+// clock, sends nothing, and still answers after the release. The other methods return [ErrLost] itself, which programs
+// compare with ==.
+func (l *Lock) LossCause() error { return l.lease.lossCause() }
+
 // Reenter returns another hold of this lock, or [ErrLost]. It sends nothing. The lock is released with its last hold.
 func (l *Lock) Reenter() (*Lock, error) {
 	if l.hasLeft.Load() || !l.lease.enter() {

@@ -59,7 +59,7 @@ func (l *Locks) RunAll(ctx context.Context, keys []string, work func(context.Con
 	if err != nil {
 		return err
 	}
-	defer func() { err = joinNew(err, lock.Release(ctx)) }()
+	defer func() { err = joinRelease(err, lock.Release(ctx), lock.LossCause) }()
 	return work(lock.Context(), lock)
 }
 
@@ -77,6 +77,14 @@ func (m *MultiLock) Held() bool { return m.state() == nil }
 
 // Context is [Lock.Context] for all keys: the loss of any cancels it.
 func (m *MultiLock) Context() context.Context { return workContext{m.work, m} }
+
+// LossCause is [Lock.LossCause] for the first key that is lost.
+func (m *MultiLock) LossCause() (cause error) {
+	for _, lock := range m.taken() {
+		cause = cmp.Or(cause, lock.LossCause())
+	}
+	return cause
+}
 
 // Release is [Lock.Release] for all keys, side by side. It returns [ErrLost] if any was lost.
 func (m *MultiLock) Release(ctx context.Context) (err error) {

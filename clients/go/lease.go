@@ -40,6 +40,7 @@ type lease struct {
 	isRenewing bool   // A goroutine works on the renewal that is due.
 	cause      error  // Why the last renewal or release failed.
 	onLoss     func() // Must not block.
+	loss       error  // Set with ErrLost, which it wraps. Says why.
 	logLoss    func() // Set with ErrLost. Logs once.
 }
 
@@ -75,16 +76,25 @@ func (l *lease) state() error {
 	return l.outcome
 }
 
+// lossCause reads the clock, and returns nil unless the lock is lost.
+func (l *lease) lossCause() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isHeld()
+	return l.loss
+}
+
 // isHeld reads the clock, and ends a lease that has expired. It needs l.mu.
 func (l *lease) isHeld() bool {
 	switch {
 	case l.outcome != nil, l.term.isRunning():
-	case l.term.end.Equal(l.term.limit):
+	case l.term.endsAtLimit(time.Now()):
 		l.lose(errLimit)
 	case l.term.due.IsZero():
 		l.lose(errFixedEnd)
 	default:
-		l.lose(fmt.Errorf("the lease expired: %w", cmp.Or(l.cause, l.session.outage(l.term.key), errNoReply)))
+		failure := cmp.Or(l.cause, l.session.outage(l.term.key), errNoReply)
+		l.lose(fmt.Errorf("no renewal succeeded before the lease expired: %w", failure))
 	}
 	return l.outcome == nil
 }
@@ -176,6 +186,7 @@ func (l *lease) export(ctx context.Context) (term, error) {
 
 // lose needs l.mu.
 func (l *lease) lose(cause error) {
+	l.loss = fmt.Errorf("%w: %s", ErrLost, cause.Error())
 	l.logLoss = sync.OnceFunc(func() {
 		slog.WarnContext(l.ctx, fmt.Sprintf("redislock: lock %q was lost: %v", l.term.key, cause))
 	})

@@ -29,6 +29,10 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 			time.AfterFunc(pauses.next()-time.Since(r.sent), func() { l.startRelease(t, pauses, patience, finish) })
 		}
 	case l.session.isQuorum(): // Its nodes never shorten a lease.
+		if !t.end.After(l.holdUntil) {
+			// The lease may be over by then. With a token, the coordinator would count that as a loss.
+			t.token = 0
+		}
 		time.AfterFunc(rest, func() { l.startRelease(t, pauses, 0, func(bool, error) {}) })
 		finish(true, nil)
 	default:

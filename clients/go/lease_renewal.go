@@ -138,10 +138,8 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 	default:
 		l.term.confirm(reply.sent, validity)
 	}
-	// A quorum confirms less than it was asked for, so its leases would approach the limit for ever.
 	if l.session.isQuorum() && length == t.rest(now) {
-		l.term.limit = l.term.end
-		l.term.stopAtLimit()
+		l.term.makeLast()
 	}
 	l.cause = nil
 	l.reschedule()

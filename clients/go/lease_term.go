@@ -7,11 +7,12 @@ type term struct {
 	holder
 	token       int64
 	end         time.Time     // By this process's clock, and no later than on the server.
-	due         time.Time     // The next renewal. Zero for a lease that is confirmed up to its target or its limit.
+	due         time.Time     // The next renewal. Zero for a fixed lease that has reached its target, and for the last lease.
 	target      time.Time     // When a fixed lease is meant to end.
-	limit       time.Time     // The end of the maximum hold, or zero.
 	cap         time.Duration // The shortest renewal without a reply, or 0. It may still replace a longer lease.
 	isUnclaimed bool          // From a grant by message to the first renewal.
+
+	maxHoldDeadline time.Time // The end of the maximum hold, or zero. It never moves.
 }
 
 // confirmedTerm returns the term of a reply that promised validity.
@@ -38,24 +39,34 @@ func announcedTerm(h holder, first time.Time, n notice, now time.Time) *term {
 // limited starts the maximum hold, if there is one, at the arrival of a reply or message.
 func (t *term) limited(arrived time.Time) *term {
 	if t.maxHold > 0 {
-		t.limit = arrived.Add(t.maxHold)
+		t.maxHoldDeadline = arrived.Add(t.maxHold)
 		t.stopAtLimit()
 	}
 	return t
 }
 
+// isLast reports whether this is the last lease of a maximum hold. A shorter extension ends that.
+func (t *term) isLast() bool { return !t.maxHoldDeadline.IsZero() && t.due.IsZero() }
+
+// makeLast is for a quorum that was asked for the whole rest. It confirms less, so its leases would approach the
+// deadline for ever.
+func (t *term) makeLast() { t.due = time.Time{} }
+
+// endsAtLimit reports whether the maximum hold is to blame if the lease is found to be over now.
+func (t *term) endsAtLimit(now time.Time) bool { return t.isLast() || t.rest(now) == 0 }
+
 func (t *term) stopAtLimit() {
-	if !t.limit.IsZero() && !t.end.Before(t.limit) && !t.isUnclaimed {
-		t.end, t.due = t.limit, time.Time{}
+	if !t.maxHoldDeadline.IsZero() && !t.end.Before(t.maxHoldDeadline) && !t.isUnclaimed {
+		t.end, t.due = t.maxHoldDeadline, time.Time{}
 	}
 }
 
 // rest returns the longest lease that may be asked for.
 func (t *term) rest(now time.Time) time.Duration {
-	if t.limit.IsZero() {
+	if t.maxHoldDeadline.IsZero() {
 		return forever
 	}
-	return roundUp(t.limit.Sub(now))
+	return roundUp(t.maxHoldDeadline.Sub(now))
 }
 
 func (t *term) isRunning() bool { return time.Now().Before(t.end) }

@@ -150,6 +150,7 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 // anyLock is a lock of one key or of several.
 type anyLock interface {
 	Held() bool
+	LossCause() error
 	Context() context.Context
 	Release(context.Context) error
 }
@@ -261,6 +262,9 @@ func (r *runner) take(s step) {
 		}
 		r.passUntil(at(s.Time, 0).Add(2 * time.Millisecond))
 		r.check(false, &yes)
+		if cause := r.lock.Load().(anyLock).LossCause(); !errors.Is(cause, ErrLost) || !strings.Contains(cause.Error(), s.Cause) {
+			r.Fatalf("want the cause %q, got %v", s.Cause, cause)
+		}
 	default:
 		r.Fatalf("unknown step %s", s.Do)
 	}

@@ -60,6 +60,29 @@ func TestMemoryHandsOverAndRevokesWithoutTime(t *testing.T) {
 	})
 }
 
+func TestRunSaysWhyTheLockWasLost(t *testing.T) {
+	inMemory(t, func(t *testing.T, _ *redislocktest.MemoryServer, locks *redislock.Locks) {
+		var held *redislock.Lock
+		overrun := func(outcome func(context.Context) error) error {
+			return locks.Run(t.Context(), "k", func(ctx context.Context, lock *redislock.Lock) error {
+				check(t, lock.LossCause())
+				held = lock
+				<-ctx.Done()
+				return outcome(ctx)
+			}, redislock.HoldAtMost(time.Minute))
+		}
+		joined := overrun(context.Context.Err)
+		for _, err := range []error{joined, held.LossCause()} {
+			if wantError(t, err, redislock.ErrLost); !strings.Contains(err.Error(), "maximum hold") {
+				t.Error("no cause in:", err)
+			}
+		}
+		if err := overrun(context.Cause); err != redislock.ErrLost {
+			t.Error("a loss alone is not ErrLost itself:", err)
+		}
+	})
+}
+
 func TestMemoryLeasesFollowTheFakeClock(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
 		ctx, began := t.Context(), time.Now()

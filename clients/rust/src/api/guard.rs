@@ -75,6 +75,13 @@ impl LockGuard {
         self.lease.last_failure()
     }
 
+    /// Why the lock was lost, or `None` while it is held: [`Error::Lost`] has no room for that.
+    /// Reads the clock, and sends nothing.
+    #[must_use]
+    pub fn loss_cause(&self) -> Option<String> {
+        self.lease.loss_cause()
+    }
+
     /// The fencing token: each grant of a lock has a higher one than those before. A database that
     /// stores it with each write can refuse writes with a lower one.
     #[must_use]

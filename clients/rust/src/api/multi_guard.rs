@@ -46,6 +46,12 @@ impl MultiLockGuard {
         self.guards.values().all(LockGuard::is_held)
     }
 
+    /// The [cause](LockGuard::loss_cause) for the first key that is lost.
+    #[must_use]
+    pub fn loss_cause(&self) -> Option<String> {
+        self.guards.values().find_map(LockGuard::loss_cause)
+    }
+
     /// Waits until a key is lost.
     pub async fn lost(&self) {
         select_all(self.guards.values().map(|guard| Box::pin(guard.lost()))).await;

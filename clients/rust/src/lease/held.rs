@@ -48,6 +48,7 @@ struct State {
     has_task: bool,
     /// The last failure of a renewal or release that says more than a timeout.
     cause: Option<RedisError>,
+    loss_cause: Option<String>,
 }
 
 /// Why a renewal is sent.
@@ -72,6 +73,7 @@ impl Lease {
                 is_releasing: false,
                 has_task: false,
                 cause: None,
+                loss_cause: None,
             }),
             turn: tokio::sync::Mutex::default(),
             extending: tokio::sync::Mutex::default(),
@@ -87,13 +89,14 @@ impl Lease {
         if !state.is_over && Instant::now() < state.term.end {
             return Some(state);
         }
-        if state.term.limit == Some(state.term.end) {
+        if state.term.ends_at_limit(Instant::now()) {
             self.lose(state, "its maximum hold is over");
         } else if state.term.due.is_none() {
             self.lose(state, "its fixed lease expired");
         } else {
             let cause = self.route.explain(&self.holder.key, state.cause.clone());
-            self.lose(state, format_args!("the lease expired: {cause}"));
+            let cause = format!("no renewal succeeded before the lease expired: {cause}");
+            self.lose(state, cause);
         }
         None
     }
@@ -119,6 +122,12 @@ impl Lease {
     pub(crate) fn last_failure(&self) -> Option<RedisError> {
         let cause = locked(&self.state).cause.clone();
         Some(self.route.explain(&self.holder.key, cause)).filter(|error| !is_no_reply(error))
+    }
+
+    /// Reads the clock.
+    pub(crate) fn loss_cause(&self) -> Option<String> {
+        drop(self.running());
+        locked(&self.state).loss_cause.clone()
     }
 
     pub(crate) fn ttl(&self) -> Duration {
@@ -319,7 +328,7 @@ impl Lease {
             .await
         {
             Err(error) if error.code() == Some("NOTHELD") => {
-                self.lose(locked(&self.state), NOT_HELD);
+                self.deny();
                 Err(Error::Lost)
             }
             reply => reply.map_err(Error::Redis),
@@ -330,20 +339,22 @@ impl Lease {
     /// have.
     pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
         let was_held = if self.hold_left().is_zero() {
-            self.send_release().await
+            self.send_release(Some(self.token)).await
         } else if let Some(until) = self.hold_until.filter(|_| self.route.is_quorum()) {
+            // If the lease is over by then, a token would make the coordinator count a loss.
+            let token = (locked(&self.state).term.end > until).then_some(self.token);
             let lease = self.clone();
             tokio::spawn(async move {
                 sleep_until(until).await;
-                timeout_while_running(lease.ttl(), lease.send_release()).await
+                timeout_while_running(lease.ttl(), lease.send_release(token)).await
             });
             Ok(true)
         } else {
             let _turn = self.turn.lock().await;
-            self.send_release().await
+            self.send_release(Some(self.token)).await
         };
         if matches!(was_held, Ok(false)) {
-            self.lose(locked(&self.state), NOT_HELD);
+            self.deny();
             return Err(Error::Lost);
         }
         self.finish();
@@ -351,11 +362,11 @@ impl Lease {
     }
 
     /// Releases the lock, or cuts its lease to the rest of the minimum hold.
-    async fn send_release(&self) -> RedisResult<bool> {
+    async fn send_release(&self, token: Option<u64>) -> RedisResult<bool> {
         let Holder { key, owner, .. } = &self.holder;
         let is_remembered = !self.route.is_quorum() && self.hold_left().is_zero();
         let command = || match self.hold_left() {
-            Duration::ZERO => self.route.release(key, owner.as_bytes(), Some(self.token)),
+            Duration::ZERO => self.route.release(key, owner.as_bytes(), token),
             rest => self.route.renew(key, owner, self.token, rest),
         };
         let note = |error| locked(&self.state).cause = Some(error);
@@ -384,8 +395,16 @@ impl Lease {
         locked(&self.state).is_over = true;
     }
 
+    /// Notes that the server has refused the token. A lease that was over before keeps its cause.
+    fn deny(&self) {
+        if let Some(state) = self.running() {
+            self.lose(state, NOT_HELD);
+        }
+    }
+
     fn lose(&self, mut state: MutexGuard<'_, State>, cause: impl Display) {
         if !mem::replace(&mut state.is_over, true) {
+            state.loss_cause = Some(cause.to_string());
             drop(state);
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);
@@ -406,6 +425,6 @@ impl Lease {
 #[cfg(feature = "testing")]
 impl crate::adapter::Revocable for Lease {
     fn revoke(&self) {
-        self.lose(locked(&self.state), "a test revoked it");
+        self.deny();
     }
 }

@@ -13,12 +13,12 @@ pub(crate) struct Term {
     pub(crate) follows_limit: bool,
     /// By this process's clock, and no later than on the server.
     pub(crate) end: Instant,
-    /// The next renewal. None for a lease that is confirmed up to its target or its limit.
+    /// The next renewal. None for a fixed lease that has reached its target, and the last lease.
     pub(crate) due: Option<Instant>,
     /// When a fixed lease is meant to end.
     pub(crate) target: Option<Instant>,
-    /// The end of the maximum hold.
-    pub(crate) limit: Option<Instant>,
+    /// The end of the maximum hold. It never moves.
+    pub(crate) max_hold_deadline: Option<Instant>,
     /// The shortest renewal without a reply. It may still arrive, and replace a longer lease.
     pub(crate) cap: Option<Duration>,
     /// False from a grant by message to the first renewal.
@@ -39,7 +39,7 @@ impl Term {
             end: sent,
             due: None,
             target: settings.is_fixed.then(|| sent + validity),
-            limit: None,
+            max_hold_deadline: None,
             cap,
             is_claimed: true,
         };
@@ -65,7 +65,7 @@ impl Term {
             end,
             due: Some(now + CLAIM_DELAY.min(left / 3)),
             target: settings.is_fixed.then_some(target),
-            limit: settings.max_hold.map(|hold| notice.arrived + hold),
+            max_hold_deadline: settings.max_hold.map(|hold| notice.arrived + hold),
             cap: None,
             is_claimed: false,
         })
@@ -73,26 +73,36 @@ impl Term {
 
     /// Starts the maximum hold, if there is one, at the arrival of a reply.
     pub(crate) fn limited(mut self, settings: Settings, arrived: Instant) -> Self {
-        self.limit = settings.max_hold.map(|hold| arrived + hold);
+        self.max_hold_deadline = settings.max_hold.map(|hold| arrived + hold);
         self.stop_at_limit();
         self
     }
 
     /// The longest lease that may be asked for.
     pub(crate) fn rest(&self, now: Instant) -> Duration {
-        self.limit.map_or(Duration::MAX, |limit| {
+        self.max_hold_deadline.map_or(Duration::MAX, |limit| {
             round_up(limit.saturating_duration_since(now))
         })
     }
 
-    /// Makes the present end the limit. A quorum confirms less than it was asked for, so its leases
-    /// would approach the limit for ever.
+    /// Whether this is the last lease of a maximum hold. A shorter extension ends that.
+    fn is_last(&self) -> bool {
+        self.max_hold_deadline.is_some() && self.due.is_none()
+    }
+
+    /// Whether the maximum hold is to blame if the lease is found to be over now.
+    pub(crate) fn ends_at_limit(&self, now: Instant) -> bool {
+        self.is_last() || self.rest(now).is_zero()
+    }
+
+    /// For a quorum that was asked for the whole rest. It confirms less, so its leases would
+    /// approach the deadline for ever.
     pub(crate) fn make_last(&mut self) {
-        (self.limit, self.due) = (Some(self.end), None);
+        self.due = None;
     }
 
     fn stop_at_limit(&mut self) {
-        if let Some(limit) = self.limit.filter(|limit| *limit <= self.end) {
+        if let Some(limit) = self.max_hold_deadline.filter(|limit| *limit <= self.end) {
             (self.end, self.due) = (limit, None);
         }
     }

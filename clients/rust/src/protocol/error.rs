@@ -21,6 +21,7 @@ pub enum Error {
     #[error("the lock was not granted in time")]
     Busy,
     /// The lock was lost before it was released, so somebody else may have worked at the same time.
+    /// [`LockGuard::loss_cause`](crate::LockGuard::loss_cause) says why.
     #[error("the lock was lost")]
     Lost,
     /// The owner would wait for itself, directly or through other owners.

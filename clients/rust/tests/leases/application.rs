@@ -67,6 +67,10 @@ impl Application {
         guard.as_ref().map_or([false; 3], |guard| guard.is_held())
     }
 
+    pub(super) fn loss_cause(&self) -> Option<String> {
+        self.guard.borrow().as_ref()?.loss_cause()
+    }
+
     pub(super) fn call(self: &Rc<Self>, name: &str, time: Duration) {
         self.results.borrow_mut().remove(name);
         let this = self.clone();

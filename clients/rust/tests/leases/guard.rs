@@ -29,6 +29,13 @@ impl Guard {
         }
     }
 
+    pub(super) fn loss_cause(&self) -> Option<String> {
+        match self {
+            Self::One(guard) => guard.loss_cause(),
+            Self::Several(guard) => guard.loss_cause(),
+        }
+    }
+
     pub(super) async fn lost(&self) {
         match self {
             Self::One(guard) => guard.lost().await,

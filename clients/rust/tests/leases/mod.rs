@@ -172,6 +172,8 @@ impl Runner {
                 sleep_until(at("ms", 0) + 2 * MS).await;
                 settle().await;
                 self.check(step, false, Some(true));
+                let cause = self.application.loss_cause().unwrap();
+                assert!(cause.contains(text(step, "cause")), "{step}: {cause}");
             }
             other => panic!("unknown step {other}"),
         }
