@@ -60,7 +60,7 @@ export abstract class Acquisition<S extends Session> {
       } while (!lease);
       this.token = lease.token;
       const { holdAtMost } = this.settings;
-      if (holdAtMost) lease.term.limit = this.clock.now() + holdAtMost;
+      if (holdAtMost) lease.term.maxHoldDeadline = this.clock.now() + holdAtMost;
       return lease;
     } catch (error) {
       // The program may end at once, and the background with it.

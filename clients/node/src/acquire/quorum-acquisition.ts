@@ -14,11 +14,14 @@ import { clientClosedError } from "../transport/session.js";
 import { Acquisition, TOO_SLOW } from "./acquisition.js";
 import { Attempt } from "./quorum-attempt.js";
 
+/** Older ones are left to their release in the background. */
+const REMEMBERED_ATTEMPTS = 8;
+
 /** One call's wait for a lock over a quorum: first in the process's queue, then at a coordinator. */
 export class QuorumAcquisition extends Acquisition<QuorumSession> {
   #attempt: Attempt | undefined;
-  /** The releases of attempts that got no reply. */
-  readonly #undoing: Promise<unknown>[] = [];
+  /** The last attempts that may hold the lock although they failed. */
+  #abandoned: Attempt[] = [];
 
   protected async obtain(): Promise<Lease> {
     const { key, wait, mode } = this.settings;
@@ -73,11 +76,14 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
       this.cause = undefined;
       this.session.noteReply();
       const isBusy = reply.value === null;
-      if (isBusy && (await this.#waitForOwnReleases())) continue;
+      if (isBusy && this.#abandoned.length > 0) {
+        await this.#releaseAbandoned();
+        continue;
+      }
       queue.isContended ||= isBusy;
       const lease = isBusy ? undefined : await this.#accept(attempt, reply, blocks);
       if (lease) return lease;
-      void attempt.abandon();
+      this.#abandon(attempt);
       if (this.clock.now() >= this.deadline) throw isBusy ? this.busy() : this.failure(TOO_SLOW);
     }
   }
@@ -98,15 +104,24 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     return (this.end - this.clock.now()) / (count - (failures % count));
   }
 
-  /** An earlier attempt of this call may be the holder. Resolves to whether to ask again. */
-  async #waitForOwnReleases(): Promise<boolean> {
-    if (this.#undoing.length === 0) return false;
+  #abandon(attempt: Attempt): void {
+    void attempt.abandon();
+    if (attempt.mayHold)
+      this.#abandoned = [...this.#abandoned, attempt].slice(-REMEMBERED_ATTEMPTS);
+  }
+
+  /** An earlier attempt of this call may be the holder: its first release may have overtaken it. */
+  async #releaseAbandoned(): Promise<void> {
+    const releases = Promise.all(this.#abandoned.map((attempt) => attempt.release()));
     const until = Math.min(this.clock.now() + ATTEMPT_TIMEOUT, this.end);
-    await this.clock.before(
-      until,
-      Promise.race([Promise.all(this.#undoing.splice(0)), this.nextWake()]),
-    );
-    return this.clock.now() < this.end;
+    const replies = await this.clock.before(until, Promise.race([releases, this.nextWake()]));
+    this.throwIfCancelled();
+    if (Array.isArray(replies)) {
+      const refusal = replies.find((reply) => reply?.error);
+      if (refusal) throw explain(refusal.error);
+      this.#abandoned = this.#abandoned.filter((_, index) => !replies[index]);
+    }
+    if (this.clock.now() >= this.end) throw this.failure("no reply from a coordinator");
   }
 
   /** Prepares for the next coordinator, or throws. */
@@ -119,8 +134,7 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     const { session } = this;
     if (!cannotServe(error)) throw explain(error);
     if (session.isClientClosed()) throw clientClosedError(error);
-    const undone = attempt.abandon();
-    if (attempt.mayHold && this.deadline < Infinity) this.#undoing.push(undone);
+    this.#abandon(attempt);
     if (!(error instanceof TimeoutError)) this.cause = error;
     queue.isContended = false;
     queue.cause = this.cause ?? error;

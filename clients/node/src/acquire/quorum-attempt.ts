@@ -41,7 +41,7 @@ export class Attempt {
     ] as const;
     this.#request = new Request(command, "acquire", until, "single");
     this.#request.onStrayReply = ({ value }) => {
-      if (value) void this.#release();
+      if (value) void this.release();
     };
   }
 
@@ -87,8 +87,8 @@ export class Attempt {
     this.#blocked?.disconnect();
     if (!this.mayHold) return;
     // The first release may overtake the request.
-    this.session.clock.after(ATTEMPT_TIMEOUT, () => this.#release());
-    await this.#release();
+    this.session.clock.after(ATTEMPT_TIMEOUT, () => this.release());
+    await this.release();
   }
 
   async #reply(): Promise<Reply> {
@@ -96,7 +96,7 @@ export class Attempt {
     return reply ?? { sent: 0, error: new TimeoutError("timeout waiting for a reply") };
   }
 
-  #release(): Promise<unknown> {
+  release(): Promise<Reply | undefined> {
     const { holder, session } = this;
     return session.send(
       new Request(holder.release(null), "withdrawal", session.clock.now() + holder.ttl),

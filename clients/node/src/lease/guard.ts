@@ -25,7 +25,7 @@ export async function guard(
     return (await call(session, [GUARD, holder.key, `${token}`, command, ...rest], "single")).value;
   } catch (error) {
     if (codeOf(error) !== "NOTHELD") throw error;
-    lease.lose();
+    if (lease.check()) lease.lose();
     throw lease.notHeldError();
   }
 }

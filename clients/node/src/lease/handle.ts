@@ -5,6 +5,7 @@ import { LockError } from "../protocol/errors.js";
 import { call } from "../transport/call.js";
 import type { Session } from "../transport/session.js";
 import { Lease } from "./lease.js";
+import { GONE } from "./release.js";
 import { Term } from "./term.js";
 
 const FORMAT = /^lock1\.[sq]\.[rf]\.([0-9a-f]{2})*\.([0-9a-f]{2})+(\.\d{1,16}){4}$/;
@@ -38,7 +39,7 @@ export async function resumeLease(session: Session, handle: string): Promise<Lea
   if (granted === 0) {
     throw new LockError(
       "lost",
-      `lock ${JSON.stringify(holder.key)} was lost before it was resumed`,
+      `lock ${JSON.stringify(holder.key)} was lost before it was resumed: ${GONE}`,
     );
   }
   const term = new Term(ttl, kind === "f", session.clock.now() + hold);

@@ -5,6 +5,8 @@ import type { Session } from "../transport/session.js";
 import { GONE, release } from "./release.js";
 import type { Term } from "./term.js";
 
+const AT_LIMIT = "its maximum hold set by holdAtMost is over";
+
 /** A granted lock: held, then released, exported or lost. */
 export class Lease {
   /** Never called once the last release has begun. */
@@ -76,7 +78,7 @@ export class Lease {
 
   /** Ends the lease in this process, and leaves it whole on the server for another one. */
   async detach(): Promise<void> {
-    if (this.term.limit < Infinity) {
+    if (this.term.maxHoldDeadline < Infinity) {
       throw new TypeError(`${this.#name} cannot be exported: a handle would not keep holdAtMost`);
     }
     await this.#inTurn(async () => {
@@ -108,8 +110,11 @@ export class Lease {
     if (loss && loss.reason !== GONE && until < term.end) {
       throw loss.cause ?? new TimeoutError(`timeout releasing ${this.#name}`);
     }
-    if (loss) this.#noteLoss(loss.reason, loss.cause);
-    return !loss;
+    if (!loss) return true;
+    const now = session.clock.now();
+    const hasExpired = loss.reason !== GONE || now >= term.end;
+    this.#noteLoss(hasExpired && term.endsAtLimit(now) ? AT_LIMIT : loss.reason, loss.cause);
+    return false;
   }
 
   /** Releases a lease that no work has used. Also waits for the reply if it is lost. */
@@ -200,13 +205,12 @@ export class Lease {
       this.lose();
       return;
     }
-    if (holder.isQuorum) term.noteValidity(reply.sent, asked, granted);
     if (isExtension) {
       term.ttl = asked;
       term.followsLimit = false;
-      term.start(reply.sent, granted);
+      term.start(reply.sent, granted, asked);
     } else {
-      term.confirm(reply.sent, granted);
+      term.confirm(reply.sent, granted, asked);
     }
   }
 
@@ -214,7 +218,7 @@ export class Lease {
   #onLateRenewal(asked: number, extensions: number, reply: Reply): void {
     const granted = Math.min(this.holder.renewedFor(reply, asked), this.term.cap);
     if (extensions !== this.#extensions || reply.sent + granted <= this.term.end) return;
-    if (this.check()) this.term.confirm(reply.sent, granted);
+    if (this.check()) this.term.confirm(reply.sent, granted, asked);
     this.schedule();
   }
 
@@ -225,8 +229,9 @@ export class Lease {
   }
 
   #expire(): void {
-    if (this.term.needsRenewal) this.lose("no renewal succeeded in time", this.#cause);
-    else this.lose(this.term.isFixed ? "its fixed lease ended" : "holdAtMost is over");
+    if (this.term.endsAtLimit(this.session.clock.now())) this.lose(AT_LIMIT);
+    else if (this.term.needsRenewal) this.lose("no renewal succeeded in time", this.#cause);
+    else this.lose("its fixed lease ended");
   }
 
   #noteLoss(reason: string, cause?: unknown): void {

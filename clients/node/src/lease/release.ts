@@ -50,9 +50,11 @@ async function releaseWithinHold(
     const hold = term.holdLeft(now);
     if (hold === 0) break;
     if (holder.isQuorum) {
+      // If the lease is over by then, a token would make the coordinator count a loss.
+      const command = holder.release(term.endsWithinMinimumHold ? null : token);
       // Its nodes never shorten a lease. A timer can be a millisecond early.
       clock.after(hold + 1, () =>
-        session.send(new Request(holder.release(token), "withdrawal", clock.now() + term.ttl)),
+        session.send(new Request(command, "withdrawal", clock.now() + term.ttl)),
       );
       return undefined;
     }

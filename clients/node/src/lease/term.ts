@@ -14,8 +14,10 @@ export class Term {
   cap = Infinity;
   /** When a fixed lease is meant to end. */
   #target = Infinity;
-  /** When a maximum hold is over. No lease reaches beyond that. */
-  limit = Infinity;
+  /** When a maximum hold is over. No lease reaches beyond that, and it never moves. */
+  maxHoldDeadline = Infinity;
+  /** Whether the whole rest of the maximum hold was granted. A quorum confirms less than that. */
+  #isLast = false;
 
   constructor(
     public ttl: number,
@@ -26,13 +28,22 @@ export class Term {
   ) {}
 
   get needsRenewal(): boolean {
-    return this.end < Math.min(this.#target, this.limit) || !this.isClaimed;
+    return (!this.#isLast && this.end < this.#target) || !this.isClaimed;
+  }
+
+  /** Whether the maximum hold is to blame if the lease is found to be over now. */
+  endsAtLimit(now: number): boolean {
+    return this.#isLast || now >= this.maxHoldDeadline;
+  }
+
+  get endsWithinMinimumHold(): boolean {
+    return this.end <= this.holdUntil;
   }
 
   /** Notes the reply to an acquisition or an extension. */
-  start(sent: number, granted: number): void {
+  start(sent: number, granted: number, asked = granted): void {
     if (this.isFixed) this.#target = sent + granted;
-    this.confirm(sent, granted);
+    this.confirm(sent, granted, asked);
   }
 
   /** Notes a grant that came in a notification. */
@@ -44,16 +55,19 @@ export class Term {
   }
 
   /** Notes the reply to a renewal. */
-  confirm(sent: number, granted: number): void {
+  confirm(sent: number, granted: number, asked: number): void {
     const span = Math.min(granted, this.cap);
-    this.end = Math.min(sent + span, this.#target, this.limit);
+    this.end = Math.min(sent + span, this.#target, this.maxHoldDeadline);
+    this.#isLast = sent + Math.min(asked, this.cap) >= this.maxHoldDeadline;
     this.isClaimed = true;
     this.renewAt = roundDown(sent + span / 3, Math.min(this.ttl, this.cap) / 30);
   }
 
   /** Notes that a renewal is about to be sent. */
   shorten(now: number, asked: number): void {
-    this.end = Math.min(this.end, now + asked);
+    if (now + asked >= this.end) return;
+    this.end = now + asked;
+    this.#isLast = false;
   }
 
   noteUnanswered(asked: number): void {
@@ -69,12 +83,7 @@ export class Term {
   }
 
   withinLimit(length: number, now: number): number {
-    return Math.min(length, timeUntil(this.limit, now));
-  }
-
-  /** A quorum confirms less than it is asked for, so that no lease would ever reach the limit. */
-  noteValidity(sent: number, asked: number, granted: number): void {
-    if (sent + asked >= this.limit) this.limit = Math.min(this.limit, sent + granted);
+    return Math.min(length, timeUntil(this.maxHoldDeadline, now));
   }
 
   /** What is left of the minimum hold. */

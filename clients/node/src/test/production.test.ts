@@ -9,6 +9,7 @@ import { createClient, createClientPool, createCluster, createSentinel } from "r
 import {
   acquire,
   type Client,
+  forceRelease,
   inspect,
   type Lock,
   Quorum,
@@ -51,6 +52,18 @@ test("work that the lock's signal aborts fails with lost, however its library sa
     () => Promise.reject(new CanceledError()),
   ];
   for (const way of ways) await assert.rejects(afterLoss(t.name, way), { code: "lost" });
+});
+
+test("a MemoryServer refuses the guarded write of a holder that has a successor", async (t) => {
+  const memory = new MemoryServer(redis);
+  const former = await acquire(memory, t.name);
+  const [grant] = (await inspect(memory, t.name)).grants;
+  assert.ok(grant && (await forceRelease(memory, grant)));
+  const successor = await acquire(memory, t.name);
+  assert.ok(former.held, "only the server knows of the loss");
+  await assert.rejects(former.guard("INCR", ["stale"]), /the server no longer has it/);
+  assert.equal(await redis.exists("stale"), 0);
+  assert.ok(await successor.release());
 });
 
 test("a MemoryServer keeps its locks from a real client for the data", async (t) => {

@@ -103,7 +103,8 @@ export class Script {
         if (step.ms) await clock.pass(time - 3);
         if (step.ms) this.#assertHeld(true, false);
         await clock.pass(time + 2);
-        return this.#assertHeld(false, true);
+        this.#assertHeld(false, true);
+        return assert.match(textOf(this.#lock.signal.reason), new RegExp(step.cause ?? "was lost"));
       default:
         assert.fail("unknown step");
     }
