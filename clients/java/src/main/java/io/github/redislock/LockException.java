@@ -24,7 +24,12 @@ public class LockException extends RuntimeException {
     /** The lock is no longer held, so somebody else may have worked at the same time. */
     public static final class Lost extends LockException {
         public Lost(String key) {
-            super("the lock " + key + " was lost", null);
+            this(key, null);
+        }
+
+        /** The message ends with {@code why}, unless that is null. */
+        public Lost(String key, String why) {
+            super("the lock " + key + " was lost" + (why == null ? "" : ": " + why), null);
         }
     }
 

@@ -172,8 +172,9 @@ public final class RedisLock implements Lock {
      */
     @Override
     public void unlock() {
-        if (getHoldCount() == 0 && thread().pay(entry())) {
-            throw new LockException.Lost(key);
+        if (getHoldCount() == 0 && thread().owes(entry())) {
+            String lossCause = thread().pay(entry());
+            throw new LockException.Lost(key, lossCause);
         }
         ThreadHolds.Hold hold = hold();
         hold.entries().remove(Integer.valueOf(options.limit()));
@@ -404,7 +405,7 @@ public final class RedisLock implements Lock {
         ThreadHolds.Hold hold = thread().byKey.get(key);
         if (hold == null || !hold.entries().contains(options.limit())) {
             if (thread().owes(entry())) {
-                throw new LockException.Lost(key);
+                throw new LockException.Lost(key, thread().lossCause(entry()));
             }
             throw new IllegalMonitorStateException("this thread does not hold the lock " + key);
         }

@@ -111,8 +111,9 @@ public final class RedisMultiLock implements Lock {
      */
     @Override
     public void unlock() {
-        if (!groups().containsKey(keys) && thread().pay(ThreadHolds.Entry.ofSeveral(keys))) {
-            throw new LockException.Lost(keys.toString());
+        if (!groups().containsKey(keys) && thread().owes(entry())) {
+            String lossCause = thread().pay(entry());
+            throw lost(lossCause);
         }
         HoldGroup group = group();
         groups().get(keys).pop();
@@ -218,7 +219,7 @@ public final class RedisMultiLock implements Lock {
             return false;
         }
         for (HoldGroup group : groups().remove(keys)) {
-            thread().owe(ThreadHolds.Entry.ofSeveral(keys));
+            thread().owe(entry(), group.lossCause());
             group.undo(Protocol.CANCELLATION_GRACE);
         }
         return true;
@@ -228,20 +229,31 @@ public final class RedisMultiLock implements Lock {
      * Reports in one go all that this thread has lost of these keys, however it had locked them.
      */
     private void requireNoEarlierLoss() {
-        boolean hasLost = giveUpIfLost();
+        LockException.Lost loss = giveUpIfLost() ? lost(thread().lossCause(entry())) : null;
         for (String key : keys) {
-            hasLost |= thread().giveUpIfLost(key);
+            ThreadHolds.Hold hold = thread().byKey.get(key);
+            if (thread().giveUpIfLost(key) && loss == null) {
+                loss = lost(hold.lease().lossCause());
+            }
         }
-        if (hasLost) {
-            throw new LockException.Lost(keys.toString());
+        if (loss != null) {
+            throw loss;
         }
+    }
+
+    private ThreadHolds.Entry entry() {
+        return ThreadHolds.Entry.ofSeveral(keys);
+    }
+
+    private LockException.Lost lost(String why) {
+        return new LockException.Lost(keys.toString(), why);
     }
 
     private HoldGroup group() {
         Deque<HoldGroup> nested = groups().get(keys);
         if (nested == null) {
-            if (thread().owes(ThreadHolds.Entry.ofSeveral(keys))) {
-                throw new LockException.Lost(keys.toString());
+            if (thread().owes(entry())) {
+                throw lost(thread().lossCause(entry()));
             }
             throw new IllegalMonitorStateException("this thread does not hold the lock " + keys);
         }
@@ -263,6 +275,7 @@ public final class RedisMultiLock implements Lock {
         long deadline = scheduler().now() + Math.max(0, Math.min(wait, Protocol.FOREVER));
         requireNoEarlierLoss();
         Outcome outcome;
+        String lossCause;
         do {
             HoldGroup group = new HoldGroup(locks.acquirer.session, thread());
             try {
@@ -276,11 +289,12 @@ public final class RedisMultiLock implements Lock {
                 groups().computeIfAbsent(keys, first -> new ArrayDeque<>()).push(group);
                 return true;
             }
+            lossCause = group.lossCause();
             group.undo(timeToUndo(deadline));
         } while (outcome == Outcome.LOST && !scheduler().isPast(deadline));
         if (outcome == Outcome.LOST) {
             // An outage ends leases too, and must not look like a busy lock.
-            throw new LockException.Lost(keys.toString());
+            throw lost(lossCause);
         }
         return false;
     }

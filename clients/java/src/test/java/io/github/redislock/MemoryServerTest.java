@@ -12,12 +12,14 @@ import io.github.redislock.testing.MemoryServer;
 
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
 
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.Lock;
 
 /** What only Java has. The conformance suite compares the rest with a real server. */
 @Timeout(60)
@@ -35,6 +37,21 @@ class MemoryServerTest {
         assertTrue(isTold.get());
         assertThrows(LockException.Lost.class, lock::token);
         assertThrows(LockException.Lost.class, lock::unlock);
+    }
+
+    @Test
+    void everyReportOfALossSaysWhy() {
+        for (Lock lock : List.of(locks.get("a"), locks.getMultiLock(List.of("a", "b")))) {
+            lock.lock();
+            lock.lock();
+            server.revoke("a");
+            // The first makes the thread give the lock up, and the others find only what it owes.
+            for (Executable call : List.<Executable>of(lock::lock, lock::unlock, lock::unlock)) {
+                String message = assertThrows(LockException.Lost.class, call).getMessage();
+                assertTrue(message.endsWith("was lost: the server no longer has it"), message);
+            }
+            assertThrows(IllegalMonitorStateException.class, lock::unlock);
+        }
     }
 
     @Test

@@ -62,6 +62,11 @@ final class AsyncSubject implements Subject {
         return lease.listeners.hasFired();
     }
 
+    @Override
+    public String describeLoss() {
+        return lease.lost().getMessage();
+    }
+
     private String hold(Grant grant) {
         lease = Lease.start(acquirer.session, grant, settings().failoverTimeout(), () -> true);
         return Long.toString(grant.token());

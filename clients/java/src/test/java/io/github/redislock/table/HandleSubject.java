@@ -1,5 +1,8 @@
 package io.github.redislock.table;
 
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.github.redislock.LockException;
 import io.github.redislock.LockHandle;
 import io.github.redislock.RedisLock;
 import io.github.redislock.internal.transport.Session;
@@ -59,6 +62,11 @@ final class HandleSubject extends BlockingSubject {
     @Override
     public List<Boolean> askIfHeld() {
         return List.of(findsNoLoss(handle::token), handle.isHeld());
+    }
+
+    @Override
+    public String describeLoss() {
+        return assertThrows(LockException.Lost.class, handle::token).getMessage();
     }
 
     private String hold(LockHandle acquired) {

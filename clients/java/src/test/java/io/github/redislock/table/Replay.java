@@ -71,6 +71,8 @@ final class Replay {
                 // First, since asking whether it is held would tell the listeners.
                 assertTrue(subject.isTold(), "told");
                 assertHeld(false);
+                String loss = subject.describeLoss();
+                assertTrue(loss.contains(step.optString("cause")), loss);
             }
             default -> throw new IllegalArgumentException("unknown step");
         }

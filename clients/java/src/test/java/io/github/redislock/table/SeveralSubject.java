@@ -1,7 +1,9 @@
 package io.github.redislock.table;
 
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.redislock.LockException;
 import io.github.redislock.RedisMultiLock;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.transport.Session;
@@ -78,6 +80,12 @@ final class SeveralSubject extends BlockingSubject {
         threads.awaitIdle();
         assertTrue(answers.isDone(), "the holder is in another call");
         return answers.join();
+    }
+
+    @Override
+    public String describeLoss() {
+        return onHolder(() -> assertThrows(LockException.Lost.class, lock::tokens).getMessage())
+                .join();
     }
 
     @Override

@@ -20,6 +20,9 @@ interface Subject {
 
     boolean isTold();
 
+    /** Returns the message of the exception that reports the loss. */
+    String describeLoss();
+
     default void close() {
         // Only a subject with threads of its own has something to end.
     }

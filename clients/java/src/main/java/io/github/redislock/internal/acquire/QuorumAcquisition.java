@@ -40,7 +40,7 @@ final class QuorumAcquisition extends Acquisition {
     private CompletableFuture<Void> cleanUps = CompletableFuture.completedFuture(null);
     private int retries;
 
-    /** The owners of the latest attempts without a reply. Any of them may get the lock later. */
+    /** The owners of the latest failed attempts. Any of them may have the lock, or get it. */
     private final Deque<String> abandoned = new ArrayDeque<>();
 
     QuorumAcquisition(LocalQueues queues, Key key, String owner, Settings settings, long wait) {
@@ -171,14 +171,14 @@ final class QuorumAcquisition extends Acquisition {
     private void onBusy() {
         onAnswer();
         retries = 0;
+        if (!abandoned.isEmpty()) {
+            releaseAbandonedAndAsk();
+            return;
+        }
         if (queue != null) {
             queue.isContended = true;
         }
         if (scheduler.isPast(deadline)) {
-            if (!abandoned.isEmpty()) {
-                releaseAbandonedAndAsk();
-                return;
-            }
             result.complete(Optional.empty());
         }
         ask();
@@ -194,10 +194,14 @@ final class QuorumAcquisition extends Acquisition {
                             (before, released) -> before || Protocol.wasHeld(released.reply()));
         }
         then(
-                wasOwn.exceptionally(failure -> false),
-                (found, cancelled) -> {
+                wasOwn,
+                (found, failure) -> {
+                    if (failure != null) {
+                        onFailure(Errors.unwrap(failure));
+                        return;
+                    }
                     // After a find, another of them may be next.
-                    if (!Boolean.TRUE.equals(found)) {
+                    if (!found) {
                         abandoned.clear();
                     }
                     ask();
@@ -258,7 +262,7 @@ final class QuorumAcquisition extends Acquisition {
             finish();
         } else {
             onLateGrant();
-            cleanUps = CompletableFuture.allOf(cleanUps, release(grant.owner()));
+            releaseAndRemember(grant.owner());
             askAfterCleanUp();
         }
     }
@@ -270,11 +274,7 @@ final class QuorumAcquisition extends Acquisition {
         } else if (!attempt.mayHaveRun(failure)) {
             return;
         }
-        cleanUps = CompletableFuture.allOf(cleanUps, release(owner));
-        abandoned.addLast(owner);
-        if (abandoned.size() > MAX_ABANDONED) {
-            abandoned.removeFirst();
-        }
+        releaseAndRemember(owner);
         // That release may overtake the request.
         scheduler.after(Protocol.ATTEMPT_TIMEOUT, () -> release(owner));
         attempt.arrival.thenAccept(
@@ -283,6 +283,14 @@ final class QuorumAcquisition extends Acquisition {
                         release(owner);
                     }
                 });
+    }
+
+    private void releaseAndRemember(String owner) {
+        cleanUps = CompletableFuture.allOf(cleanUps, release(owner));
+        abandoned.addLast(owner);
+        if (abandoned.size() > MAX_ABANDONED) {
+            abandoned.removeFirst();
+        }
     }
 
     private CompletableFuture<Retry.Result> release(String owner) {

@@ -51,6 +51,11 @@ public final class HoldGroup {
         return firstLost().isEmpty();
     }
 
+    /** Returns why the first lost key was lost, or null if none is. */
+    public String lossCause() {
+        return firstLost().map(Lease::lossCause).orElse(null);
+    }
+
     public Map<String, Long> tokens() {
         Map<String, Long> tokens = new LinkedHashMap<>();
         holds.forEach(

@@ -46,13 +46,16 @@ public final class ThreadHolds {
         }
     }
 
+    /** How many unlocks are owed, and why the lock was last lost. */
+    private record Debt(int unlocks, String lossCause) {}
+
     public final Map<String, Hold> byKey = new HashMap<>();
 
     /** The entries into each lock on several keys, the innermost first. */
     public final Map<List<String>, Deque<HoldGroup>> groups = new HashMap<>();
 
     /** The unlocks that may still come for lost locks which the thread has given up. */
-    private final Map<Entry, Integer> owed = new HashMap<>();
+    private final Map<Entry, Debt> owed = new HashMap<>();
 
     private String name;
 
@@ -90,7 +93,7 @@ public final class ThreadHolds {
             return false;
         }
         byKey.remove(key);
-        hold.entries.forEach(limit -> owe(Entry.ofOne(key, limit)));
+        hold.entries.forEach(limit -> owe(Entry.ofOne(key, limit), hold.lease.lossCause()));
         hold.entries.clear();
         hold.lease.listeners.close();
         hold.lease.release(Caller.NONE);
@@ -98,18 +101,25 @@ public final class ThreadHolds {
         return true;
     }
 
-    public void owe(Entry entry) {
-        owed.merge(entry, 1, Integer::sum);
+    public void owe(Entry entry, String lossCause) {
+        owed.put(entry, new Debt(owes(entry) ? owed.get(entry).unlocks + 1 : 1, lossCause));
+    }
+
+    /** Returns why a lock that was given up was lost, or null if no unlock is owed. */
+    public String lossCause(Entry entry) {
+        return owes(entry) ? owed.get(entry).lossCause : null;
     }
 
     public boolean owes(Entry entry) {
         return owed.containsKey(entry);
     }
 
-    /** Counts an unlock of a lock that was given up, and returns false if none is owed. */
-    public boolean pay(Entry entry) {
-        boolean isOwed = owes(entry);
-        owed.computeIfPresent(entry, (found, count) -> count == 1 ? null : count - 1);
-        return isOwed;
+    /** Counts an unlock of a lock that was given up, if one is owed. Returns its loss's cause. */
+    public String pay(Entry entry) {
+        String lossCause = lossCause(entry);
+        owed.computeIfPresent(
+                entry,
+                (found, debt) -> debt.unlocks == 1 ? null : new Debt(debt.unlocks - 1, lossCause));
+        return lossCause;
     }
 }

@@ -77,7 +77,9 @@ public final class ExportedLock {
             term.capAt(settings.ttl());
         }
         if (term.isOver()) {
-            throw new LockException.Lost(key.name());
+            throw new LockException.Lost(
+                    key.name(),
+                    validity == 0 ? Lease.GONE : "its lease expired before the reply arrived");
         }
         return new Grant(key, owner, token, term);
     }

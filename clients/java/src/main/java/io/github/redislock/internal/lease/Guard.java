@@ -59,7 +59,7 @@ public final class Guard {
         if (Errors.code(failure).equals("NOTHELD")) {
             // A release may have overtaken the write, and then only its own reply counts.
             if (lease.isHeld()) {
-                lease.lose("the server no longer had it at a guarded write");
+                lease.lose(Lease.GONE);
             }
             return lease.lost();
         }

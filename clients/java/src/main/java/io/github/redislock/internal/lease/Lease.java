@@ -26,6 +26,9 @@ import java.util.function.Supplier;
 
 /** A held lock, until it is released, exported or lost. It belongs to no thread. */
 public final class Lease {
+    static final String GONE = "the server no longer has it";
+    private static final String AT_LIMIT = "its maximum hold set by holdAtMost is over";
+
     public final LossListeners listeners;
     public final Session session;
     public final Grant grant;
@@ -53,6 +56,7 @@ public final class Lease {
     /** Why renewals have failed since the last one that succeeded. */
     private volatile Throwable renewalFailure;
 
+    private volatile String lossCause;
     private Future<?> timer = CompletableFuture.completedFuture(null);
     private volatile Attempt renewal;
     private volatile Throwable releaseFailure;
@@ -98,7 +102,12 @@ public final class Lease {
     }
 
     public LockException.Lost lost() {
-        return new LockException.Lost(grant.key().name());
+        return new LockException.Lost(grant.key().name(), lossCause());
+    }
+
+    /** Returns why the lock was lost, or null if it was not. */
+    public String lossCause() {
+        return wasLost() ? lossCause : null;
     }
 
     /** Makes the lease end some nanoseconds from now, but not within the minimum hold. */
@@ -200,7 +209,7 @@ public final class Lease {
             sendRelease(caller, false);
         } else if (session.isQuorum()) {
             // The nodes never shorten a lease.
-            scheduler.after(holdLeft, () -> sendRelease(Caller.NONE, false));
+            scheduler.after(holdLeft, () -> sendRelease(Caller.NONE, true));
             outcome.complete(true);
         } else {
             inTurn(() -> sendRelease(caller, true));
@@ -210,6 +219,7 @@ public final class Lease {
     void lose(String cause) {
         // One step, or the holder could see the loss and close the listeners before they fire.
         synchronized (listeners) {
+            lossCause = Objects.requireNonNullElse(lossCause, cause);
             if (!outcome.complete(false)) {
                 return;
             }
@@ -219,7 +229,7 @@ public final class Lease {
     }
 
     private void onRevoked() {
-        lose("it was revoked");
+        lose(GONE);
         listeners.awaitFired();
     }
 
@@ -234,7 +244,7 @@ public final class Lease {
                         term.end(),
                         failoverTimeout,
                         session,
-                        this::releaseRequest,
+                        () -> releaseRequest(isEarly),
                         caller,
                         this::onReleaseFailure)
                 .whenComplete(
@@ -245,9 +255,7 @@ public final class Lease {
                                 // The lease stays as it is, and covers the hold.
                                 outcome.complete(true);
                             } else if (session.isTransient(failure)) {
-                                lose(
-                                        "its lease expired: "
-                                                + Errors.describe(session.realCause(failure)));
+                                lose(describeEndInRelease(failure));
                             } else {
                                 outcome.completeExceptionally(failure);
                             }
@@ -260,7 +268,11 @@ public final class Lease {
         }
     }
 
-    private Request releaseRequest() {
+    private Request releaseRequest(boolean isEarly) {
+        if (isEarly && session.isQuorum() && term.endsWithinMinimumHold()) {
+            // The lease may be over by now. With a token, the coordinator would count a loss.
+            return Request.release(grant.key(), grant.owner(), OptionalLong.empty());
+        }
         long holdLeft = term.minimumHoldLeft();
         return holdLeft > 0 ? grant.renewal(holdLeft) : grant.release();
     }
@@ -272,7 +284,7 @@ public final class Lease {
         if (Protocol.wasHeld(result.reply()) || (result.mayBeRepeated() && leavesNoTrace)) {
             outcome.complete(true);
         } else {
-            lose("the server no longer had it at its release");
+            lose(term.isOver() && term.endsAtLimit() ? AT_LIMIT : GONE);
         }
     }
 
@@ -407,12 +419,18 @@ public final class Lease {
     }
 
     private String describeEnd() {
-        if (term.isLast()) {
-            return "it was held for as long as holdAtMost allows";
+        if (term.endsAtLimit()) {
+            return AT_LIMIT;
         }
         return term.needsRenewals()
-                ? "its lease expired: " + expiryCause()
+                ? "no renewal succeeded before its lease expired: " + expiryCause()
                 : "its fixed lease expired";
+    }
+
+    private String describeEndInRelease(Throwable failure) {
+        return term.endsAtLimit()
+                ? AT_LIMIT
+                : "its lease expired: " + Errors.describe(session.realCause(failure));
     }
 
     private String expiryCause() {
@@ -426,9 +444,9 @@ public final class Lease {
     private void onRenewalReply(long sent, long asked, long validity, Confirmation confirmation) {
         renewalFailure = null;
         if (validity == 0) {
-            lose("the server no longer had it at its renewal");
+            lose(GONE);
         } else {
-            term.noteRenewal(sent, asked, validity);
+            term.noteRenewal(sent, asked);
             confirmation.apply(sent, validity);
         }
         schedule();

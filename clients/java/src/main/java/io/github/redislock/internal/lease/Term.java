@@ -33,8 +33,11 @@ public final class Term {
     /** When a fixed lease is meant to end. */
     private long target;
 
-    /** The end of the maximum hold. No lease reaches beyond it. */
-    private long latestEnd;
+    /** The end of the maximum hold. No lease reaches beyond it, and it never moves. */
+    private long maxHoldDeadline;
+
+    /** Whether the whole rest of the maximum hold was granted. A quorum confirms less than that. */
+    private boolean isLast;
 
     /** The shortest renewal without a reply. It may still arrive, and replace a longer lease. */
     private long cap = Protocol.FOREVER;
@@ -48,7 +51,7 @@ public final class Term {
         isFixed = settings.isFixed();
         hasMaximumHold = settings.hasMaximumHold();
         maximumHold = settings.maximumHold();
-        latestEnd = scheduler.now() + Protocol.FOREVER;
+        maxHoldDeadline = scheduler.now() + Protocol.FOREVER;
         ttl = Math.min(Protocol.nanos(settings.lease()), maximumHold);
         followsMaxTtl = settings.followsMaxTtl();
         maxTtl = settings.maxTtl();
@@ -112,32 +115,33 @@ public final class Term {
     }
 
     synchronized boolean needsRenewals() {
-        return !isLast() && (!isFixed || !isClaimed || end - target < 0);
+        return !isLast && (!isFixed || !isClaimed || end - target < 0);
     }
 
     /** Notes that the acquisition is over. Its wait and its requests do not count. */
     public synchronized void startMaximumHold() {
-        latestEnd = scheduler.now() + maximumHold;
+        maxHoldDeadline = scheduler.now() + maximumHold;
     }
 
-    /** Returns whether the lease ends with the maximum hold. */
-    synchronized boolean isLast() {
-        return hasMaximumHold && isClaimed && end - latestEnd >= 0;
+    /** Returns whether the maximum hold is to blame if the lease is found to be over now. */
+    synchronized boolean endsAtLimit() {
+        return isLast || (hasMaximumHold && scheduler.isPast(maxHoldDeadline));
+    }
+
+    synchronized boolean endsWithinMinimumHold() {
+        return end - minimumHoldEnd <= 0;
     }
 
     /** Shortens a lease that would outlast the maximum hold if it began now. */
     synchronized long allowed(long length) {
-        return hasMaximumHold ? Math.max(1, Math.min(length, latestEnd - scheduler.now())) : length;
+        return hasMaximumHold
+                ? Math.max(1, Math.min(length, maxHoldDeadline - scheduler.now()))
+                : length;
     }
 
-    /**
-     * Notes a successful renewal or extension. A quorum confirms less than it is asked for, so
-     * renewals would never reach the end of the maximum hold.
-     */
-    synchronized void noteRenewal(long sent, long asked, long validity) {
-        if (hasMaximumHold && sent + asked - latestEnd >= 0) {
-            latestEnd = earlier(latestEnd, sent + validity);
-        }
+    /** Notes what a successful renewal or extension had asked for. */
+    synchronized void noteRenewal(long sent, long asked) {
+        isLast = hasMaximumHold && sent + Math.min(asked, cap) - maxHoldDeadline >= 0;
     }
 
     /** Returns what a renewal has to ask for now. */
@@ -159,7 +163,10 @@ public final class Term {
 
     /** Notes a renewal that is sent at the given time: it takes effect before its reply arrives. */
     synchronized void shorten(long sent, long length) {
-        end = earlier(end, sent + length);
+        if (sent + length - end < 0) {
+            end = sent + length;
+            isLast = false;
+        }
         renewalTime = earlier(renewalTime, sent + length / 3);
     }
 
@@ -190,7 +197,7 @@ public final class Term {
         isClaimed = true;
         end = isFixed ? earlier(sent + length, target) : sent + length;
         if (hasMaximumHold) {
-            end = earlier(end, latestEnd);
+            end = earlier(end, maxHoldDeadline);
         }
         // Rounding down makes neighbours share a wake-up and a pipeline.
         long due = sent + length / 3;
