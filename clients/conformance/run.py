@@ -13,6 +13,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 from installs import install, ways_to_install
 from scenarios import SCENARIOS, Load, Reach
+from scenarios.steps import SEED
 from trial import Trial
 from versions import NEWEST, Target, all_targets
 
@@ -144,6 +145,7 @@ def run_scenario(scenario, targets):
             scenario.run(trial)
         except Exception as error:
             error.add_note(trial.log()[-LOG_TAIL:])
+            error.add_note(f"REDIS_LOCK_SEED={SEED}")
             raise
 
 

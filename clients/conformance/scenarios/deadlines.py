@@ -12,6 +12,7 @@ from .steps import (
     FOR_EVER_MS,
     GRACE_S,
     LONG_MS,
+    SEED,
     hold,
     occupy,
     pass_on,
@@ -43,9 +44,7 @@ def cancelled_at_any_moment(trial):
     server = trial.server()
     driver = trial.driver(server)
     server.call("CONFIG", "SET", "lock.max-keep", FOR_EVER_MS)
-    seed = random.randrange(1 << 32)
-    trial.note(f"seed {seed}")
-    moments = random.Random(seed)
+    moments = random.Random(SEED)
     for number in range(CANCELLATIONS):
         key = f"k{number}"
         server.call("LOCK.ACQUIRE", key, "runner", FOR_EVER_MS)

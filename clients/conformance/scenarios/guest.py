@@ -22,6 +22,7 @@ from .steps import (
     subscribers,
     wait_for_call,
     waiters,
+    warm_driver,
     within,
 )
 
@@ -79,7 +80,7 @@ def renewals_go_first(trial):
     """The acquires take longer to get through the link than the lease lasts."""
     server = trial.server()
     proxy = trial.proxy(server)
-    driver = trial.driver(proxy)
+    driver = warm_driver(trial, proxy)
     lock = hold(driver, "k", ttl=4500)
     proxy.delay = 0.17
     # Without pipelines, a round trip carries half of a pool of ten connections per core.

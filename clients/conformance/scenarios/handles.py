@@ -13,6 +13,7 @@ from .steps import (
     is_free,
     owner_of,
     prefix_of,
+    warm_driver,
 )
 
 KEY = "订单.17 \0\n{é"
@@ -75,7 +76,7 @@ def through_every_language_over_a_quorum(trial):
 def only_the_receiver_renews(trial):
     server = trial.server()
     prefix = prefix_of(trial)
-    driver = trial.driver(server, prefix=prefix)
+    driver = warm_driver(trial, server, prefix=prefix)
     sent = hold(driver, "dropped", ttl=4500, handle=True)
     told = sent.lost()
     # Lets the driver attach its listener before the lock is gone.

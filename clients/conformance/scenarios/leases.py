@@ -58,7 +58,7 @@ def refusals_keep_the_lock(trial):
 @scenario(reach=Reach.PACKAGES)
 def minimum_hold_outlasts_the_release(trial):
     server = trial.server()
-    driver = trial.driver(server)
+    driver = warm_driver(trial, server)
     for renew in (True, False):
         key, asked = f"k-{renew}", time.monotonic()
         lock = hold(driver, key, ttl=FOR_EVER_MS, hold_at_least=60_000, renew=renew)

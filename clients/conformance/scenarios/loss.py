@@ -7,14 +7,14 @@ from concurrent.futures import wait
 from testkit import wait_until
 
 from .registry import Reach, scenario
-from .steps import SLACK_S, calls, hold, within
+from .steps import SLACK_S, calls, hold, warm_driver, within
 
 
 @scenario()
 def told_and_logged_when_the_lock_is_gone(trial):
     server = trial.server()
     key = "order:17\nsecond line"
-    lock = hold(trial.driver(server), key, ttl=6000)
+    lock = hold(warm_driver(trial, server), key, ttl=6000)
     told = lock.lost()
     assert lock.held()
     server.call("DEL", key)
@@ -30,7 +30,7 @@ def told_and_logged_when_the_lock_is_gone(trial):
 @scenario(reach=Reach.PACKAGES)
 def held_reads_the_clock(trial):
     server = trial.server()
-    lock = hold(trial.driver(server), "k", ttl=3000)
+    lock = hold(warm_driver(trial, server), "k", ttl=3000)
     assert lock.held()
     server.freeze()
     assert not lock.held(block=3100)

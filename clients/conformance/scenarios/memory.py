@@ -8,7 +8,7 @@ import time
 from testkit import wait_until
 
 from .registry import scenario
-from .steps import FOR_EVER_MS, assert_cause, hold, occupy, pass_on_in_order, within
+from .steps import FOR_EVER_MS, assert_cause, hold, occupy, pass_on_in_order, warm_driver, within
 
 SHORT_MS = 3000
 CASES = []
@@ -18,7 +18,7 @@ class InMemory:
     """A driver on a `MemoryServer`, and the controls that a test has over it."""
 
     def __init__(self, trial):
-        self.driver = trial.driver(self)
+        self.driver = warm_driver(trial, self)
 
     def address(self):
         return {"kind": "memory", "port": 0, "password": None, "tls_ca": None}
@@ -41,7 +41,7 @@ class OnServer:
 
     def __init__(self, trial):
         self.server = trial.server("--appendonly", "yes", "--appendfsync", "always")
-        self.driver = trial.driver(self.server)
+        self.driver = warm_driver(trial, self.server)
 
     def occupy(self, key):
         occupy(self.server, key)

@@ -3,6 +3,7 @@
 import time
 
 from testkit import TIMEOUT_S, wait_until
+from trial import Trial
 
 from .nodes import MAX_TTL_MS, Quorum, blocked
 from .registry import Load, Reach, scenario
@@ -120,6 +121,22 @@ def every_call_works_or_is_refused(trial):
     quorum.occupy("job")
     assert time.monotonic() - asked >= 2
     assert within(1, told).field("lost")
+
+
+@scenario(reach=Reach.PACKAGES)
+def minimum_hold_as_long_as_the_lease_counts_as_no_loss(trial: Trial) -> None:
+    """The release is sent when the hold is over, and so finds the lease expired."""
+    quorum = Quorum(trial, nodes=1)
+    del quorum.entries[1]
+    driver = warm_driver(trial, quorum)
+
+    def count(name: str) -> int:
+        return int(quorum.first.info("quorum")[f"quorum_{name}"])
+
+    before = count("releases") + count("stale")
+    assert hold(driver, "job", ttl=3000, hold_at_least=3000).release()
+    wait_until("the release is answered", lambda: count("releases") + count("stale") > before)
+    assert count("lost_leases") == 0
 
 
 @scenario()

@@ -1,6 +1,5 @@
 """Callers, renewals and slow replies meet in one process, in an order that a seed chooses."""
 
-import os
 import random
 import time
 from concurrent.futures import wait
@@ -10,9 +9,7 @@ from testkit import Server
 from trial import Trial
 
 from .registry import Load, scenario
-from .steps import ATTEMPT_TIMEOUT_S, calls, occupy, owner_of
-
-SEED = int(os.environ.get("REDIS_LOCK_SEED", "1"))
+from .steps import ATTEMPT_TIMEOUT_S, SEED, calls, occupy, owner_of
 
 # Groups of renewed locks. Their leases differ, so that some renewal is always due.
 GROUPS = 30
@@ -63,7 +60,6 @@ def stall(server: Server, seconds: float) -> None:
 
 
 def churn(trial: Trial, seconds: float, stalls: list[float]) -> None:
-    trial.note(f"REDIS_LOCK_SEED={SEED}")
     choice = random.Random(SEED)
     server = trial.server()
     occupy(server, "taken")

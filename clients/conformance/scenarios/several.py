@@ -12,12 +12,14 @@ from .steps import (
     CANCELLATION_GRACE_S,
     FOR_EVER_MS,
     GRACE_S,
+    SEED,
     assert_cause,
     is_free,
     occupy,
     sleep_until,
     vacate,
     wait_for_waiters,
+    warm_driver,
     within,
 )
 
@@ -73,7 +75,7 @@ def in_byte_order_and_all_or_none(trial):
 @scenario(reach=Reach.PACKAGES)
 def one_wait_covers_all_keys(trial):
     server = trial.server()
-    driver = trial.driver(server)
+    driver = warm_driver(trial, server)
     occupy(server, "a")
     occupy(server, "b")
     started = time.monotonic()
@@ -88,7 +90,7 @@ def one_wait_covers_all_keys(trial):
 def a_lost_key_restarts_the_wait_or_loses_all(trial):
     server = trial.server()
     occupy(server, "c")
-    lock = trial.driver(server).acquire_all(["a", "b", "c"], ttl=4500)
+    lock = warm_driver(trial, server).acquire_all(["a", "b", "c"], ttl=4500)
     wait_for_waiters(server, "c", 1)
     server.call("SET", "a", "runner")
     wait_for_waiters(server, "a", 1)
@@ -119,7 +121,7 @@ def an_outage_half_way_leaves_no_key(trial):
     server.call("CONFIG", "SET", "requirepass", server.password)
     link = trial.proxy(server)
     link.delay = 0.01
-    driver = trial.driver(link)
+    driver = warm_driver(trial, link)
     occupy(server, "z")
     started = time.monotonic()
     # Python's threads can cancel only the first call, which runs on the main thread.
@@ -140,7 +142,7 @@ def an_outage_half_way_leaves_no_key(trial):
 def one_failover_timeout_covers_all_releases(trial):
     server = trial.server()
     link = trial.proxy(server)
-    lock = trial.driver(link).acquire_all(ACCOUNTS, ttl=FOR_EVER_MS, failover_timeout=1500)
+    lock = warm_driver(trial, link).acquire_all(ACCOUNTS, ttl=FOR_EVER_MS, failover_timeout=1500)
     lock.tokens()
     link.freeze()
     assert within(1.5, lock.start_release()).error() == "other"
@@ -152,7 +154,7 @@ def one_failover_timeout_covers_all_releases(trial):
 @scenario(reach=Reach.PACKAGES)
 def all_or_none_over_a_quorum(trial):
     quorum = Quorum(trial)
-    driver = trial.driver(quorum)
+    driver = warm_driver(trial, quorum)
     quorum.occupy("b")
     assert driver.acquire_all(["b", "a"], ttl=FOR_EVER_MS, wait=1000).error() == "busy"
     cancelled = driver.acquire_all(["b", "a"], ttl=FOR_EVER_MS)
@@ -183,7 +185,7 @@ def transfer_money(trial, servers, half_way=lambda: None):
     def work(driver):
         done = 0
         for number in numbers:
-            choice = random.Random(number)
+            choice = random.Random(f"{SEED}:{number}")
             payer, payee = choice.sample(ACCOUNTS, 2)
             lock = driver.acquire_all([payer, payee])
             for key, token in lock.tokens().items():

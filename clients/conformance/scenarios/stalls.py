@@ -70,7 +70,7 @@ def try_outlasts_a_stall_of_all_coordinators(trial):
 def release_returns_in_time_and_goes_on(trial):
     server = trial.server()
     proxy = trial.proxy(server)
-    driver = trial.driver(proxy)
+    driver = warm_driver(trial, proxy)
     lock = hold(driver, "k", ttl=FOR_EVER_MS, failover_timeout=1500)
     job = hold(driver, "job", ttl=FOR_EVER_MS, failover_timeout=1500, hold_at_least=60_000)
     proxy.freeze()
@@ -122,6 +122,6 @@ def each_outage_of_all_coordinators_is_logged_once(trial):
 @scenario(reach=Reach.PACKAGES)
 def work_that_a_loss_ends_reports_the_loss(trial):
     server = trial.server()
-    request = trial.driver(server).run("k", ttl=3000, work=4000)
+    request = warm_driver(trial, server).run("k", ttl=3000, work=4000)
     wait_until("the lock is taken", lambda: server.call("DEL", "k"))
     assert request.error() == "lost", request.answer()

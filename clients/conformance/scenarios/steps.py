@@ -1,10 +1,14 @@
 """Constants and steps that scenarios share."""
 
+import os
 import re
 import time
 from concurrent.futures import FIRST_COMPLETED, as_completed, wait
 
 from testkit import TIMEOUT_S, wait_until
+
+# For every random choice of a scenario. The runner names it when one fails.
+SEED = int(os.environ.get("REDIS_LOCK_SEED", "1"))
 
 # From docs/contributing/clients.md.
 ATTEMPT_TIMEOUT_S = 2
@@ -46,7 +50,10 @@ def hold(driver, key, **options):
 
 
 def warm_driver(trial, server, **options):
-    """A driver that has opened its connections and loaded its code."""
+    """A driver that has opened its connections and loaded its code.
+
+    A scenario needs one if a time limit applies to its first calls: a cold JVM can take seconds.
+    """
     driver = trial.driver(server, **options)
     assert hold(driver, "warm-up").release()
     return driver

@@ -14,6 +14,7 @@ from .steps import (
     prefix_of,
     queue_up,
     waiters,
+    warm_driver,
 )
 
 
@@ -24,7 +25,7 @@ def quorum_then_tls_then_exit(trial):
     for coordinator in quorum.coordinators:
         coordinator.password = "secret"
         coordinator.call("CONFIG", "SET", "requirepass", coordinator.password)
-    driver = trial.driver(quorum, prefix=prefix)
+    driver = warm_driver(trial, quorum, prefix=prefix)
     quorum.occupy(prefix + "k")
     assert driver.send("inspect", key="k").field("locked")
     request = driver.acquire("k")

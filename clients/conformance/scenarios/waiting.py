@@ -131,7 +131,7 @@ def message_lost(trial):
 @scenario(reach=Reach.PACKAGES)
 def process_killed_while_it_holds(trial):
     server = trial.server()
-    victim, driver = trial.driver(server), trial.driver(server)
+    victim, driver = warm_driver(trial, server), trial.driver(server)
     hold(victim, "k", ttl=4000)
     requests = queue_up(server, driver, "k", 2)
     victim.kill()
@@ -141,7 +141,7 @@ def process_killed_while_it_holds(trial):
 @scenario(reach=Reach.PACKAGES)
 def process_killed_while_it_waits(trial):
     server = trial.server()
-    victim, driver = trial.driver(server), trial.driver(server)
+    victim, driver = warm_driver(trial, server), trial.driver(server)
     lock = hold(driver, "k")
     queue_up(server, victim, "k", 1, keep=4000)
     requests = queue_up(server, driver, "k", 2)
