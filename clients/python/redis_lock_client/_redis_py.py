@@ -17,9 +17,10 @@ from ._acquire.waiters import waiters_of
 from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
-from ._lease.lease import Lease
-from ._protocol.commands import Name
+from ._lease.lease import NOT_RELEASED, Lease
+from ._protocol.commands import Holder, Name
 from ._protocol.info import bytes_of
+from ._protocol.replies import describe
 from ._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, Settings, check_milliseconds, check_name
 from ._runtime.base import Runtime
 from ._transport.calls import call
@@ -65,6 +66,7 @@ class Operations:
         # Not only at the release, which would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
+        self._session.check_can_wait()
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
@@ -92,7 +94,23 @@ class Operations:
 
     async def release(self, token: Name) -> None:
         _refuse_own_script(self._lock, "release")
-        holder = self._session.holder(self._key, token)
+        session, holder = self._session, self._session.holder(self._key, token)
+        # Only the caller's thread can tell the database of a client that is not thread-safe.
+        may_defer = not session.borrowed or session.borrowed.is_thread_safe
+        if may_defer and not session.can_wait():
+            is_deferred = session.runtime.defer(lambda: self._release_unattended(holder))
+            if is_deferred:
+                return
+        session.check_can_wait()
+        await self._release(holder)
+
+    async def _release_unattended(self, holder: Holder) -> None:
+        try:
+            await self._release(holder)
+        except Exception as error:
+            logger.warning(NOT_RELEASED, holder.quoted_key, describe(error))
+
+    async def _release(self, holder: Holder) -> None:
         # With several, as under different prefixes, the next renewal shows which one has ended.
         match list(_renewed.get((self._session, holder.key, holder.owner), ())):
             case [lease]:

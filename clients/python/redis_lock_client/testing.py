@@ -148,6 +148,10 @@ class _MemorySession(ServerSession):
         super().__init__(runtime, topology)
         self.scheduler = _WatchedScheduler(self, holders)
         self.subscriber = _BriefSubscriber(self, topology, memory)
+        self._memory = memory
+
+    def can_wait(self) -> bool:
+        return super().can_wait() and not self._memory.mutex._is_owned()  # type: ignore[attr-defined]
 
     def _plan_sweep(self) -> None:
         """These connections need no closing, and the timer would keep a thread."""

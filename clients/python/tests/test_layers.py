@@ -11,7 +11,7 @@ import redis.asyncio
 import wrapt
 
 from redis_lock_client import Lock
-from redis_lock_client._adapter.internals import OPTIONAL, REQUIRED
+from redis_lock_client._adapter.internals import ASSURED, OPTIONAL, REQUIRED
 
 PACKAGE = pathlib.Path(__file__).parents[1] / "redis_lock_client"
 # From the bottom to the top.
@@ -80,7 +80,7 @@ def test_each_private_name_of_others_is_listed():
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
     }
     private = {name for _, name in attributes() if name[0] == "_" and not name.endswith("__")}
-    assert private - own <= OPTIONAL.keys()
+    assert private - own <= OPTIONAL.keys() | ASSURED
 
 
 def test_the_optional_names_exist_in_the_newest_versions():

@@ -18,7 +18,9 @@ def environment(server):
     return {**os.environ, "PORT": str(server.port), "PYTHONPATH": str(PACKAGE)}
 
 
-@pytest.mark.parametrize("name", ["forks", "without_fork", "gevent_late", "at_exit", "loop_ends"])
+@pytest.mark.parametrize(
+    "name", ["forks", "without_fork", "gevent_late", "at_exit", "loop_ends", "exit_in_handler"]
+)
 def test_program_ends_quietly_and_leaves_nothing(server, name):
     done = subprocess.run(
         [sys.executable, "-W", "error::ResourceWarning", PROGRAMS / f"{name}.py"],
@@ -30,6 +32,14 @@ def test_program_ends_quietly_and_leaves_nothing(server, name):
     )
     assert (done.returncode, done.stderr) == (0, "")
     assert server.call("KEYS", "*") == []
+
+
+def test_an_exit_waits_only_briefly_for_releases_in_the_background(server):
+    paused = environment(server) | {"PAUSE_MS": "600000"}
+    # A second for each of the program's locks would be too long.
+    subprocess.run(
+        [sys.executable, PROGRAMS / "exit_in_handler.py"], env=paused, timeout=15, check=True
+    )
 
 
 def test_celery_prefork_workers_exclude_each_other(server):

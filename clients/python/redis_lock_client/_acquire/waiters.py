@@ -29,6 +29,9 @@ class Waiters:
         waiting = [each for each in self._acquisitions.copy() if not each.session.is_inherited]
         for acquisition in waiting:
             acquisition.close()
+        if not session.can_wait():
+            # The waiters clean up by themselves, and the next sweeps close the connections.
+            return
         for acquisition in waiting:
             while not acquisition.is_settled and session.runtime.now() < deadline:
                 await session.runtime.sleep(POLL_INTERVAL)

@@ -7,6 +7,7 @@ another database. A connection of the package's own would lock the wrong key.
 import contextlib
 import copy
 import itertools
+import threading
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -49,6 +50,14 @@ class BorrowedClient:
         self._runtime = runtime
         self._library = library
         self._client = client
+        # The coroutines that use the client's only connection, each with its thread.
+        self._calls: dict[Any, int] = {}
+
+    def is_interrupted(self) -> bool:
+        """Whether this thread is in the middle of a request on the client's only connection."""
+        here = threading.get_ident()
+        # An exception from a signal handler can leave a call listed, but not running.
+        return any(thread == here and call.cr_running for call, thread in self._calls.copy().items())
 
     async def execute(self, request: Request, connection: Connection | None = None) -> Any:
         """Returns an error reply, and raises all other errors."""
@@ -57,11 +66,14 @@ class BorrowedClient:
         work = self._runtime.in_context(context, self._execute(request, connection))
         try:
             if self._has_one_connection:
+                self._calls[work] = threading.get_ident()
                 # A cancelled command disconnects it, and the application would lose its database.
                 return await work
             return await self._runtime.attempt(work, ATTEMPT_TIMEOUT, CONNECT_STEPS)
         except self._library.errors.ResponseError as error:
             return error
+        finally:
+            self._calls.pop(work, None)
 
     async def _execute(self, request: Request, connection: Connection | None) -> Any:
         name, _, *arguments = request.command

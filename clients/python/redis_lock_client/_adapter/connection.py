@@ -191,7 +191,11 @@ class BlockingConnection(Connection):
         await super().write(commands)
 
     async def _connect(self) -> None:
-        self.raw.connect()
+        if getattr(self.raw, "credential_provider", None):
+            with self._runtime.allow_waiting():
+                self.raw.connect()
+        else:
+            self.raw.connect()
         if DirectSocket.suits(self.raw):
             self.direct = DirectSocket(self._library, self.raw)
 

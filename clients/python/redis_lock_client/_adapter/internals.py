@@ -19,6 +19,9 @@ REQUIRED = {
     "valkey_connection": "the settings of a cluster's connections",
 }
 
+# Every re-entrant lock has this one, also gevent's, since `threading.Condition` calls it.
+ASSURED = {"_is_owned"}
+
 # Without one of these the package stays safe, and does what is stated.
 OPTIONAL = {
     # redis-py and valkey-py.
@@ -35,6 +38,7 @@ OPTIONAL = {
     # wrapt, with which most tracers wrap a method.
     "_self_wrapper": "the wrapper counts as one that may change keys",
     # Python. Cancellation also reads `gc.get_referents` of suspended coroutines.
+    "_bootstrap": "a finalizer on one of the package's threads waits for its release",
     "_delete": "a thread that began before gevent's patch ends with a KeyError in the log",
     "_active_limbo_lock": "an interrupt while a thread starts may leave it locked",
     "_children": "the clean-up of work inside `gather` is cancelled again",

@@ -159,6 +159,8 @@ class BaseLock:
     async def _release_hold(self, hold: Hold, patience: float | None = None) -> bool:
         if hold.is_exported:
             return True
+        if not hold.lease.session.can_wait():
+            return self._release_later(hold)
         self._holds.forget(hold)
         if patience is None:
             patience = self._settings.failover_timeout
@@ -170,12 +172,22 @@ class BaseLock:
                 hold.owner.is_reusable = False
         return was_held
 
+    def _release_later(self, hold: Hold) -> bool:
+        """Touches nothing that the interrupted call may be changing under the mutex."""
+        self._holds.forget_without_waiting(hold)
+        hold.owner.is_reusable = False
+        return hold.lease.release_later(hold.ticket)
+
     def _abandon(self, hold: Hold) -> None:
         """Finishes a release that a signal may have interrupted, or the lease would live on."""
-        if not hold.is_exported:
+        if hold.is_exported:
+            return
+        if hold.lease.session.can_wait():
             self._holds.forget(hold)
             hold.owner.is_reusable = False
             hold.lease.abandon(hold.ticket)
+        else:
+            self._release_later(hold)
 
     async def _export(self) -> str:
         hold = self._holds.first(self._holds.releasable())

@@ -126,6 +126,11 @@ class Holds:
         with contextlib.nullcontext() if session.is_inherited else session.runtime.mutex:
             self._forget(hold)
 
+    def forget_without_waiting(self, hold: Hold) -> None:
+        """For a signal handler or a finalizer, which may have interrupted `forget` itself."""
+        if not hold.is_released:
+            self._forget(hold)
+
     def _forget(self, hold: Hold) -> None:
         hold.is_released = True
         slot, outer = self._slot(hold.caller), hold.outer

@@ -222,8 +222,9 @@ async def release_all(held: Held, patience: float | None = None) -> bool:
     was_held, failures = True, []
     try:
         for lock, hold in held:
-            lock._holds.forget(hold)
-            hold.lease.release_ahead(lock._settings.failover_timeout)
+            if hold.lease.session.can_wait():
+                lock._holds.forget(hold)
+                hold.lease.release_ahead(lock._settings.failover_timeout)
         for lock, hold in held:
             try:
                 was_held &= await lock._release_hold(hold, patience)

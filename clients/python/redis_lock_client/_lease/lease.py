@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 from .._errors import LockError, LockLost, logger
 from .._protocol.commands import Holder
-from .._protocol.constants import MAX_BACKOFF, MIN_BACKOFF
+from .._protocol.constants import GRACE, MAX_BACKOFF, MIN_BACKOFF
 from .._protocol.replies import describe
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
@@ -16,6 +16,7 @@ from .term import Term
 
 # How often a caller looks whether the renewal before its own has ended.
 TURN_POLL = 0.005
+NOT_RELEASED = "lock %s was not released: %s"
 
 
 class State(enum.Enum):
@@ -133,16 +134,42 @@ class Lease:
             self._report_loss(loss)
         return loss is None
 
-    def abandon(self, ticket: object) -> None:
+    def abandon(self, ticket: object) -> Request | None:
         """Ends a hold in the background, however far an interrupted release has come."""
         if self.session.is_inherited:
-            return
+            return None
         with self.session.runtime.mutex:
             self.holds.discard(ticket)
-            if not self.holds and not self._has_run_release and not self._is_gone:
-                self.on_loss = None
-                self.stop()
-                self._release().start()
+            if self.holds or self._has_run_release or self._is_gone:
+                return None
+            self.on_loss = None
+            self.stop()
+            request = self._release().start()
+            self._has_run_release = True
+            return request
+
+    def release_later(self, ticket: object) -> bool:
+        """`release` for a caller that cannot wait. Returns whether the lock seems to be held."""
+        if self.session.is_inherited:
+            return False
+        runtime = self.session.runtime
+        was_held = self._state is State.HELD and runtime.now() < self.term.end
+        if not runtime.defer(lambda: self._release_unattended(ticket)):
+            self.abandon(ticket)
+        return was_held
+
+    async def _release_unattended(self, ticket: object) -> None:
+        """Lasts until the reply, so that the end of the process can wait for the release."""
+        with self.session.runtime.mutex:
+            if not (was_held := self.is_held):
+                self.lose(self._why_expired())
+            if not (request := self.abandon(ticket)):
+                return
+        await exchange(self.session, request, self.session.runtime.now() + GRACE, is_sent=True)
+        if isinstance(request.reply, Exception):
+            self.session.warnings.add(NOT_RELEASED, self.holder.quoted_key, describe(request.reply))
+        elif was_held and request.reply in (0, -1) and not request.failures:
+            self._report_loss(GONE)
 
     def _release(self) -> Release:
         return Release(self.session, self.holder, self.token, self.term)
@@ -205,6 +232,7 @@ class Lease:
     @contextlib.contextmanager
     def _renewing_as_caller(self) -> Iterator[None]:
         self.check()
+        self.session.check_can_wait()
         with self.session.runtime.mutex:
             self._renewing_callers += 1
             self._schedule()

@@ -65,17 +65,20 @@ class Release:
             return None
         return self._loss(request, until < end)
 
-    def start(self) -> None:
-        """Releases in the background, once the minimum hold is over."""
+    def start(self) -> Request | None:
+        """Releases in the background, once the minimum hold is over. Returns what it sends now."""
         transport, holder, term = self._session.transport, self._holder, self._term
         if not (hold_ms := term.hold_ms(self._runtime.now())):
-            transport.send(self._request())
-            return
+            transport.send(release := self._request())
+            return release
+        renewal = None
         if not holder.is_quorum:
             # The process may end before the timer. A late copy only keeps the lock for longer.
             command = holder.renew(self._token, hold_ms)
-            transport.send(Request(holder, command, Priority.RELEASE, term.hold_until))
+            renewal = Request(holder, command, Priority.RELEASE, term.hold_until)
+            transport.send(renewal)
         self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
+        return renewal
 
     def _request(self) -> Request:
         expires = self._runtime.now() + self._term.ttl_ms / 1000

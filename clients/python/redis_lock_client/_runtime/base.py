@@ -4,6 +4,7 @@ The package is written once, as coroutines. With asyncio they are suspended whil
 threads the runtime blocks instead, so that they run to their end without being suspended.
 """
 
+import contextlib
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -55,6 +56,18 @@ class Runtime(ABC):
     def now() -> float:
         """The monotonic clock, in seconds. No other layer reads a clock itself."""
         return time.monotonic()
+
+    @abstractmethod
+    def can_wait(self) -> bool:
+        """False in a signal handler or finalizer that holds up the work it would wait for."""
+
+    def allow_waiting(self) -> contextlib.AbstractContextManager[None]:
+        """For a job's call into the application, such as a log handler, which may use locks."""
+        return contextlib.nullcontext()
+
+    @abstractmethod
+    def defer(self, job: Job) -> bool:
+        """`start` for a caller that cannot wait: it takes no mutex. Returns False if it fails."""
 
     @abstractmethod
     def event(self) -> Event: ...

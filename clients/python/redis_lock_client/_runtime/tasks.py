@@ -65,6 +65,17 @@ class AsyncioRuntime(Runtime):
             # Work that was moved to a thread may check its lock too.
             return None
 
+    def can_wait(self) -> bool:
+        # The garbage collector can close a coroutine, and so end its `async with`.
+        return not self.mutex._is_owned()  # type: ignore[attr-defined]
+
+    def defer(self, job: Job) -> bool:
+        try:
+            self._loop.call_soon_threadsafe(self.start, job, context=self._context)
+        except RuntimeError:
+            return False
+        return True
+
     def event(self) -> TaskEvent:
         return TaskEvent()
 

@@ -4,6 +4,7 @@ No lock is created on import, because gevent may patch `threading` afterwards. I
 the background, where neither a signal handler's exception nor a caller's deadline interrupts it.
 """
 
+import atexit
 import contextlib
 import heapq
 import itertools
@@ -11,9 +12,9 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Hashable
+from collections.abc import Callable, Coroutine, Hashable, Iterator
 from contextvars import Context
-from typing import Any
+from typing import Any, ClassVar
 
 from .._errors import logger
 from .base import Job, Runtime, T
@@ -22,20 +23,30 @@ WORKER_IDLE = 5.0
 THREAD_RETRY = 0.1
 # How long the main thread blocks at a time. A signal just before it blocks does not wake it.
 SIGNAL_TICK = 0.1
+# How long the end of the process waits for all deferred jobs together.
+EXIT_WAIT = 1.0
 
 # One for each process and domain, so that `recover` need not know the session.
 _mutexes: "dict[Hashable, threading.RLock]" = {}
+# The ids of the package's threads, each with its process, since a forked child reuses them.
+_background: dict[int, int] = {}
+# The process of each deferred job that has not ended, by the event of its end.
+_deferred: "dict[ThreadEvent, int]" = {}
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine of which every part blocks, so that it ends without being suspended."""
+    # Beneath a signal handler or a finalizer, the interrupted call still needs its mutex.
+    mutex: Any = ThreadRuntime.latest_mutex
+    is_nested = mutex is not None and mutex._is_owned()
     try:
         work.send(None)
     except StopIteration as end:
         result: T = end.value
         return result
     except BaseException:
-        ThreadRuntime.recover()
+        if not is_nested:
+            ThreadRuntime.recover()
         raise
     raise RuntimeError("a blocking call was suspended")
 
@@ -66,6 +77,15 @@ class ThreadEvent:
 
 
 class BackgroundThread(threading.Thread):
+    def _bootstrap(self) -> None:
+        # A finalizer can run before `run` does, while `start` waits for this thread.
+        ident = threading.get_ident()
+        _background[ident] = os.getpid()
+        try:
+            super()._bootstrap()  # type: ignore[misc]
+        finally:
+            _background.pop(ident, None)
+
     def _delete(self) -> None:
         # If gevent has patched since the thread began, `threading` no longer finds its id.
         with contextlib.suppress(KeyError):
@@ -85,6 +105,13 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
             raise error.__context__ from None
         return False
     return True
+
+
+def _wait_for_deferred() -> None:
+    end = time.monotonic() + EXIT_WAIT
+    for ended, pid in _deferred.copy().items():
+        if pid == os.getpid():
+            ended.block(end - time.monotonic())
 
 
 class Timers:
@@ -190,9 +217,12 @@ class Workers:
 
 class ThreadRuntime(Runtime):
     is_async = False
+    latest_mutex: ClassVar["threading.RLock | None"] = None
+    _waits_at_exit: ClassVar[bool] = False
 
     def __init__(self, worker_idle: float = WORKER_IDLE) -> None:
         self.mutex = _mutexes.setdefault((os.getpid(), self.domain()), threading.RLock())
+        ThreadRuntime.latest_mutex = self.mutex
         self._timers = Timers(self.mutex)
         self._workers = Workers(self.mutex, self._timers, worker_idle)
 
@@ -214,6 +244,41 @@ class ThreadRuntime(Runtime):
     @staticmethod
     def runner() -> object:
         return threading.current_thread()
+
+    def can_wait(self) -> bool:
+        if self.mutex._is_owned():  # type: ignore[attr-defined]
+            return False
+        pid = _background.get(threading.get_ident())
+        return pid is None or pid != os.getpid()
+
+    @contextlib.contextmanager
+    def allow_waiting(self) -> Iterator[None]:
+        pid = _background.pop(threading.get_ident(), None)
+        try:
+            yield
+        finally:
+            if pid:
+                _background[threading.get_ident()] = pid
+
+    def defer(self, job: Job) -> bool:
+        # A thread of its own, since the caller may have interrupted the pool of workers.
+        ended = ThreadEvent()
+
+        def work() -> None:
+            try:
+                with self.allow_waiting():
+                    run(job())
+            finally:
+                del _deferred[ended]
+                ended.set()
+
+        if not ThreadRuntime._waits_at_exit:
+            atexit.register(_wait_for_deferred)
+            ThreadRuntime._waits_at_exit = True
+        _deferred[ended] = os.getpid()
+        if not (has_started := start_thread("redis-lock-release", work)):
+            del _deferred[ended]
+        return has_started
 
     def event(self) -> ThreadEvent:
         return ThreadEvent()

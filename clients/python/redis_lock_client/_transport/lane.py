@@ -98,13 +98,14 @@ class Lane:
                 is_full = self._busy + len(self._loans) >= most
                 if is_full or not self._idle or any(self._queues.values()):
                     return False
-                now, connection = self._runtime.now(), self._idle[-1][0]
+                now = self._runtime.now()
                 if self._epoch != self._topology.epoch or not request.is_wanted(now):
                     return False
+                # A signal before the loan is listed costs the connection, which closes when dropped.
+                connection, last_use = self._idle.pop()
                 if now >= until or not (direct := connection.direct) or not direct.is_usable():
+                    self._idle.append((connection, last_use))
                     return False
-                # A signal before the next line costs the connection, which closes when dropped.
-                self._idle.pop()
                 loan = Loan(request, connection, direct, self._epoch)
                 self._loans.append(loan)
                 request.sent = now

@@ -15,6 +15,7 @@ from .._adapter.library import Client, library_of
 from .._adapter.quorum import Quorum
 from .._adapter.topology import Topology, destination_of, topology_of
 from .._adapter.wrappers import may_change_keys
+from .._errors import LockError
 from .._protocol.commands import Holder, Name, QuorumHolder
 from .._protocol.constants import CONNECTION_IDLE, QUORUM_IDLE
 from .._protocol.replies import explain
@@ -30,6 +31,10 @@ from .warnings import Warnings
 SWEEP_INTERVAL = 1.0
 # A sweep that begins this late shows a busy event loop.
 BUSY_LAG = 0.25
+CANNOT_WAIT = (
+    "a signal handler or a finalizer has interrupted the lock package, so this call cannot wait for"
+    " the server: make it after the handler or finalizer has returned"
+)
 
 S = TypeVar("S", bound="Session")
 
@@ -58,6 +63,14 @@ class Session:
     def is_inherited(self) -> bool:
         """Whether this process is a forked child, which must not touch its parent's session."""
         return self._pid != os.getpid()
+
+    def can_wait(self) -> bool:
+        """False in a signal handler or finalizer that holds up the work it would wait for."""
+        return self.runtime.can_wait() and not (self.borrowed and self.borrowed.is_interrupted())
+
+    def check_can_wait(self) -> None:
+        if not self.can_wait():
+            raise LockError(CANNOT_WAIT)
 
     def holder(self, key: Name, owner: Name = b"", ttl_ms: int = 0) -> Holder:
         return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key, self.borrowed)

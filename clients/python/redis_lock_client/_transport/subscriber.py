@@ -107,7 +107,8 @@ class Subscriber:
             if not is_subscribed and not self.is_refused:
                 self.is_refused = True
                 self._wake_all()
-                logger.warning("cannot subscribe, falling back to polling: %s", describe(error))
+                with self._runtime.allow_waiting():
+                    logger.warning("cannot subscribe, falling back to polling: %s", describe(error))
             self._back_off(error)
         finally:
             if connection:

@@ -57,5 +57,6 @@ class Warnings:
                 if not pending:
                     self._is_logging = False
                     return
-            for message, arguments in pending:
-                logger.warning(message, *arguments)
+            with self._runtime.allow_waiting():
+                for message, arguments in pending:
+                    logger.warning(message, *arguments)

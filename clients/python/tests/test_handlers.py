@@ -1,0 +1,264 @@
+"""A signal handler or a finalizer that uses a lock, at whichever line the package has reached."""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import sys
+import threading
+
+import pytest
+import redis
+import redis.asyncio
+
+from redis_lock_client import AsyncLock, Lock, LockClosed, LockError, LockLost, MultiLock, close
+from redis_lock_client.compat import RedisPyLock
+from redis_lock_client.testing import MemoryServer
+from testkit import wait_until
+
+# A release that hangs raises after the timeout. No lease ends by itself during a test.
+SETTINGS = {"ttl": 600, "failover_timeout": 10}
+REFUSAL = "a signal handler or a finalizer has interrupted"
+
+
+@contextlib.contextmanager
+def at_line(number, handler):
+    """Calls the handler at the package's nth line on this thread. Yields a list for its result."""
+    lines, results = itertools.count(), []
+
+    def trace(frame, event, _argument):
+        if results or "redis_lock_client" not in frame.f_code.co_filename:
+            return None
+        if event == "line" and next(lines) == number:
+            results.append(handler())
+        return trace
+
+    sys.settrace(trace)
+    try:
+        yield results
+    finally:
+        sys.settrace(None)
+
+
+def by_release(client, key):
+    lock = Lock(client, key, **SETTINGS)
+    lock.acquire()
+    return lambda: lock.release() and not lock.held
+
+
+def by_closing_a_generator(client, key):
+    def pages():
+        with Lock(client, key, **SETTINGS):
+            yield
+
+    next(generator := pages())
+    return lambda: generator.close() is None
+
+
+def by_release_of_several(client, key):
+    lock = MultiLock(client, [f"{key}:a", f"{key}:b"], **SETTINGS)
+    lock.acquire()
+    return lambda: lock.release() and not lock.held
+
+
+def by_release_of_redis_py(client, key):
+    lock = client.lock(key, lock_class=RedisPyLock)
+    lock.acquire()
+    return lambda: lock.release() is None
+
+
+WAYS = [by_release, by_closing_a_generator, by_release_of_several, by_release_of_redis_py]
+
+
+class Prefixed(redis.Redis):
+    """Counts as a client that changes keys, and so is used on the caller's thread."""
+
+    def execute_command(self, *words, **options):
+        return super().execute_command(*words, **options)
+
+
+def try_check_and_release(client):
+    assert not Lock(client, "taken", **SETTINGS).try_acquire()
+    lock = Lock(client, "own", **SETTINGS)
+    assert lock.try_acquire()
+    lock.check()
+    assert lock.release()
+
+
+@pytest.mark.parametrize("kind", ["plain", "prefixed", "memory"])
+def test_a_release_at_each_line_of_a_try_a_check_and_a_release(server, kind, caplog):
+    if kind == "memory":
+        client = MemoryServer()
+        client.occupy("taken")
+    else:
+        client = (redis.Redis if kind == "plain" else Prefixed)(port=server.port)
+        server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
+    keys = client.held_keys if kind == "memory" else client.keys
+
+    with Lock(client, "bystander", ttl=6, failover_timeout=10):
+        for number in itertools.count():
+            release = WAYS[number % len(WAYS)](client, f"k{number}")
+            with at_line(number, release) as results:
+                try_check_and_release(client)
+            assert all(results or [release()]), number
+            if not results:
+                break
+    assert number > 300
+    wait_until("all are released", lambda: len(keys()) == 1)
+    assert not caplog.messages
+
+
+def test_a_release_at_each_line_of_the_background(server, client, caplog):
+    locks, seen, outcomes = [], set(), []
+
+    def trace(frame, event, _argument):
+        place = frame.f_code.co_filename, frame.f_lineno
+        if "redis_lock_client" not in place[0]:
+            return None
+        if event == "line" and locks and place not in seen:
+            seen.add(place)
+            outcomes.append(locks.pop().release())
+        return trace
+
+    supply = [Lock(client, f"k{number}", **SETTINGS) for number in range(900)]
+    threading.settrace(trace)
+    try:
+        for lock in supply:
+            lock.acquire()
+        locks += supply
+        server.call("LOCK.ACQUIRE", "awaited", "other", 300)
+        with Lock(client, "awaited", ttl=3, wait=20):
+            granted = server.call("PEXPIRETIME", "awaited")
+            wait_until("it is renewed", lambda: server.call("PEXPIRETIME", "awaited") > granted + 500)
+        rest = [locks.pop() for _ in range(len(locks) - 50)]
+    finally:
+        threading.settrace(None)
+    assert len(outcomes) > 200
+    assert all(outcomes)
+    assert all(lock.release() for lock in rest)
+    with contextlib.suppress(IndexError):
+        while True:
+            assert locks.pop().release()
+    wait_until("all are released", lambda: not server.call("KEYS", "*"))
+    assert not caplog.messages
+
+
+def test_a_release_leaves_the_only_connection_to_the_interrupted_request(server, monkeypatch):
+    client = Prefixed(port=server.port, single_connection_client=True)
+    # As with valkey-py, whose single connection has no mutex.
+    client._single_connection_client = False
+    server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
+    releases, read = [by_release(client, "k")], client.connection.read_response
+
+    def interrupted(*arguments, **options):
+        assert not releases or releases.pop()()
+        return read(*arguments, **options)
+
+    monkeypatch.setattr(client.connection, "read_response", interrupted)
+    assert not Lock(client, "taken").try_acquire()
+    assert not releases
+    wait_until("it is released", lambda: not server.call("EXISTS", "k"))
+
+
+def test_a_handler_that_interrupts_a_wait_can_wait_itself(server, client, monkeypatch):
+    lock = Lock(client, "k", **SETTINGS)
+    lock.acquire()
+    runtime = lock._session().runtime
+    wait, steps = type(runtime.event()).wait, [lock]
+
+    def interrupted(event, seconds):
+        if threading.current_thread() is threading.main_thread() and steps:
+            assert steps.pop().release()
+            assert not server.call("EXISTS", "k")
+            with Lock(client, "other", wait=0):
+                server.call("DEL", "taken")
+        return wait(event, seconds)
+
+    server.call("LOCK.ACQUIRE", "taken", "other", 1000)
+    monkeypatch.setattr(type(runtime.event()), "wait", interrupted)
+    with Lock(client, "taken", wait=20):
+        assert not steps
+
+
+def test_other_calls_fail_at_once_and_leave_the_mutex_locked(client):
+    with Lock(client, "exported") as lock:
+        handle = lock.export()
+    with Lock(client, "k") as lock:
+        grant = lock.inspect().grants[0]
+        calls = [
+            Lock(client, "free").acquire,
+            MultiLock(client, ["a", "b"]).try_acquire,
+            client.lock("free", lock_class=RedisPyLock).acquire,
+            lambda: lock.extend(60),
+            lambda: lock.guard("SET", "n", 1),
+            lambda: lock.force_release(grant),
+            lambda: Lock.resume(client, handle),
+            lock.inspect,
+            lock.export,
+        ]
+        for refused in calls:
+            with lock._session().runtime.mutex, pytest.raises(LockError, match=REFUSAL):
+                refused()
+        with lock._session().runtime.mutex:
+            lock.check()
+            close(client)
+    with pytest.raises(LockClosed):
+        lock.acquire()
+
+
+def test_a_release_that_cannot_wait_logs_a_loss(server, client, caplog):
+    lock = Lock(client, "k", **SETTINGS)
+    lock.acquire()
+    server.call("DEL", "k")
+    with lock._session().runtime.mutex:
+        assert lock.release()
+    wait_until("it is logged", lambda: "was lost: the server no longer has it" in caplog.text)
+
+
+def test_a_block_that_cannot_wait_raises_a_loss_that_is_known():
+    memory = MemoryServer()
+    lock = Lock(memory, "k")
+    lock.__enter__()
+    memory.revoke("k")
+    with lock._session().runtime.mutex, pytest.raises(LockLost):
+        lock.__exit__(None, None, None)
+
+
+def test_a_coroutine_that_is_closed_inside_the_package_releases(server):
+    async def main():
+        client = redis.asyncio.Redis(port=server.port)
+        lock = AsyncLock(client, "k", **SETTINGS)
+        await lock.__aenter__()
+        ending = lock.__aexit__(GeneratorExit, GeneratorExit(), None)
+        with lock._session().runtime.mutex, pytest.raises(StopIteration):
+            ending.send(None)
+        await asyncio.to_thread(wait_until, "it is free", lambda: not server.call("EXISTS", "k"))
+
+    asyncio.run(main())
+
+
+def test_a_log_handler_and_a_credential_provider_may_use_locks(server):
+    memory, uses = MemoryServer(), []
+
+    def use_a_lock(name):
+        with Lock(memory, name, wait=0):
+            uses.append(name)
+
+    class Provider(redis.CredentialProvider):
+        def get_credentials(self):
+            use_a_lock("provider")
+            return "default", "any"
+
+    class Handler(logging.Handler):
+        def emit(self, record):
+            use_a_lock("handler")
+
+    logger = logging.getLogger("redis_lock_client")
+    logger.addHandler(handler := Handler())
+    try:
+        client = redis.Redis(port=server.port, credential_provider=Provider())
+        lock = Lock(client, "k", ttl=1, renew=False, failover_timeout=10)
+        lock.acquire()
+        wait_until("both have used a lock", lambda: {"provider", "handler"} <= set(uses))
+    finally:
+        logger.removeHandler(handler)
