@@ -236,6 +236,9 @@ class Case:
             assert (self.is_held(), self.is_told) == (True, False)
         await self.pass_time(at(step.get("ms", 0) + 2))
         assert (self.is_held(), self.is_told) == (False, True)
+        if "cause" in step:
+            with pytest.raises(LockLost, match=step["cause"]):
+                self.lock.check()
 
 
 class ThreadsCase(Case):

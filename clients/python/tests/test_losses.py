@@ -7,7 +7,8 @@ import time
 import pytest
 import redis.asyncio
 
-from redis_lock_client import AsyncLock, Lock, LockLost
+from redis_lock_client import AsyncLock, Lock, LockLost, MultiLock
+from redis_lock_client.testing import MemoryServer
 from testkit import Server, temporary, wait_until
 
 
@@ -122,6 +123,26 @@ def test_cleanup_that_names_its_error_is_left_alone(server):
 
     run(server, work)
     assert steps == [asyncio.CancelledError]
+
+
+@pytest.mark.parametrize("finder", ["check", "end", "end of several"])
+def test_the_error_names_a_deletion(server, client, finder):
+    lock = MultiLock(client, ["a", "k"]) if "several" in finder else Lock(client, "k")
+    with pytest.raises(LockLost, match="the server no longer has it"), lock:
+        server.call("DEL", "k")
+        if finder == "check":
+            with pytest.raises(LockLost, match="the server no longer has it"):
+                lock.guard("SET", "n", 1)
+            lock.check()
+
+
+def test_the_end_of_a_block_names_the_maximum_hold():
+    with (
+        pytest.raises(LockLost, match="not held to the end: its maximum hold is over"),
+        Lock(MemoryServer(), "k", hold_at_most=1) as lock,
+    ):
+        lock.extend(60)
+        wait_until("the limit has come", lambda: not lock.held)
 
 
 def test_a_dropped_lock_is_logged_unless_it_is_meant_to_expire(client, caplog):

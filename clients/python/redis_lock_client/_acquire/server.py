@@ -96,7 +96,7 @@ class ServerAcquisition(Acquisition):
         if left < holder.ttl * 2 / 3:
             return None
         term = self._new_term()
-        term.limit(now, self._settings.most_ms)
+        term.start_max_hold(now, self._settings.most_ms)
         term.start_unclaimed(now, left)
         return Lease(self.session, holder, token, term)
 

@@ -7,7 +7,7 @@ from typing import ClassVar, TypeVar
 from .._acquire.waiters import waiters_of
 from .._adapter.library import Client, library_of
 from .._adapter.quorum import Quorum
-from .._errors import Deadlock, LockBusy, LockLost, logger
+from .._errors import Deadlock, LockBusy, logger
 from .._lease import handles
 from .._lease.lease import Lease
 from .._protocol.replies import describe
@@ -104,8 +104,9 @@ class BaseLock:
     def check(self) -> None:
         """Raises `LockLost` unless the lock is held. It sends nothing, so call it often."""
         if not self.held:
-            self._holds.first(self._holds.visible())
-            raise LockLost(f"{self._settings.key!r} is no longer held")
+            holds = self._holds.visible()
+            lost = self._holds.first([hold for hold in holds if not hold.lease.is_held] or holds)
+            raise lost.lease.loss_error(f"{self._settings.key!r} is no longer held")
 
     def _lease(self) -> Lease:
         return self._holds.first(self._holds.visible()).lease
@@ -149,7 +150,7 @@ class BaseLock:
                 raise
         else:
             if not was_held and error is None:
-                raise LockLost(f"{self._settings.key!r} was not held to the end")
+                raise hold.lease.loss_error(f"{self._settings.key!r} was not held to the end")
 
     def _hold_to_release(self) -> Hold | None:
         """None for a sender, whose release does nothing."""

@@ -8,7 +8,7 @@ from typing import Any, ClassVar, NoReturn
 
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
-from .._errors import Deadlock, LockBusy, LockLost
+from .._errors import Deadlock, LockBusy
 from .._protocol.commands import Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
 from .._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, check_name, check_try_wait
@@ -132,7 +132,9 @@ class BaseMultiLock:
                 raise
         else:
             if not was_held and error is None:
-                raise LockLost(f"not all of {list(self._by_name)!r} were held to the end")
+                leases = [hold.lease for _, hold in held]
+                lost = next((lease for lease in leases if lease.is_lost), leases[0])
+                raise lost.loss_error(f"not all of {list(self._by_name)!r} were held to the end")
 
 
 class _EarlierKeyLost(Exception):

@@ -9,6 +9,7 @@ from .._protocol.constants import MAX_NUMBER
 from .._transport.calls import call
 from .._transport.session import Session
 from .lease import Lease
+from .release import GONE
 from .term import Term
 
 FORMAT = re.compile(
@@ -17,7 +18,7 @@ FORMAT = re.compile(
 
 
 async def export(lease: Lease) -> str:
-    if lease.term.latest < math.inf:
+    if lease.term.max_hold_deadline < math.inf:
         raise LockError(f"{lease.holder.name!r} cannot be exported: it has hold_at_most")
     await lease.detach()
     holder, term = lease.holder, lease.term
@@ -43,7 +44,7 @@ async def resume(session: Session, handle: str | bytes) -> Lease:
 
     renewal = await call(session, holder, holder.renew(token, ttl_ms))
     if not (granted_ms := holder.renewed_ms(renewal.reply, ttl_ms)):
-        raise LockLost(f"{holder.name!r} was lost before it was resumed")
+        raise LockLost(f"{holder.name!r} was lost before it was resumed: {GONE}")
     term = Term(ttl_ms, kind == "f", session.runtime.now() + hold_ms / 1000, cap_ms or None)
     if renewal.failures and not holder.is_quorum:
         term.note_unanswered(ttl_ms)

@@ -16,6 +16,7 @@ from .term import Term
 
 # How often a caller looks whether the renewal before its own has ended.
 TURN_POLL = 0.005
+MAX_HOLD_OVER = "its maximum hold is over"
 NOT_RELEASED = "lock %s was not released: %s"
 
 
@@ -48,6 +49,8 @@ class Lease:
         self._renewing_callers = 0
         self._failures = 0
         self._cause: Exception | None = None
+        # Why the lock was lost, as it was first found.
+        self._reason: str | None = None
 
     @property
     def is_held(self) -> bool:
@@ -56,9 +59,22 @@ class Lease:
         with self.session.runtime.mutex:
             return self._state is State.HELD and self.session.runtime.now() < self.term.end
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether a loss has been found, by the release at the latest."""
+        return self._reason is not None
+
     def check(self) -> None:
         if not self.is_held:
-            raise LockLost(f"{self.holder.name!r} is no longer held") from self._cause
+            raise self.loss_error(f"{self.holder.name!r} is no longer held")
+
+    def loss_error(self, text: str) -> LockLost:
+        """The error for a lease that has ended, with the reason if that was a loss."""
+        self._note_expiry()
+        error = LockLost(f"{text}: {self._reason}" if self._reason else text)
+        if self._cause:
+            error.__cause__ = self._cause
+        return error
 
     def outage(self) -> Exception | None:
         """For a lease that has ended without the server saying so: why it was not renewed."""
@@ -111,6 +127,8 @@ class Lease:
             return False
         with self.session.runtime.mutex:
             was_held, was_reported = self.is_held or bool(self._ahead), self._state is State.LOST
+            if not was_held:
+                self._note_expiry()
             self.holds.discard(ticket)
             if self.holds:
                 return was_held
@@ -129,9 +147,9 @@ class Lease:
         loss = await release.run(self.term.end if was_held else 0.0, patience)
         self._has_run_release = True
         if not was_held:
-            loss = "the lease expired before the release"
+            loss = self._reason or "the lease expired before the release"
         if loss and not was_reported:
-            self._report_loss(loss)
+            self._report_loss(self._note_loss(loss))
         return loss is None
 
     def abandon(self, ticket: object) -> Request | None:
@@ -154,6 +172,8 @@ class Lease:
             return False
         runtime = self.session.runtime
         was_held = self._state is State.HELD and runtime.now() < self.term.end
+        if not was_held:
+            self._note_expiry()
         if not runtime.defer(lambda: self._release_unattended(ticket)):
             self.abandon(ticket)
         return was_held
@@ -185,6 +205,7 @@ class Lease:
     def note_gone(self) -> None:
         """Makes `is_held` false at once, from any thread. `lose` has to follow."""
         with self.session.runtime.mutex:
+            self._note_loss(GONE)
             self._is_gone, self.term.end = True, 0.0
 
     def lose(self, reason: str = GONE) -> None:
@@ -192,6 +213,7 @@ class Lease:
             if self._state is not State.HELD:
                 return
             self._is_gone = reason == GONE
+            reason = self._note_loss(reason)
             self.stop(State.LOST)
         self._report_loss(reason)
 
@@ -209,9 +231,22 @@ class Lease:
                 # Only now, since each end needs a timer of its own and most leases never get here.
                 self._wake_at(self.term.end)
 
+    def _note_loss(self, reason: str) -> str:
+        """Returns the reason that counts. A server also lacks a lock whose maximum hold is over."""
+        if not self._reason:
+            is_over = self.term.is_max_hold_over(self.session.runtime.now())
+            self._reason = MAX_HOLD_OVER if is_over else reason
+        return self._reason
+
+    def _note_expiry(self) -> None:
+        """For a caller that finds the end of the lease before its timer does."""
+        is_expired = self._state is State.HELD and self.session.runtime.now() >= self.term.end
+        if is_expired and not self.session.is_inherited:
+            self._note_loss(self._why_expired())
+
     def _why_expired(self) -> str:
-        if self.term.end >= self.term.latest:
-            return "its maximum hold ended"
+        if self.term.is_last:
+            return MAX_HOLD_OVER
         if not self.term.needs_renewal:
             return "its fixed lease ended"
         return "no renewal succeeded in time" + (

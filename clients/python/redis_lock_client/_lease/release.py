@@ -90,8 +90,8 @@ class Release:
                 request.cancel()
                 self.start()
                 raise self._session.failure(f"releasing {self._holder.name!r}", request.cause)
-            cause = f": {describe(request.cause)}" if request.cause else ""
-            return f"the lease expired during the release{cause}"
+            cause = describe(request.cause) if request.cause else "no answer in time"
+            return f"the lease expired during the release: {cause}"
         if isinstance(request.reply, Exception):
             raise request.reply
         # The nodes of a quorum do not remember that an earlier attempt has released the lock.

@@ -29,25 +29,28 @@ class Term:
     renew_at: float = 0.0
     is_claimed: bool = True
     # The end of the maximum hold, beyond which no lease is asked for.
-    latest: float = math.inf
+    max_hold_deadline: float = math.inf
+    # Whether the lease is the last of the maximum hold. Over a quorum it ends before the deadline.
+    is_last: bool = False
 
     @property
     def needs_renewal(self) -> bool:
-        return self.end < min(self.target, self.latest) or not self.is_claimed
+        return (self.end < self.target and not self.is_last) or not self.is_claimed
 
-    def limit(self, now: float, most_ms: int | None) -> None:
-        """Starts the maximum hold, if there is one."""
+    def start_max_hold(self, now: float, most_ms: int | None) -> None:
         if most_ms:
-            self.latest = now + most_ms / 1000
+            self.max_hold_deadline = now + most_ms / 1000
+
+    def is_max_hold_over(self, now: float) -> bool:
+        return now >= self.max_hold_deadline or (self.is_last and now >= self.end)
 
     def allowed_ms(self, now: float, ms: int) -> int:
         """As much of a lease as the maximum hold has room for."""
-        return max(math.ceil(min((self.latest - now) * 1000, ms)), 1)
+        return max(math.ceil(min((self.max_hold_deadline - now) * 1000, ms)), 1)
 
     def note_reach(self, sent: float, asked_ms: int) -> None:
         """A confirmed request for the whole rest is the last, though a quorum grants less."""
-        if sent + self._capped(asked_ms) / 1000 + ROUNDING >= self.latest:
-            self.latest = self.end
+        self.is_last = sent + self._capped(asked_ms) / 1000 + ROUNDING >= self.max_hold_deadline
 
     def start(self, sent: float, granted_ms: int) -> None:
         """Notes the reply to an acquisition or an extension."""
@@ -66,12 +69,15 @@ class Term:
     def confirm(self, sent: float, granted_ms: int) -> None:
         """Notes the reply to a renewal."""
         span = self._capped(granted_ms) / 1000
-        self.end, self.is_claimed = min(sent + span, self.target, self.latest), True
+        self.end, self.is_claimed = min(sent + span, self.target, self.max_hold_deadline), True
+        self.is_last = self.end >= self.max_hold_deadline
         self.renew_at = _round_down(sent + span / 3, self._capped(self.ttl_ms) / 30_000)
 
     def shorten(self, now: float, asked_ms: int) -> None:
         """Notes that a renewal is about to be sent."""
-        self.end = min(self.end, now + asked_ms / 1000)
+        if (end := now + asked_ms / 1000) + ROUNDING < self.end:
+            self.is_last = False
+        self.end = min(self.end, end)
         self.renew_at = min(self.renew_at, now + asked_ms / 3000)
 
     def note_unanswered(self, asked_ms: int) -> None:
