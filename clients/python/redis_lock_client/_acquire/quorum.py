@@ -89,32 +89,41 @@ class QuorumAcquisition(Acquisition):
                 failures += 1
                 await self._recover(queue, attempt, reply, failures)
                 continue
-            failures, queue.cause = 0, None
+            failures = 0
+            if reply is None and self._unanswered:
+                # The holder may be one of this call's own attempts.
+                await self._undo_unanswered()
+                continue
+            queue.cause = None
             self._note_reply()
             if reply is None:
                 queue.is_contended = True
             elif lease := await self._accept(attempt.request, blocks):
                 self.is_settled = True
                 return lease
-            attempt.abandon()
-            if self.session.runtime.now() < self._deadline:
-                continue
-            if reply is not None:
-                raise self._too_slow()
-            if not await self._undo_unanswered():
-                raise busy(self._settings)
+            self._abandon_attempt(attempt)
+            if self.session.runtime.now() >= self._deadline:
+                raise busy(self._settings) if reply is None else self._too_slow()
 
-    async def _undo_unanswered(self) -> bool:
-        """Releases what this call's own attempts may hold. Returns whether to ask once more."""
+    def _abandon_attempt(self, attempt: Attempt) -> None:
+        attempt.abandon()
+        if attempt.may_hold:
+            self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
+
+    async def _undo_unanswered(self) -> None:
+        """Releases what this call's own attempts may hold. Raises if that fails, or takes too long."""
         attempts, self._unanswered = self._unanswered, []
-        releases = [attempt.release() for attempt in attempts]
-        # Half of the time is kept for asking.
-        until = self.session.runtime.now() + self._time_left() / 2
-        while not all(release.has_reply for release in releases):
-            if (left := self._time_left(until)) <= 0:
-                return False
-            await self._pause(left)
-        return bool(releases)
+        for attempt, release in [(attempt, attempt.release()) for attempt in attempts]:
+            while not release.has_reply and (left := self._time_left(release.expires)) > 0:
+                await self._pause(left)
+            if isinstance(release.reply, Exception):
+                raise explain(release.reply)
+            if not release.has_reply:
+                self._unanswered.append(attempt)
+                if release.cause:
+                    self._note_cause(release.cause)
+        if self._time_left() <= 0:
+            raise self._failure()
 
     async def _make_attempt(
         self, queue: LocalQueue, blocks: bool, failures: int
@@ -161,9 +170,7 @@ class QuorumAcquisition(Acquisition):
         if not library.is_transient(error):
             raise explain(error)
         coordinators.move_on(attempt.coordinator)
-        attempt.abandon()
-        if attempt.may_hold:
-            self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
+        self._abandon_attempt(attempt)
         queue.cause = cause = self._note_cause(error)
         queue.is_contended = False
         self._note_failure(cause, failures // coordinators.count)

@@ -77,12 +77,15 @@ class Release:
             command = holder.renew(self._token, hold_ms)
             renewal = Request(holder, command, Priority.RELEASE, term.hold_until)
             transport.send(renewal)
-        self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
+        # A coordinator counts a token whose lease has ended as a loss. The owner is unique there.
+        has_token = not holder.is_quorum or term.end > term.hold_until
+        self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request(has_token)))
         return renewal
 
-    def _request(self) -> Request:
+    def _request(self, has_token: bool = True) -> Request:
+        command = self._holder.release(self._token if has_token else None)
         expires = self._runtime.now() + self._term.ttl_ms / 1000
-        return Request(self._holder, self._holder.release(self._token), Priority.RELEASE, expires)
+        return Request(self._holder, command, Priority.RELEASE, expires)
 
     def _loss(self, request: Request, is_impatient: bool) -> str | None:
         if not request.has_reply:
