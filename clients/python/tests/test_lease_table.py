@@ -8,15 +8,18 @@ import pathlib
 import random
 import re
 import select
+import threading
+import types
 from dataclasses import dataclass
 
 import pytest
-from lockstep import Poll, blocking_client, in_thread, lock_classes
+from lockstep import Poll, Turns, blocking_client, in_thread, lock_classes
 from scripted import FakeTimeLock, FakeTimeMultiLock, run_with_fake_time
 from streams import BROKEN, ErrorReply, streamed_client
 
 from redis_lock_client import Deadlock, LockBusy, LockError, LockLost, QueueFull, Quorum
 from redis_lock_client._adapter.direct import DirectSocket, DirectStream
+from redis_lock_client._protocol import constants
 from redis_lock_client._transport.lane import Loan
 
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
@@ -260,8 +263,17 @@ def run_case(kind, case, new_client, is_warm):
             await runner.warm_up()
         await runner.run()
 
-    random.seed(case["name"])
-    run_with_fake_time(main())
+    chance = random.Random(case["name"])
+
+    def uniform(low, high):
+        # Workers of earlier tests may still be retrying, and must not shift this case's back-offs.
+        thread = threading.current_thread()
+        is_own = thread is threading.main_thread() or isinstance(thread, Turns)
+        return (chance if is_own else random).uniform(low, high)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(constants, "random", types.SimpleNamespace(uniform=uniform))
+        run_with_fake_time(main())
 
 
 @pytest.fixture
