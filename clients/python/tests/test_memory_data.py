@@ -95,6 +95,14 @@ def test_the_other_ways_to_use_a_client_reach_the_data(memory):
     assert memory.keys() == [b"plain"]
 
 
+def test_a_derived_client_is_told_to_use_the_memory_server(memory):
+    for derived in memory.client(), redis.Redis(connection_pool=memory.connection_pool):
+        with pytest.raises(redis.ResponseError, match="give the lock a MemoryServer itself"):
+            Lock(derived, "k").acquire()
+    with Lock(memory, "k"):
+        assert memory.held_keys() == ["k"]
+
+
 def test_two_with_the_same_data_are_closed_apart():
     data = FakeRedis()
     close(MemoryServer(data))

@@ -22,6 +22,8 @@ class NotGranted(enum.Enum):
 SHORTEST_GUESS_MS = 1000
 
 _TTL_LIMIT = re.compile(r"max-ttl allows(?:: (\d{1,16}) ms)?")
+# Only fakeredis repeats the command in lower case.
+_UNKNOWN_TO_FAKEREDIS = re.compile(r"unknown command ['`]lock\.")
 _ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
 
 
@@ -62,6 +64,9 @@ def decode_acquire(reply: object) -> Granted | NotGranted:
 
 
 def explain(error: Exception) -> Exception:
+    if _UNKNOWN_TO_FAKEREDIS.match(str(error)):
+        advice = "give the lock a MemoryServer itself, not its data or a client derived from it"
+        return type(error)(f"a fake server has no locks: {advice}: {error}")
     # The unknown command can also be one that LOCK.GUARD was to run.
     if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
         is_quorum = "unknown command 'LOCK.Q" in str(error)
