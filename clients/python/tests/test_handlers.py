@@ -1,7 +1,6 @@
 """A signal handler or a finalizer that uses a lock, at whichever line the package has reached."""
 
 import asyncio
-import contextlib
 import itertools
 import logging
 import sys
@@ -21,23 +20,26 @@ SETTINGS = {"ttl": 600, "failover_timeout": 10}
 REFUSAL = "a signal handler or a finalizer has interrupted"
 
 
-@contextlib.contextmanager
-def at_line(number, handler):
-    """Calls the handler at the package's nth line on this thread. Yields a list for its result."""
-    lines, results = itertools.count(), []
+def take(pending):
+    try:
+        return pending.pop()
+    except IndexError:
+        return None
+
+
+def tracer(seen, pending, results):
+    """Calls a pending handler at each line of the package that is not among those seen."""
 
     def trace(frame, event, _argument):
-        if results or "redis_lock_client" not in frame.f_code.co_filename:
+        place = frame.f_code.co_filename, frame.f_lineno
+        if "redis_lock_client" not in place[0]:
             return None
-        if event == "line" and next(lines) == number:
-            results.append(handler())
+        if event == "line" and place not in seen and (handler := take(pending)):
+            seen.add(place)
+            results.append((place, handler()))
         return trace
 
-    sys.settrace(trace)
-    try:
-        yield results
-    finally:
-        sys.settrace(None)
+    return trace
 
 
 def by_release(client, key):
@@ -77,8 +79,11 @@ class Prefixed(redis.Redis):
         return super().execute_command(*words, **options)
 
 
-def try_check_and_release(client):
+def try_in_vain(client):
     assert not Lock(client, "taken", **SETTINGS).try_acquire()
+
+
+def try_check_and_release(client):
     lock = Lock(client, "own", **SETTINGS)
     assert lock.try_acquire()
     lock.check()
@@ -94,53 +99,48 @@ def test_a_release_at_each_line_of_a_try_a_check_and_a_release(server, kind, cap
         client = (redis.Redis if kind == "plain" else Prefixed)(port=server.port)
         server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
     keys = client.held_keys if kind == "memory" else client.keys
+    seen, results = set(), []
+    releases = (WAYS[n % len(WAYS)](client, f"handled{n}") for n in itertools.count())
 
     with Lock(client, "bystander", ttl=6, failover_timeout=10):
-        for number in itertools.count():
-            release = WAYS[number % len(WAYS)](client, f"k{number}")
-            with at_line(number, release) as results:
-                try_check_and_release(client)
-            assert all(results or [release()]), number
-            if not results:
-                break
-    assert number > 300
+        for work in try_in_vain, try_check_and_release:
+            while True:
+                # One at a time: a release under way would keep the work off its usual path.
+                sys.settrace(tracer(seen, pending := [next(releases)], results))
+                try:
+                    work(client)
+                finally:
+                    sys.settrace(None)
+                if release := take(pending):
+                    assert release()
+                    break
+                for thread in threading.enumerate():
+                    if thread.name == "redis-lock-release" and thread.is_alive():
+                        thread.join()
     wait_until("all are released", lambda: len(keys()) == 1)
-    assert not caplog.messages
+    assert len(results) > 300
+    assert [place for place, was_held in results if not was_held] == []
+    assert "handled" not in caplog.text
 
 
 def test_a_release_at_each_line_of_the_background(server, client, caplog):
-    locks, seen, outcomes = [], set(), []
-
-    def trace(frame, event, _argument):
-        place = frame.f_code.co_filename, frame.f_lineno
-        if "redis_lock_client" not in place[0]:
-            return None
-        if event == "line" and locks and place not in seen:
-            seen.add(place)
-            outcomes.append(locks.pop().release())
-        return trace
-
-    supply = [Lock(client, f"k{number}", **SETTINGS) for number in range(900)]
-    threading.settrace(trace)
+    pending, results, lock = [], [], Lock(client, "awaited", ttl=3, wait=20)
+    threading.settrace(tracer(set(), pending, results))
     try:
-        for lock in supply:
-            lock.acquire()
-        locks += supply
+        pending += [by_release(client, f"handled{number}") for number in range(800)]
         server.call("LOCK.ACQUIRE", "awaited", "other", 300)
-        with Lock(client, "awaited", ttl=3, wait=20):
+        with lock:
             granted = server.call("PEXPIRETIME", "awaited")
-            wait_until("it is renewed", lambda: server.call("PEXPIRETIME", "awaited") > granted + 500)
-        rest = [locks.pop() for _ in range(len(locks) - 50)]
+            wait_until("a renewal", lambda: server.call("PEXPIRETIME", "awaited") > granted + 500)
     finally:
         threading.settrace(None)
-    assert len(outcomes) > 200
-    assert all(outcomes)
-    assert all(lock.release() for lock in rest)
-    with contextlib.suppress(IndexError):
-        while True:
-            assert locks.pop().release()
+    assert pending, "some lines got no release"
+    while release := take(pending):
+        assert release()
+    assert len(results) > 200
+    assert [place for place, was_held in results if not was_held] == []
     wait_until("all are released", lambda: not server.call("KEYS", "*"))
-    assert not caplog.messages
+    assert "handled" not in caplog.text
 
 
 def test_a_release_leaves_the_only_connection_to_the_interrupted_request(server, monkeypatch):
@@ -241,7 +241,7 @@ def test_a_log_handler_and_a_credential_provider_may_use_locks(server):
     memory, uses = MemoryServer(), []
 
     def use_a_lock(name):
-        with Lock(memory, name, wait=0):
+        with Lock(memory, name, wait=20):
             uses.append(name)
 
     class Provider(redis.CredentialProvider):

@@ -111,7 +111,7 @@ class QuorumAcquisition(Acquisition):
             self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
 
     async def _undo_unanswered(self) -> None:
-        """Releases what this call's own attempts may hold. Raises if that fails, or takes too long."""
+        """Releases what this call's own attempts may hold. Raises if that fails or is too slow."""
         attempts, self._unanswered = self._unanswered, []
         for attempt, release in [(attempt, attempt.release()) for attempt in attempts]:
             while not release.has_reply and (left := self._time_left(release.expires)) > 0:

@@ -57,7 +57,9 @@ class BorrowedClient:
         """Whether this thread is in the middle of a request on the client's only connection."""
         here = threading.get_ident()
         # An exception from a signal handler can leave a call listed, but not running.
-        return any(thread == here and call.cr_running for call, thread in self._calls.copy().items())
+        return any(
+            thread == here and call.cr_running for call, thread in self._calls.copy().items()
+        )
 
     async def execute(self, request: Request, connection: Connection | None = None) -> Any:
         """Returns an error reply, and raises all other errors."""

@@ -101,7 +101,7 @@ class Lane:
                 now = self._runtime.now()
                 if self._epoch != self._topology.epoch or not request.is_wanted(now):
                     return False
-                # A signal before the loan is listed costs the connection, which closes when dropped.
+                # A signal before the loan costs the connection, which closes when dropped.
                 connection, last_use = self._idle.pop()
                 if now >= until or not (direct := connection.direct) or not direct.is_usable():
                     self._idle.append((connection, last_use))
