@@ -192,6 +192,7 @@ class BlockingConnection(Connection):
 
     async def _connect(self) -> None:
         if getattr(self.raw, "credential_provider", None):
+            # It may take a lock, to renew its password.
             with self._runtime.allow_waiting():
                 self.raw.connect()
         else:
