@@ -155,7 +155,7 @@ def test_a_release_leaves_the_only_connection_to_the_interrupted_request(server,
         return read(*arguments, **options)
 
     monkeypatch.setattr(client.connection, "read_response", interrupted)
-    assert not Lock(client, "taken").try_acquire()
+    try_in_vain(client)
     assert not releases
     wait_until("it is released", lambda: not server.call("EXISTS", "k"))
 
@@ -170,11 +170,11 @@ def test_a_handler_that_interrupts_a_wait_can_wait_itself(server, client, monkey
         if threading.current_thread() is threading.main_thread() and steps:
             assert steps.pop().release()
             assert not server.call("EXISTS", "k")
-            with Lock(client, "other", wait=0):
-                server.call("DEL", "taken")
+            with Lock(client, "other", wait=0, **SETTINGS):
+                server.call("LOCK.RELEASE", "taken", "other")
         return wait(event, seconds)
 
-    server.call("LOCK.ACQUIRE", "taken", "other", 1000)
+    server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
     monkeypatch.setattr(type(runtime.event()), "wait", interrupted)
     with Lock(client, "taken", wait=20):
         assert not steps

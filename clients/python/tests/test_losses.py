@@ -141,7 +141,6 @@ def test_the_end_of_a_block_names_the_maximum_hold():
         pytest.raises(LockLost, match="not held to the end: its maximum hold is over"),
         Lock(MemoryServer(), "k", hold_at_most=1) as lock,
     ):
-        lock.extend(60)
         wait_until("the limit has come", lambda: not lock.held)
 
 

@@ -35,10 +35,10 @@ def test_program_ends_quietly_and_leaves_nothing(server, name):
 
 
 def test_an_exit_waits_only_briefly_for_releases_in_the_background(server):
-    paused = environment(server) | {"PAUSE_MS": "600000"}
+    paused = environment(server) | {"PAUSE_MS": "600000", "LOCKS": "40"}
     # A second for each of the program's locks would be too long.
     subprocess.run(
-        [sys.executable, PROGRAMS / "exit_in_handler.py"], env=paused, timeout=15, check=True
+        [sys.executable, PROGRAMS / "exit_in_handler.py"], env=paused, timeout=30, check=True
     )
 
 

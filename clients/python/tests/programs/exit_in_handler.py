@@ -9,7 +9,7 @@ import redis
 from redis_lock_client import Lock
 
 client = redis.Redis(port=int(os.environ["PORT"]))
-locks = [Lock(client, key, ttl=600) for key in "abcdefghijklmnopqrst"]
+locks = [Lock(client, f"k{n}", ttl=600) for n in range(int(os.environ.get("LOCKS", "1")))]
 for lock in locks:
     lock.acquire()
 
@@ -20,6 +20,6 @@ def stop(*_):
 
 
 signal.signal(signal.SIGTERM, stop)
-client.client_pause(int(os.environ.get("PAUSE_MS", "100")), all=False)
+client.client_pause(int(os.environ.get("PAUSE_MS", "50")), all=False)
 with locks[0]._session().runtime.mutex:
     signal.raise_signal(signal.SIGTERM)
