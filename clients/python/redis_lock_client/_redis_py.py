@@ -95,13 +95,12 @@ class Operations:
     async def release(self, token: Name) -> None:
         _refuse_own_script(self._lock, "release")
         session, holder = self._session, self._session.holder(self._key, token)
-        # Only the caller's thread can tell the database of a client that is not thread-safe.
-        may_defer = not session.borrowed or session.borrowed.is_thread_safe
-        if may_defer and not session.can_wait():
-            is_deferred = session.runtime.defer(lambda: self._release_unattended(holder))
-            if is_deferred:
+        if not session.can_wait() and not session.can_send_in_place():
+            # Only the caller's thread can tell the database of a client that is not thread-safe.
+            may_defer = not session.borrowed or session.borrowed.is_thread_safe
+            if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
-        session.check_can_wait()
+            session.check_can_wait()
         await self._release(holder)
 
     async def _release_unattended(self, holder: Holder) -> None:

@@ -160,6 +160,43 @@ def test_a_release_leaves_the_only_connection_to_the_interrupted_request(server,
     wait_until("it is released", lambda: not server.call("EXISTS", "k"))
 
 
+@pytest.mark.parametrize("is_single", [False, True])
+def test_redis_pys_lock_is_released_on_the_thread_that_knows_its_key(server, is_single):
+    tenant = threading.local()
+    tenant.prefix = "tenant:"
+
+    class Tenants(redis.Redis):
+        def execute_command(self, name, *words, **options):
+            if name.startswith("LOCK."):
+                words = getattr(tenant, "prefix", "") + words[0], *words[1:]
+            return super().execute_command(name, *words, **options)
+
+    client = Tenants(port=server.port, single_connection_client=is_single)
+    # As with valkey-py, whose single connection has no mutex.
+    client._single_connection_client = False
+    lock = client.lock("k", timeout=600, lock_class=RedisPyLock)
+    assert lock.acquire() and server.call("EXISTS", "tenant:k")
+    with Lock(client, "k")._session().runtime.mutex:
+        lock.release()
+    assert not server.call("EXISTS", "tenant:k")
+
+
+def test_a_handler_can_wait_at_each_line_of_a_check(server, client):
+    def acquire_and_release():
+        with Lock(client, "handled", **SETTINGS):
+            pass
+        return not server.call("EXISTS", "handled")
+
+    with Lock(client, "k", **SETTINGS) as lock:
+        sys.settrace(tracer(set(), pending := [acquire_and_release] * 200, results := []))
+        try:
+            lock.check()
+        finally:
+            sys.settrace(None)
+    assert results and pending
+    assert [place for place, is_free in results if not is_free] == []
+
+
 def test_a_handler_that_interrupts_a_wait_can_wait_itself(server, client, monkeypatch):
     lock = Lock(client, "k", **SETTINGS)
     lock.acquire()

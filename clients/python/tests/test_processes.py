@@ -34,6 +34,14 @@ def test_program_ends_quietly_and_leaves_nothing(server, name):
     assert server.call("KEYS", "*") == []
 
 
+def test_a_forked_child_of_multiprocessing_waits_for_releases_in_the_background(server):
+    forking = environment(server) | {"IN_CHILD": "1"}
+    subprocess.run(
+        [sys.executable, PROGRAMS / "exit_in_handler.py"], env=forking, timeout=30, check=True
+    )
+    assert server.call("KEYS", "*") == []
+
+
 def test_an_exit_waits_only_briefly_for_releases_in_the_background(server):
     paused = environment(server) | {"PAUSE_MS": "600000", "LOCKS": "40"}
     # A second for each of the program's locks would be too long.

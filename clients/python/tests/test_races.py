@@ -140,13 +140,7 @@ def test_a_caller_sends_nothing_over_a_connection_from_before_a_failover(client,
 
 def test_a_connection_that_opens_during_a_failover_is_not_kept(client, before):
     lock = Lock(client, "k")
-
-    def fail_over_and_connect():
-        fail_over(lock)
-        with lock._session().runtime.allow_waiting():
-            lock.inspect()
-
-    before(BlockingConnection, "open", fail_over_and_connect)
+    before(BlockingConnection, "open", lambda: (fail_over(lock), lock.inspect()))
     lock.acquire()
     [lane] = lock._session().transport._own_lanes
     wait_until("both workers are done", lambda: not lane._busy)

@@ -39,6 +39,7 @@ OPTIONAL = {
     "_self_wrapper": "the wrapper counts as one that may change keys",
     # Python. Cancellation also reads `gc.get_referents` of suspended coroutines.
     "_bootstrap": "a finalizer on one of the package's threads waits for its release",
+    "_register_atexit": "a child of `multiprocessing` ends without waiting for its releases",
     "_delete": "a thread that began before gevent's patch ends with a KeyError in the log",
     "_active_limbo_lock": "an interrupt while a thread starts may leave it locked",
     "_children": "the clean-up of work inside `gather` is cancelled again",

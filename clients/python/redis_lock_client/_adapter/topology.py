@@ -136,7 +136,8 @@ class SentinelTopology(Topology):
             self._is_confirmed = False
 
     async def look_up(self) -> None:
-        primary = await self._discover()
+        with self._runtime.refuse_waiting():
+            primary = await self._discover()
         if primary != self._primary:
             self._primary = primary
             self.epoch += 1

@@ -94,9 +94,10 @@ class BaseLock:
     @property
     def held(self) -> bool:
         """Whether the lock is held, as far as this process knows without asking the server."""
-        holds = self._holds.visible()
+        leases = [hold.lease for hold in self._holds.visible()]
         try:
-            return bool(holds) and all(hold.lease.is_held for hold in holds)
+            # Programs check all the time, and a signal handler cannot wait beneath the mutex.
+            return bool(leases) and all(lease.seems_held or lease.is_held for lease in leases)
         except BaseException:
             self._runtime.recover()
             raise

@@ -60,6 +60,13 @@ class Lease:
             return self._state is State.HELD and self.session.runtime.now() < self.term.end
 
     @property
+    def seems_held(self) -> bool:
+        """`is_held` without the mutex, so a reply that is being noted may not count yet."""
+        if self.session.is_inherited:
+            return False
+        return self._state is State.HELD and self.session.runtime.now() < self.term.end
+
+    @property
     def is_lost(self) -> bool:
         """Whether a loss has been found, by the release at the latest."""
         return self._reason is not None
@@ -171,8 +178,7 @@ class Lease:
         if self.session.is_inherited:
             return False
         runtime = self.session.runtime
-        was_held = self._state is State.HELD and runtime.now() < self.term.end
-        if not was_held:
+        if not (was_held := self.seems_held):
             self._note_expiry()
         if not runtime.defer(lambda: self._release_unattended(ticket)):
             self.abandon(ticket)

@@ -61,6 +61,17 @@ class Runtime(ABC):
     def can_wait(self) -> bool:
         """False in a signal handler or finalizer that holds up the work it would wait for."""
 
+    def is_background(self) -> bool:
+        """Whether this is one of the package's threads, and not lent to the application."""
+        return False
+
+    def allow_job_to_wait(self) -> None:  # noqa: B027
+        """Lends a worker to the application's code, which may use locks until the job ends."""
+
+    def refuse_waiting(self) -> contextlib.AbstractContextManager[None]:
+        """For a step that all requests of this runtime wait for."""
+        return contextlib.nullcontext()
+
     def allow_waiting(self) -> contextlib.AbstractContextManager[None]:
         """For a job's call into the application, such as a log handler, which may use locks."""
         return contextlib.nullcontext()

@@ -30,6 +30,8 @@ EXIT_WAIT = 1.0
 _mutexes: "dict[Hashable, threading.RLock]" = {}
 # The ids of the package's threads, each with its process, since a forked child reuses them.
 _background: dict[int, int] = {}
+# The ids of the workers that are in a job, where the application's hooks run.
+_in_job: set[int] = set()
 # The process of each deferred job that has not ended, by the event of its end.
 _deferred: "dict[ThreadEvent, int]" = {}
 
@@ -112,6 +114,19 @@ def _wait_for_deferred() -> None:
     for ended, pid in _deferred.copy().items():
         if pid == os.getpid():
             ended.block(end - time.monotonic())
+            _deferred.pop(ended, None)
+
+
+def _run_as_worker(job: Job) -> None:
+    ident = threading.get_ident()
+    pid = _background.get(ident)
+    _in_job.add(ident)
+    try:
+        run(job())
+    finally:
+        _in_job.discard(ident)
+        if pid:
+            _background[ident] = pid
 
 
 class Timers:
@@ -194,7 +209,7 @@ class Workers:
             self._is_starting = False
             self._idle += 1
         while job := self._next_job():
-            run(job())
+            _run_as_worker(job)
             with self._mutex:
                 self._idle += 1
 
@@ -223,6 +238,7 @@ class ThreadRuntime(Runtime):
     def __init__(self, worker_idle: float = WORKER_IDLE) -> None:
         self.mutex = _mutexes.setdefault((os.getpid(), self.domain()), threading.RLock())
         ThreadRuntime.latest_mutex = self.mutex
+        self._indispensable: set[int] = set()
         self._timers = Timers(self.mutex)
         self._workers = Workers(self.mutex, self._timers, worker_idle)
 
@@ -248,8 +264,24 @@ class ThreadRuntime(Runtime):
     def can_wait(self) -> bool:
         if self.mutex._is_owned():  # type: ignore[attr-defined]
             return False
+        return threading.get_ident() not in self._indispensable and not self.is_background()
+
+    def is_background(self) -> bool:
         pid = _background.get(threading.get_ident())
-        return pid is None or pid != os.getpid()
+        return pid is not None and pid == os.getpid()
+
+    def allow_job_to_wait(self) -> None:
+        ident = threading.get_ident()
+        if ident in _in_job and not self.mutex._is_owned():  # type: ignore[attr-defined]
+            _background.pop(ident, None)
+
+    @contextlib.contextmanager
+    def refuse_waiting(self) -> Iterator[None]:
+        try:
+            self._indispensable.add(threading.get_ident())
+            yield
+        finally:
+            self._indispensable.discard(threading.get_ident())
 
     @contextlib.contextmanager
     def allow_waiting(self) -> Iterator[None]:
@@ -269,15 +301,18 @@ class ThreadRuntime(Runtime):
                 with self.allow_waiting():
                     run(job())
             finally:
-                del _deferred[ended]
+                _deferred.pop(ended, None)
                 ended.set()
 
         if not ThreadRuntime._waits_at_exit:
             atexit.register(_wait_for_deferred)
+            # A forked child of `multiprocessing` may skip `atexit`, but it shuts `threading` down.
+            with contextlib.suppress(AttributeError, RuntimeError):
+                threading._register_atexit(_wait_for_deferred)  # type: ignore[attr-defined]
             ThreadRuntime._waits_at_exit = True
         _deferred[ended] = os.getpid()
         if not (has_started := start_thread("redis-lock-release", work)):
-            del _deferred[ended]
+            _deferred.pop(ended, None)
         return has_started
 
     def event(self) -> ThreadEvent:

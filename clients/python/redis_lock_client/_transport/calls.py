@@ -49,7 +49,8 @@ async def call(
     session: Session, holder: Holder, command: Command, is_single: bool = False
 ) -> Request:
     """Returns the request with a reply that is no error, or raises within a few seconds."""
-    session.check_can_wait()
+    if not session.can_send_in_place():
+        session.check_can_wait()
     runtime, replied = session.runtime, session.runtime.event()
     allowance = Allowance(runtime, runtime.now(), ATTEMPT_TIMEOUT + GRACE)
     request = Request(

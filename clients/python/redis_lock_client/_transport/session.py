@@ -69,8 +69,19 @@ class Session:
         return self.runtime.can_wait() and not (self.borrowed and self.borrowed.is_interrupted())
 
     def check_can_wait(self) -> None:
+        if self.can_wait():
+            return
+        # On a worker this may be a hook of a client. A connection without a mutex is not for those.
+        if not self.borrowed or self.borrowed.is_thread_safe:
+            self.runtime.allow_job_to_wait()
         if not self.can_wait():
             raise LockError(CANNOT_WAIT)
+
+    def can_send_in_place(self) -> bool:
+        """Whether a request goes through the application's client, and needs no other thread."""
+        if not self.borrowed or not self.borrowed.needs_callers_thread:
+            return False
+        return not self.borrowed.is_interrupted() and not self.runtime.is_background()
 
     def holder(self, key: Name, owner: Name = b"", ttl_ms: int = 0) -> Holder:
         return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key, self.borrowed)
