@@ -7,7 +7,7 @@ from typing import ClassVar, TypeVar
 from .._acquire.waiters import waiters_of
 from .._adapter.library import Client, library_of
 from .._adapter.quorum import Quorum
-from .._errors import Deadlock, LockBusy, LockLost, logger
+from .._errors import Deadlock, LockBusy, logger
 from .._lease import handles
 from .._lease.lease import Lease
 from .._protocol.replies import describe
@@ -94,9 +94,10 @@ class BaseLock:
     @property
     def held(self) -> bool:
         """Whether the lock is held, as far as this process knows without asking the server."""
-        holds = self._holds.visible()
+        leases = [hold.lease for hold in self._holds.visible()]
         try:
-            return bool(holds) and all(hold.lease.is_held for hold in holds)
+            # Programs check all the time, and a signal handler cannot wait beneath the mutex.
+            return bool(leases) and all(lease.seems_held or lease.is_held for lease in leases)
         except BaseException:
             self._runtime.recover()
             raise
@@ -104,8 +105,9 @@ class BaseLock:
     def check(self) -> None:
         """Raises `LockLost` unless the lock is held. It sends nothing, so call it often."""
         if not self.held:
-            self._holds.first(self._holds.visible())
-            raise LockLost(f"{self._settings.key!r} is no longer held")
+            holds = self._holds.visible()
+            lost = self._holds.first([hold for hold in holds if not hold.lease.is_held] or holds)
+            raise lost.lease.loss_error(f"{self._settings.key!r} is no longer held")
 
     def _lease(self) -> Lease:
         return self._holds.first(self._holds.visible()).lease
@@ -149,7 +151,7 @@ class BaseLock:
                 raise
         else:
             if not was_held and error is None:
-                raise LockLost(f"{self._settings.key!r} was not held to the end")
+                raise hold.lease.loss_error(f"{self._settings.key!r} was not held to the end")
 
     def _hold_to_release(self) -> Hold | None:
         """None for a sender, whose release does nothing."""
@@ -159,6 +161,8 @@ class BaseLock:
     async def _release_hold(self, hold: Hold, patience: float | None = None) -> bool:
         if hold.is_exported:
             return True
+        if not hold.lease.session.can_wait():
+            return self._release_later(hold)
         self._holds.forget(hold)
         if patience is None:
             patience = self._settings.failover_timeout
@@ -170,12 +174,22 @@ class BaseLock:
                 hold.owner.is_reusable = False
         return was_held
 
+    def _release_later(self, hold: Hold) -> bool:
+        """Touches nothing that the interrupted call may be changing under the mutex."""
+        self._holds.forget_without_waiting(hold)
+        hold.owner.is_reusable = False
+        return hold.lease.release_later(hold.ticket)
+
     def _abandon(self, hold: Hold) -> None:
         """Finishes a release that a signal may have interrupted, or the lease would live on."""
-        if not hold.is_exported:
+        if hold.is_exported:
+            return
+        if hold.lease.session.can_wait():
             self._holds.forget(hold)
             hold.owner.is_reusable = False
             hold.lease.abandon(hold.ticket)
+        else:
+            self._release_later(hold)
 
     async def _export(self) -> str:
         hold = self._holds.first(self._holds.releasable())

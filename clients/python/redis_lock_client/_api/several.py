@@ -8,7 +8,7 @@ from typing import Any, ClassVar, NoReturn
 
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
-from .._errors import Deadlock, LockBusy, LockLost
+from .._errors import Deadlock, LockBusy
 from .._protocol.commands import Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
 from .._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, check_name, check_try_wait
@@ -132,7 +132,9 @@ class BaseMultiLock:
                 raise
         else:
             if not was_held and error is None:
-                raise LockLost(f"not all of {list(self._by_name)!r} were held to the end")
+                leases = [hold.lease for _, hold in held]
+                lost = next((lease for lease in leases if lease.is_lost), leases[0])
+                raise lost.loss_error(f"not all of {list(self._by_name)!r} were held to the end")
 
 
 class _EarlierKeyLost(Exception):
@@ -222,8 +224,9 @@ async def release_all(held: Held, patience: float | None = None) -> bool:
     was_held, failures = True, []
     try:
         for lock, hold in held:
-            lock._holds.forget(hold)
-            hold.lease.release_ahead(lock._settings.failover_timeout)
+            if hold.lease.session.can_wait():
+                lock._holds.forget(hold)
+                hold.lease.release_ahead(lock._settings.failover_timeout)
         for lock, hold in held:
             try:
                 was_held &= await lock._release_hold(hold, patience)

@@ -65,21 +65,27 @@ class Release:
             return None
         return self._loss(request, until < end)
 
-    def start(self) -> None:
-        """Releases in the background, once the minimum hold is over."""
+    def start(self) -> Request | None:
+        """Releases in the background, once the minimum hold is over. Returns what it sends now."""
         transport, holder, term = self._session.transport, self._holder, self._term
         if not (hold_ms := term.hold_ms(self._runtime.now())):
-            transport.send(self._request())
-            return
+            transport.send(release := self._request())
+            return release
+        renewal = None
         if not holder.is_quorum:
             # The process may end before the timer. A late copy only keeps the lock for longer.
             command = holder.renew(self._token, hold_ms)
-            transport.send(Request(holder, command, Priority.RELEASE, term.hold_until))
-        self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request()))
+            renewal = Request(holder, command, Priority.RELEASE, term.hold_until)
+            transport.send(renewal)
+        # A coordinator counts a token whose lease has ended as a loss. The owner is unique there.
+        has_token = not holder.is_quorum or term.end > term.hold_until
+        self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request(has_token)))
+        return renewal
 
-    def _request(self) -> Request:
+    def _request(self, has_token: bool = True) -> Request:
+        command = self._holder.release(self._token if has_token else None)
         expires = self._runtime.now() + self._term.ttl_ms / 1000
-        return Request(self._holder, self._holder.release(self._token), Priority.RELEASE, expires)
+        return Request(self._holder, command, Priority.RELEASE, expires)
 
     def _loss(self, request: Request, is_impatient: bool) -> str | None:
         if not request.has_reply:
@@ -87,8 +93,8 @@ class Release:
                 request.cancel()
                 self.start()
                 raise self._session.failure(f"releasing {self._holder.name!r}", request.cause)
-            cause = f": {describe(request.cause)}" if request.cause else ""
-            return f"the lease expired during the release{cause}"
+            cause = describe(request.cause) if request.cause else "no answer in time"
+            return f"the lease expired during the release: {cause}"
         if isinstance(request.reply, Exception):
             raise request.reply
         # The nodes of a quorum do not remember that an earlier attempt has released the lock.
