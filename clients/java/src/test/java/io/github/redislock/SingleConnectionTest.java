@@ -17,7 +17,10 @@ import org.junit.jupiter.params.provider.ValueSource;
 import redis.clients.jedis.Connection;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.Protocol.Command;
 import redis.clients.jedis.UnifiedJedis;
+import redis.clients.jedis.exceptions.JedisBusyException;
+import redis.clients.jedis.exceptions.JedisException;
 
 import java.time.Duration;
 import java.util.ArrayList;
@@ -36,6 +39,7 @@ class SingleConnectionTest {
 
     SingleConnectionTest() throws Exception {
         server.call("ACL SETUSER shop on >secret ~* &* +@all");
+        server.call("ACL SETUSER operator on >secret ~* &* +@all");
     }
 
     @AfterEach
@@ -75,7 +79,8 @@ class SingleConnectionTest {
             strings = {
                 "shop -@all +select +lock.acquire +lock.renew +lock.release",
                 "default -lock.acquire",
-                "default -select"
+                "default -select",
+                "default resetpass >other"
             })
     void whatCannotBeCopiedIsBorrowedWithAWarning(String rights) throws Exception {
         server.call("ACL SETUSER " + rights);
@@ -98,7 +103,8 @@ class SingleConnectionTest {
             for (Future<?> thread : threads) {
                 assertEquals(true, thread.get());
             }
-            assertTrue(server.call("INFO keyspace").contains("db3:keys=3"));
+            String keyspace = server.call("AUTH operator secret\r\nINFO keyspace");
+            assertTrue(keyspace.contains("db3:keys=3"), keyspace);
         }
     }
 
@@ -114,10 +120,81 @@ class SingleConnectionTest {
         }
     }
 
+    @Test
+    void aFullServerIsAnErrorAndTheNextTryCopies() throws Exception {
+        try (Connection connection = logIn()) {
+            send(connection, Command.CONFIG, "SET", "maxclients", "1");
+            assertNotBorrowed(connection);
+            send(connection, Command.CONFIG, "SET", "maxclients", "100");
+            assertCopied(connection);
+        }
+    }
+
+    @Test
+    void anAddressThatTakesNoConnectionsIsAnError() throws Exception {
+        try (Connection connection = logIn()) {
+            String elsewhere = String.valueOf(ServerProcess.freePort());
+            send(connection, Command.CONFIG, "SET", "port", elsewhere);
+            assertNotBorrowed(connection);
+            send(connection, Command.CONFIG, "SET", "port", String.valueOf(server.port));
+            assertCopied(connection);
+        }
+    }
+
+    @Test
+    void aServerThatIsBusyWithAScriptIsAnError() throws Exception {
+        try (Connection connection = logIn()) {
+            send(connection, Command.CONFIG, "SET", "lua-time-limit", "1");
+            inThread(() -> server.call("EVAL \"while true do end\" 0"));
+            try {
+                ServerProcess.waitUntil("it is busy", () -> isBusy(connection));
+                assertNotBorrowed(connection);
+            } finally {
+                send(connection, Command.SCRIPT, "KILL");
+            }
+            ServerProcess.waitUntil("the script has ended", () -> !isBusy(connection));
+            assertCopied(connection);
+        }
+    }
+
+    @Test
+    void anOpenTransactionIsAnError() {
+        try (Connection connection = logIn()) {
+            send(connection, Command.MULTI);
+            assertNotBorrowed(connection);
+            send(connection, Command.DISCARD);
+            assertCopied(connection);
+        }
+    }
+
+    private void assertNotBorrowed(Connection connection) {
+        assertThrows(JedisException.class, () -> locksOn(connection));
+        assertEquals(0, warnings.count(BORROWED));
+    }
+
+    private void assertCopied(Connection connection) {
+        try (RedisLocks locks = locksOn(connection)) {
+            assertTrue(locks.get("k").tryAcquire().orElseThrow().release());
+            assertEquals(0, warnings.count(BORROWED));
+        }
+    }
+
+    private static boolean isBusy(Connection connection) {
+        try {
+            return !connection.ping();
+        } catch (JedisBusyException busy) {
+            return true;
+        }
+    }
+
+    private static void send(Connection connection, Command command, String... arguments) {
+        connection.sendCommand(command, arguments);
+        connection.getOne();
+    }
+
     private Connection logIn() {
         Connection connection = new Connection(address);
-        connection.sendCommand(redis.clients.jedis.Protocol.Command.AUTH, "shop", "secret");
-        connection.getOne();
+        send(connection, Command.AUTH, "shop", "secret");
         connection.select(3);
         return connection;
     }

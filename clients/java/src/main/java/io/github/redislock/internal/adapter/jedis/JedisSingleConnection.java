@@ -24,11 +24,13 @@ import java.util.regex.Pattern;
 
 /**
  * A Jedis client over one connection, which no second thread may use: it would take the
- * application's replies. Locks open copies of that connection, and borrow it only if they cannot.
+ * application's replies. Locks open copies of that connection, and borrow it only if no copy can
+ * ever work.
  */
 final class JedisSingleConnection {
     private static final Pattern DATABASE = Pattern.compile(" db=(\\d+)");
     private static final Pattern USER = Pattern.compile(" user=(\\S*)");
+    private static final String NO_DATABASE = "CLIENT INFO does not name the database";
 
     private JedisSingleConnection() {}
 
@@ -47,7 +49,7 @@ final class JedisSingleConnection {
             Pool<?> pool = poolLike(connection);
             return new JedisServerAdapter(() -> pool, commands);
         } catch (JedisException failure) {
-            if (connection.isBroken()) {
+            if (connection.isBroken() || !isLasting(failure)) {
                 throw failure;
             }
             Log.warnNow(
@@ -58,8 +60,17 @@ final class JedisSingleConnection {
         }
     }
 
+    /** A refused login, right or command lasts. An outage, or a full or busy server, passes. */
+    private static boolean isLasting(JedisException failure) {
+        return NO_DATABASE.equals(failure.getMessage())
+                || (Errors.isRefusal(failure) && !Errors.isFull(failure));
+    }
+
     private static Pool<?> poolLike(Connection connection) {
         String original = describe(connection);
+        if (original.equals("QUEUED")) {
+            throw new JedisDataException("the only connection of the Jedis client is inside MULTI");
+        }
         DefaultJedisClientConfig.Builder config =
                 DefaultJedisClientConfig.builder().database(database(original));
         PrivateName.read(connection, JedisClientConfig.class, PrivateName.JEDIS_CONFIG)
@@ -107,8 +118,7 @@ final class JedisSingleConnection {
     private static int database(String description) {
         return field(DATABASE, description)
                 .map(Integer::parseInt)
-                .orElseThrow(
-                        () -> new JedisDataException("CLIENT INFO does not name the database"));
+                .orElseThrow(() -> new JedisDataException(NO_DATABASE));
     }
 
     private static Optional<String> field(Pattern name, String description) {
