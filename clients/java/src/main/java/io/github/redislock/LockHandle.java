@@ -118,7 +118,8 @@ public final class LockHandle implements AutoCloseable {
                                 throw session.explain(failure);
                             }
                             return wasHeld;
-                        });
+                        },
+                        session.scheduler());
     }
 
     /**

@@ -36,7 +36,7 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
                 acquirer.start(key, ThreadHolds.newOwner(ownerPrefix), settings, wait, Caller.NONE);
         CompletableFuture<T> future = new CompletableFuture<>();
         // The application's stages may block, so they must run neither on the timer nor on an event
-        // loop.
+        // loop. With two cores, the common pool of Java 17 would start a thread for each.
         acquisition
                 .result
                 .thenApply(grant -> grant.map(this::hold))
@@ -47,7 +47,8 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
                             } else if (!future.complete(convert.apply(handle))) {
                                 handle.ifPresent(HandleSource::discard);
                             }
-                        });
+                        },
+                        acquirer.session.scheduler());
         future.whenComplete((value, failure) -> acquisition.abort(new CancellationException()));
         return future;
     }

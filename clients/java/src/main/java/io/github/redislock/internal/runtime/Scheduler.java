@@ -17,7 +17,10 @@ public interface Scheduler extends Executor {
 
     long now();
 
-    /** Runs a blocking call of a Redis client. Each user bounds the number of its own tasks. */
+    /**
+     * Runs a blocking call of a Redis client, or the stages of an application's future. No task
+     * waits for a thread, so each user bounds the number of its own tasks.
+     */
     @Override
     void execute(Runnable task);
 
