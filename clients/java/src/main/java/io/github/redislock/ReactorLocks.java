@@ -1,7 +1,10 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.ElasticStart;
 import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.internal.runtime.Scheduler;
 
 import org.reactivestreams.Publisher;
 
@@ -9,6 +12,7 @@ import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
 import reactor.core.scheduler.Schedulers;
+import reactor.util.context.ContextView;
 
 import java.time.Duration;
 import java.util.Objects;
@@ -26,27 +30,42 @@ import java.util.function.Function;
  *
  * <p>Each subscription takes the lock as a {@link LockHandle}, so there is no re-entry. The lock is
  * released when the work completes, fails or is cancelled. If it is lost, the work is cancelled,
- * and the result is {@link LockException.Lost}.
+ * and the result is {@link LockException.Lost}. For work that writes, use {@link
+ * #withFinishOnCancel()}.
  */
 public final class ReactorLocks {
     private final RedisLocks locks;
     private final Duration wait;
+    private final boolean finishesOnCancel;
 
     /** Waits for each lock for as long as it takes. */
     public ReactorLocks(RedisLocks locks) {
-        this(Objects.requireNonNull(locks, "locks"), Duration.ofNanos(Protocol.FOREVER));
+        this(Objects.requireNonNull(locks, "locks"), Duration.ofNanos(Protocol.FOREVER), false);
     }
 
-    private ReactorLocks(RedisLocks locks, Duration wait) {
+    private ReactorLocks(RedisLocks locks, Duration wait, boolean finishesOnCancel) {
         this.locks = locks;
         this.wait = wait;
+        this.finishesOnCancel = finishesOnCancel;
     }
 
     /**
      * Returns a copy that fails with {@link LockException.Busy} after this wait. Zero asks once.
      */
     public ReactorLocks withWait(Duration wait) {
-        return new ReactorLocks(locks, Objects.requireNonNull(wait, "wait"));
+        return new ReactorLocks(locks, Objects.requireNonNull(wait, "wait"), finishesOnCancel);
+    }
+
+    /**
+     * Returns a copy whose {@code mono} lets work that has started run to its end after a
+     * cancellation, and releases only then. Otherwise a commit that is on its way can land after
+     * the next holder has read.
+     *
+     * <p>A cancellation still ends a wait, and a loss still cancels the work. A failure after a
+     * cancellation is logged. The copy refuses {@code flux}, whose work may have no end.
+     */
+    public ReactorLocks withFinishOnCancel() {
+        return new ReactorLocks(locks, wait, true);
     }
 
     /** As {@link #mono(RedisLock, Function)}, with the default options. */
@@ -56,7 +75,12 @@ public final class ReactorLocks {
 
     /** Emits the work's value once the lock is released, and only if it was held until then. */
     public <T> Mono<T> mono(RedisLock lock, Function<LockHandle, ? extends Mono<T>> work) {
-        return flux(lock, work).singleOrEmpty();
+        if (!finishesOnCancel) {
+            return flux(lock, work).singleOrEmpty();
+        }
+        Objects.requireNonNull(lock, "lock");
+        Objects.requireNonNull(work, "work");
+        return Mono.deferContextual(context -> new Turn<T>(lock, wait, work).runToEnd(context));
     }
 
     /** As {@link #flux(RedisLock, Function)}, with the default options. */
@@ -64,13 +88,20 @@ public final class ReactorLocks {
         return flux(locks.get(key), work);
     }
 
-    /** Emits the work's values as they come, and ends once the lock is released. */
+    /**
+     * Emits the work's values as they come, and ends once the lock is released.
+     *
+     * @throws IllegalStateException after {@link #withFinishOnCancel()}
+     */
     public <T> Flux<T> flux(RedisLock lock, Function<LockHandle, ? extends Publisher<T>> work) {
         Objects.requireNonNull(lock, "lock");
         Objects.requireNonNull(work, "work");
-        // Starting a request reads random bytes, and at first the name of the host.
-        return Flux.defer(() -> new Turn<T>(lock, wait, work).run())
-                .subscribeOn(Schedulers.boundedElastic(), false);
+        if (finishesOnCancel) {
+            throw new IllegalStateException(
+                    "withFinishOnCancel is only for mono, since a Flux may have no end: collect its"
+                            + " values into a Mono");
+        }
+        return Flux.defer(() -> new Turn<T>(lock, wait, work).run());
     }
 
     /**
@@ -94,9 +125,7 @@ public final class ReactorLocks {
         }
 
         Flux<T> run() {
-            return Mono.fromFuture(grant)
-                    // Work that blocks would fill the common pool, which delivers all grants.
-                    .publishOn(Schedulers.boundedElastic())
+            return resultOf(grant)
                     .flatMapMany(
                             found ->
                                     runAndRelease(
@@ -106,22 +135,62 @@ public final class ReactorLocks {
                             signal -> {
                                 // A full scheduler drops the grant, and signals an error.
                                 if (signal == SignalType.CANCEL || !isDecided.get()) {
-                                    giveUp();
+                                    giveUp(isDecided.getAndSet(true));
                                 }
                             });
+        }
+
+        /** Subscribes to the work itself, so that a cancellation does not reach it. */
+        Mono<T> runToEnd(ContextView context) {
+            return Mono.create(
+                    sink -> {
+                        CompletableFuture<T> result =
+                                run().singleOrEmpty()
+                                        .doOnSuccess(sink::success)
+                                        .doOnError(sink::error)
+                                        .contextWrite(context)
+                                        .toFuture();
+                        sink.onCancel(() -> cancelUnlessStarted(result));
+                    });
+        }
+
+        private void cancelUnlessStarted(CompletableFuture<T> result) {
+            if (isDecided.getAndSet(true)) {
+                result.exceptionally(
+                        failure -> {
+                            Log.cancelledWorkFailed(key, failure);
+                            return null;
+                        });
+            } else {
+                result.cancel(false);
+                giveUp(false);
+            }
+        }
+
+        /**
+         * Signals on a thread where the subscriber may block. A future that is done already would
+         * signal on the current one: an event loop, or a thread that reports losses.
+         */
+        private static <V> Mono<V> resultOf(CompletableFuture<V> future) {
+            return Mono.fromFuture(future).publishOn(Schedulers.fromExecutor(Scheduler.SYSTEM));
         }
 
         private Flux<T> runAndRelease(LockHandle held) {
             CompletableFuture<Boolean> loss = new CompletableFuture<>();
             held.onLost(() -> loss.complete(true));
             Mono<T> release =
-                    Mono.fromFuture(held::releaseAsync)
+                    Mono.defer(() -> resultOf(held.releaseAsync()))
                             .flatMap(
                                     wasHeld ->
-                                            wasHeld ? Mono.empty() : Mono.error(held.lease.lost()));
-            return Flux.from(start(held))
+                                            wasHeld ? Mono.empty() : Mono.error(held.lease.lost()))
+                            // Unlike flatMap, this asks for the result without any demand.
+                            .then(Mono.empty());
+            return ElasticStart.of(start(held))
+                    // Work that a loss interrupts may fail before the loss is signalled.
+                    .onErrorResume(failure -> loss.isDone(), failure -> Mono.empty())
                     .takeUntilOther(Mono.fromFuture(loss))
                     .onErrorResume(
+                            failure -> isDecided.get(),
                             failure ->
                                     release.doOnError(failure::addSuppressed)
                                             .onErrorResume(second -> Mono.empty())
@@ -138,7 +207,7 @@ public final class ReactorLocks {
                             });
             return subscriber -> {
                 try {
-                    (isDecided.getAndSet(true) ? Flux.<T>empty() : whileHeld).subscribe(subscriber);
+                    (isDecided.getAndSet(true) ? Flux.<T>never() : whileHeld).subscribe(subscriber);
                 } catch (RuntimeException | Error fatal) {
                     // Reactor throws some failures, such as a missing class, instead of signalling
                     // them.
@@ -154,9 +223,8 @@ public final class ReactorLocks {
          * Work that runs inside its subscription cannot be stopped, so it keeps the lock until
          * then.
          */
-        private void giveUp() {
+        private void giveUp(boolean hasStarted) {
             grant.cancel(false);
-            boolean hasStarted = isDecided.getAndSet(true);
             grant.thenAccept(
                     found ->
                             found.ifPresent(

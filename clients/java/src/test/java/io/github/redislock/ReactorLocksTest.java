@@ -14,8 +14,10 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.reactivestreams.Subscription;
 
 import reactor.core.Disposable;
+import reactor.core.publisher.BaseSubscriber;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
@@ -24,7 +26,8 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Random;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
@@ -129,10 +132,72 @@ class ReactorLocksTest {
         started.join();
         memory.revoke("k");
 
-        assertInstanceOf(
-                LockException.Lost.class,
-                assertThrows(CompletionException.class, result::join).getCause());
+        assertLost(result);
         assertTrue(isCancelled.get());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aLossInterruptsWorkThatBlocks(boolean finishesOnCancel) throws Exception {
+        // The interrupt makes the work fail, in a race with the signal of the loss.
+        for (int round = 0; round < 20; round++) {
+            CompletableFuture<Void> started = new CompletableFuture<>();
+            CountDownLatch ended = new CountDownLatch(1);
+            Mono<Object> work =
+                    Mono.fromCallable(
+                            () -> {
+                                started.complete(null);
+                                try {
+                                    return new CompletableFuture<>().get();
+                                } finally {
+                                    ended.countDown();
+                                }
+                            });
+            CompletableFuture<Object> result =
+                    (finishesOnCancel ? reactor.withFinishOnCancel() : reactor)
+                            .mono("k", held -> work)
+                            .toFuture();
+            started.join();
+            memory.revoke("k");
+
+            assertLost(result);
+            ended.await();
+        }
+    }
+
+    @Test
+    void aLossIsSignalledWhileWorkIgnoresIt() {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        CompletableFuture<Integer> end = new CompletableFuture<>();
+        CompletableFuture<Integer> result =
+                reactor.mono(
+                                "k",
+                                held -> {
+                                    started.complete(null);
+                                    return Mono.just(end.join());
+                                })
+                        .toFuture();
+        started.join();
+        memory.revoke("k");
+        assertLost(result);
+        end.complete(1);
+    }
+
+    @Test
+    void aFluxCompletesWithoutDemand() throws Exception {
+        endAfterOneValue(reactor.flux("k", held -> Flux.just(1)), () -> {}).get();
+        assertEquals(List.of(), memory.heldKeys());
+    }
+
+    @Test
+    void aFluxReportsALossWithoutDemand() {
+        CompletableFuture<Void> received = new CompletableFuture<>();
+        CompletableFuture<Void> end =
+                endAfterOneValue(
+                        reactor.flux("k", held -> Flux.just(1, 2)), () -> received.complete(null));
+        received.join();
+        memory.revoke("k");
+        assertLost(end);
     }
 
     @Test
@@ -190,17 +255,25 @@ class ReactorLocksTest {
         waitUntil("it is released", () -> memory.heldKeys().isEmpty());
     }
 
-    @Test
-    void aCancelledWaiterLeavesTheQueue() throws Exception {
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCancelledWaiterLeavesTheQueue(boolean finishesOnCancel) throws Exception {
         memory.occupy("k");
-        Disposable request = reactor.mono("k", held -> Mono.just(1)).subscribe();
+        Disposable request =
+                (finishesOnCancel ? reactor.withFinishOnCancel() : reactor)
+                        .mono("k", held -> Mono.just(1))
+                        .subscribe();
         waitUntil("it waits", () -> locks.inspect("k").waiters() == 1);
         request.dispose();
         waitUntil("it has left", () -> locks.inspect("k").waiters() == 0);
     }
 
-    @Test
-    void requestsThatAreCancelledAtRandomMomentsLeaveNoLock() throws Exception {
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void requestsThatAreCancelledAtRandomMomentsLeaveNoLock(boolean finishesOnCancel)
+            throws Exception {
+        ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
+        Mono<?> rest = finishesOnCancel ? Mono.delay(Duration.ofMillis(1)) : Mono.never();
         Random random = new Random(1);
         AtomicInteger started = new AtomicInteger();
         // The pause follows the speed of the machine, so that cancellations keep meeting grants.
@@ -209,9 +282,9 @@ class ReactorLocksTest {
         for (int number = 0; number < requests; number++) {
             int before = started.get();
             Disposable request =
-                    reactor.mono(
+                    chosen.mono(
                                     "k" + number,
-                                    held -> Mono.just(started.incrementAndGet()).then(Mono.never()))
+                                    held -> Mono.just(started.incrementAndGet()).then(rest))
                             .subscribe();
             LockSupport.parkNanos(random.nextLong(pause));
             request.dispose();
@@ -258,5 +331,29 @@ class ReactorLocksTest {
                 client.shutdown();
             }
         }
+    }
+
+    static void assertLost(CompletableFuture<?> result) {
+        assertInstanceOf(
+                LockException.Lost.class,
+                assertThrows(ExecutionException.class, result::get).getCause());
+    }
+
+    private static CompletableFuture<Void> endAfterOneValue(Flux<Integer> values, Runnable onValue) {
+        CompletableFuture<Void> end = new CompletableFuture<>();
+        values.doOnNext(value -> onValue.run())
+                .doOnComplete(() -> end.complete(null))
+                .doOnError(end::completeExceptionally)
+                .subscribe(
+                        new BaseSubscriber<>() {
+                            @Override
+                            protected void hookOnSubscribe(Subscription subscription) {
+                                request(1);
+                            }
+
+                            @Override
+                            protected void hookOnError(Throwable failure) {}
+                        });
+        return end;
     }
 }

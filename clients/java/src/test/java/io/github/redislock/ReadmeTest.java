@@ -64,7 +64,7 @@ class ReadmeTest {
                 .matcher(Files.readString(Path.of("README.md")) + Files.readString(Path.of("REFERENCE.md")))
                 .results()
                 .map(piece -> piece.group(1))
-                .collect(Collectors.joining()) + springBlock(2);
+                .collect(Collectors.joining()) + springBlock(3);
         try (TestServer server = new TestServer();
                 ServerProcess second = server.startCoordinator();
                 URLClassLoader loader = new URLClassLoader(new URL[] {folder.toUri().toURL()})) {
@@ -90,10 +90,10 @@ class ReadmeTest {
         Path example = Path.of("../../examples/spring-boot/src/main/java/shop/OrderController.java");
         assertTrue(Files.readString(example).contains(quoted.indent(4)), quoted);
         Path test = Path.of("../../examples/spring-boot/src/test/java/shop/OrderControllerTest.java");
-        assertTrue(Files.readString(test).contains(springBlock(1)), springBlock(1));
+        assertTrue(Files.readString(test).contains(springBlock(2)), springBlock(2));
     }
 
-    private static String springBlock(int number) throws Exception {
+    static String springBlock(int number) throws Exception {
         return Files.readString(Path.of("SPRING.md")).split("```(java\n)?")[2 * number + 1];
     }
 }

@@ -27,6 +27,8 @@ public abstract class BuiltInConnector implements RedisConnector {
 
     protected BuiltInConnector(Adapter adapter) {
         transport = new Transport(adapter, Scheduler.SYSTEM);
+        // The first owner reads random bytes and the name of the host, which no event loop may do.
+        ThreadHolds.newOwner("");
     }
 
     /** Returns the transport of a connector of this package, or a new one for any other. */

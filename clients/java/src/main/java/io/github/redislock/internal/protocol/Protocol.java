@@ -1,7 +1,6 @@
 package io.github.redislock.internal.protocol;
 
 import java.time.Duration;
-import java.util.UUID;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
@@ -79,6 +78,6 @@ public final class Protocol {
     }
 
     public static String randomId() {
-        return UUID.randomUUID().toString().replace("-", "");
+        return RandomIds.next();
     }
 }

@@ -2,7 +2,10 @@ package io.github.redislock.internal.runtime;
 
 /** The package's warnings. Log handlers may block, so they run among the {@link Callbacks}. */
 public final class Log {
-    private static final System.Logger LOGGER = System.getLogger("io.github.redislock");
+    /** Finding the logger reads files, so the thread that first logs does it. */
+    private static final class Lazy {
+        static final System.Logger LOGGER = System.getLogger("io.github.redislock");
+    }
 
     private Log() {}
 
@@ -18,11 +21,18 @@ public final class Log {
 
     /** For a thread of the application's, whose process may end before another has logged. */
     public static void warnNow(String event, String cause) {
-        LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause));
+        Lazy.LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause));
     }
 
     public static void listenerFailed(Throwable failure) {
-        LOGGER.log(System.Logger.Level.WARNING, "an onLost task failed", failure);
+        Lazy.LOGGER.log(System.Logger.Level.WARNING, "an onLost task failed", failure);
+    }
+
+    /** Warns of a failure that has no subscriber left. */
+    public static void cancelledWorkFailed(String key, Throwable failure) {
+        String event =
+                "work under lock \"" + escape(key) + "\" failed after its request was cancelled";
+        Callbacks.run(() -> Lazy.LOGGER.log(System.Logger.Level.WARNING, event, failure));
     }
 
     /** Keeps a key from forging log lines or controlling a terminal. */

@@ -1,0 +1,121 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+import reactor.blockhound.BlockHound;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+import reactor.core.scheduler.Schedulers;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.stream.Stream;
+
+/** Looks for blocking calls on event loops, in a new process so that first requests count too. */
+@Timeout(180)
+class BlockHoundTest {
+    private static final String RIGHT = "nothing has blocked";
+
+    @Test
+    void noRequestBlocksAThreadThatMustNot(@TempDir Path folder) throws Exception {
+        Path output = folder.resolve("output");
+        try (ServerProcess server = new ServerProcess();
+                ServerProcess coordinator = server.startCoordinator()) {
+            Process process =
+                    new ProcessBuilder(
+                                    Path.of(System.getProperty("java.home"), "bin/java").toString(),
+                                    "-XX:+AllowRedefinitionToAddDeleteMethods",
+                                    "-cp",
+                                    System.getProperty("java.class.path"),
+                                    Requests.class.getName(),
+                                    String.valueOf(server.port),
+                                    String.valueOf(coordinator.port))
+                            .redirectErrorStream(true)
+                            .redirectOutput(output.toFile())
+                            .start();
+            try {
+                process.waitFor();
+            } finally {
+                process.destroyForcibly();
+            }
+        }
+        List<String> lines = Files.readAllLines(output);
+        assertEquals(RIGHT, lines.get(lines.size() - 1), String.join("\n", lines));
+    }
+
+    static final class Requests {
+        private static final Queue<Throwable> FINDINGS = new ConcurrentLinkedQueue<>();
+
+        private Requests() {}
+
+        public static void main(String[] ports) {
+            BlockHound.install(
+                    builder -> builder.blockingMethodCallback(method -> note(method.toString())));
+            try {
+                RedisLocks locks = new RedisLocks(Connections.open("lettuce", port(ports[0])));
+                useInEveryWay(locks, "first");
+                useInEveryWay(
+                        new RedisLocks(Connections.open("jedis", port(ports[0]))), "with Jedis");
+                useInEveryWay(
+                        RedisLocks.quorum(List.of(Connections.open("lettuce", port(ports[1])))),
+                        "over a quorum");
+                FINDINGS.forEach(Throwable::printStackTrace);
+                boolean isClean = FINDINGS.isEmpty();
+
+                // The control: this call does block.
+                FINDINGS.clear();
+                onEventLoop(Mono.fromCallable(() -> locks.inspect("first"))).block();
+                System.out.println(isClean && !FINDINGS.isEmpty() ? RIGHT : "wrong");
+            } catch (RuntimeException failure) {
+                failure.printStackTrace();
+            } finally {
+                Runtime.getRuntime().halt(0);
+            }
+        }
+
+        private static void useInEveryWay(RedisLocks locks, String key) {
+            ReactorLocks reactor = new ReactorLocks(locks);
+            Mono<Long> brief = Mono.delay(Duration.ofMillis(20));
+            onEventLoop(reactor.mono(key, held -> brief.map(tick -> held.token()))).block();
+            onEventLoop(reactor.mono(key, held -> brief).repeat(1).then()).block();
+            onEventLoop(Flux.range(0, 3).flatMap(waiter -> reactor.mono(key, held -> brief)).then())
+                    .block();
+            for (ReactorLocks each : List.of(reactor, reactor.withFinishOnCancel())) {
+                Mono<Long> failing = brief.repeat(4).then(Mono.error(new ArithmeticException()));
+                onEventLoop(each.mono(key, held -> failing).take(Duration.ofMillis(50))).block();
+            }
+            Mono<Boolean> evict =
+                    Mono.fromCallable(() -> locks.forceRelease(locks.inspect(key).holders().get(0)));
+            onEventLoop(
+                            reactor.mono(key, held -> evict.then(brief))
+                                    .onErrorResume(LockException.Lost.class, lost -> Mono.empty()))
+                    .block();
+        }
+
+        private static <T> Mono<T> onEventLoop(Mono<T> request) {
+            return request.subscribeOn(Schedulers.parallel());
+        }
+
+        private static int port(String text) {
+            return Integer.parseInt(text);
+        }
+
+        private static void note(String method) {
+            Throwable finding = new AssertionError(method);
+            if (Stream.of(finding.getStackTrace())
+                    .map(StackTraceElement::getClassName)
+                    .filter(name -> !name.startsWith(Requests.class.getName()))
+                    .anyMatch(name -> name.startsWith("io.github.redislock."))) {
+                FINDINGS.add(finding);
+            }
+        }
+    }
+}

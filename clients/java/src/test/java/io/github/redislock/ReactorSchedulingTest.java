@@ -1,0 +1,214 @@
+package io.github.redislock;
+
+import static io.github.redislock.ReactorLocksTest.assertLost;
+import static io.github.redislock.ServerProcess.waitUntil;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.internal.runtime.Callbacks;
+import io.github.redislock.testing.MemoryServer;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+import reactor.core.Disposable;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+import reactor.core.publisher.Sinks;
+import reactor.core.scheduler.Scheduler;
+import reactor.core.scheduler.Schedulers;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executor;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/** Which threads requests use, and what happens when they get none. Runs with every version. */
+@Timeout(120)
+class ReactorSchedulingTest {
+    private final MemoryServer memory = new MemoryServer();
+    private final RedisLocks locks = new RedisLocks(memory);
+    private final ReactorLocks reactor = new ReactorLocks(locks);
+    private final RedisLock job = locks.get("k").withHoldAtLeast(Duration.ofSeconds(20));
+
+    /** Lets whatever a test has blocked go on. */
+    private final CompletableFuture<Void> end = new CompletableFuture<>();
+
+    private final BlockingQueue<Runnable> tasks = new LinkedBlockingQueue<>();
+    private final AtomicBoolean hasStarted = new AtomicBoolean();
+
+    @AfterEach
+    void close() {
+        end.complete(null);
+        Schedulers.resetFactory();
+    }
+
+    @Test
+    void workThatBlocksDelaysNoOtherLock() throws Exception {
+        reactor.mono("report", held -> Mono.fromRunnable(this::startAndBlock)).subscribe();
+        waitUntil("the report blocks", hasStarted::get);
+
+        int requests = 10 * Schedulers.DEFAULT_BOUNDED_ELASTIC_SIZE;
+        Sinks.Empty<Void> gate = Sinks.empty();
+        CompletableFuture<Void> all =
+                Flux.range(0, requests)
+                        .flatMap(
+                                number -> reactor.mono("k" + number, held -> gate.asMono()),
+                                requests)
+                        .then()
+                        .toFuture();
+        waitUntil("all work has started", () -> gate.currentSubscriberCount() == requests);
+        gate.tryEmitEmpty();
+        all.get();
+    }
+
+    @Test
+    void aStartThatIsStuckBehindOtherWorkTakesAnotherThreadAndRunsOnce() throws Exception {
+        replaceBoundedElastic(tasks::add);
+        CompletableFuture<Boolean> result =
+                reactor.mono("k", held -> Mono.just(hasStarted.getAndSet(true))).toFuture();
+        Runnable stuck = tasks.take();
+        tasks.take().run();
+        assertFalse(result.get());
+
+        hasStarted.set(false);
+        stuck.run();
+        assertFalse(hasStarted.get());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aGrantThatAFullSchedulerRefusesIsFreeAtOnce(boolean finishesOnCancel) throws Exception {
+        replaceBoundedElastic(
+                task -> {
+                    throw new RejectedExecutionException();
+                });
+        ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
+        assertThrows(RejectedExecutionException.class, chosen.mono(job, this::start)::block);
+        assertFreeBeforeTheMinimumHold();
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCancellationBeforeTheWorkHasAThreadFreesTheLock(boolean finishesOnCancel)
+            throws Exception {
+        replaceBoundedElastic(tasks::add);
+        ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
+        Disposable request = chosen.mono(job, this::start).subscribe();
+        Runnable task = tasks.take();
+        request.dispose();
+
+        assertFreeBeforeTheMinimumHold();
+        task.run();
+        assertFalse(hasStarted.get());
+    }
+
+    @Test
+    void workDoesNotStartAfterALossOfWhichNoListenerKnowsYet() throws Exception {
+        replaceBoundedElastic(tasks::add);
+        CompletableFuture<Boolean> result = reactor.mono("k", this::start).toFuture();
+        Runnable task = tasks.take();
+        // These take more threads than the listeners can have.
+        for (int number = 0; number < 100; number++) {
+            Callbacks.run(end::join);
+        }
+        memory.revoke("k");
+        task.run();
+
+        assertFalse(hasStarted.get());
+        assertLost(result);
+    }
+
+    @Test
+    void aSubscriberThatBlocksAfterALossHasNoThreadOfTheListeners() throws Exception {
+        for (int round = 0; round < 20; round++) {
+            Sinks.Empty<Void> work = Sinks.empty();
+            CompletableFuture<String> thread =
+                    reactor.mono("k", held -> work.asMono().thenReturn(""))
+                            .onErrorResume(lost -> Mono.just(Thread.currentThread().getName()))
+                            .toFuture();
+            waitUntil("the work has started", () -> work.currentSubscriberCount() == 1);
+            memory.revoke("k");
+            assertEquals("redis-lock-io", thread.get());
+        }
+    }
+
+    @Test
+    void quickCallbacksOfGrantsAndReleasesReuseThreads() throws Exception {
+        Set<Thread> threads = ConcurrentHashMap.newKeySet();
+        int rounds = 500;
+        for (int round = 0; round < rounds; round++) {
+            locks.get("k")
+                    .acquireAsync()
+                    .whenComplete((held, failure) -> threads.add(Thread.currentThread()))
+                    .thenCompose(LockHandle::releaseAsync)
+                    .thenRun(() -> threads.add(Thread.currentThread()))
+                    .get();
+        }
+        assertTrue(threads.size() < rounds / 5, () -> threads.size() + " threads");
+    }
+
+    @Test
+    void callbacksThatBlockStopNeitherOtherGrantsNorTheNoticeOfALoss() throws Exception {
+        int callbacks = 100;
+        CountDownLatch blocked = new CountDownLatch(callbacks);
+        for (int number = 0; number < callbacks; number++) {
+            // The grant has to come after the callback is in place.
+            String key = "k" + number;
+            memory.occupy(key);
+            locks.get(key)
+                    .acquireAsync()
+                    .thenRun(
+                            () -> {
+                                blocked.countDown();
+                                end.join();
+                            });
+            memory.revoke(key);
+        }
+        blocked.await();
+
+        CountDownLatch told = new CountDownLatch(1);
+        locks.get("other").acquireAsync().get().onLost(told::countDown);
+        memory.revoke("other");
+        told.await();
+    }
+
+    private Mono<Boolean> start(LockHandle held) {
+        return Mono.just(hasStarted.getAndSet(true));
+    }
+
+    private void startAndBlock() {
+        hasStarted.set(true);
+        end.join();
+    }
+
+    private void assertFreeBeforeTheMinimumHold() throws Exception {
+        assertTrue(locks.get("k").tryAcquire(Duration.ofSeconds(10)).orElseThrow().release());
+        assertEquals(List.of(), memory.heldKeys());
+    }
+
+    private static void replaceBoundedElastic(Executor executor) {
+        Schedulers.setFactory(
+                new Schedulers.Factory() {
+                    @Override
+                    public Scheduler newBoundedElastic(
+                            int threads, int queued, ThreadFactory factory, int idleSeconds) {
+                        return Schedulers.fromExecutor(executor);
+                    }
+                });
+    }
+}
