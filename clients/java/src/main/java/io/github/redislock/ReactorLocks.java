@@ -18,6 +18,7 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
@@ -168,11 +169,20 @@ public final class ReactorLocks {
         }
 
         /**
-         * Signals on a thread where the subscriber may block. A future that is done already would
-         * signal on the current one: an event loop, or a thread that reports losses.
+         * Signals on one of the package's threads, where the subscriber may block. A future that is
+         * done already would signal on the current one: an event loop, or one that reports losses.
          */
         private static <V> Mono<V> resultOf(CompletableFuture<V> future) {
-            return Mono.fromFuture(future).publishOn(Schedulers.fromExecutor(Scheduler.SYSTEM));
+            Thread current = Thread.currentThread();
+            Executor elsewhere =
+                    signal -> {
+                        if (current.equals(Thread.currentThread())) {
+                            Scheduler.SYSTEM.execute(signal);
+                        } else {
+                            signal.run();
+                        }
+                    };
+            return Mono.fromFuture(future).publishOn(Schedulers.fromExecutor(elsewhere));
         }
 
         private Flux<T> runAndRelease(LockHandle held) {

@@ -339,7 +339,8 @@ class ReactorLocksTest {
                 assertThrows(ExecutionException.class, result::get).getCause());
     }
 
-    private static CompletableFuture<Void> endAfterOneValue(Flux<Integer> values, Runnable onValue) {
+    private static CompletableFuture<Void> endAfterOneValue(
+            Flux<Integer> values, Runnable onValue) {
         CompletableFuture<Void> end = new CompletableFuture<>();
         values.doOnNext(value -> onValue.run())
                 .doOnComplete(() -> end.complete(null))
