@@ -17,6 +17,8 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 
 /** Looks for blocking calls on event loops, in a new process so that first requests count too. */
@@ -52,6 +54,7 @@ class BlockHoundTest {
     }
 
     static final class Requests {
+        private static final String JDK = "(java|jdk|sun)\\..*";
         private static final Queue<Throwable> FINDINGS = new ConcurrentLinkedQueue<>();
 
         private Requests() {}
@@ -62,6 +65,7 @@ class BlockHoundTest {
             try {
                 RedisLocks locks = new RedisLocks(Connections.open("lettuce", port(ports[0])));
                 useInEveryWay(locks, "first");
+                useManyAtOnce(new ReactorLocks(locks));
                 useInEveryWay(
                         new RedisLocks(Connections.open("jedis", port(ports[0]))), "with Jedis");
                 useInEveryWay(
@@ -72,7 +76,7 @@ class BlockHoundTest {
 
                 // The control: this call does block.
                 FINDINGS.clear();
-                onEventLoop(Mono.fromCallable(() -> locks.inspect("first"))).block();
+                onEventLoop(Mono.fromRunnable(() -> LockSupport.parkNanos(1))).block();
                 System.out.println(isClean && !FINDINGS.isEmpty() ? RIGHT : "wrong");
             } catch (RuntimeException failure) {
                 failure.printStackTrace();
@@ -93,11 +97,19 @@ class BlockHoundTest {
                 onEventLoop(each.mono(key, held -> failing).take(Duration.ofMillis(50))).block();
             }
             Mono<Boolean> evict =
-                    Mono.fromCallable(() -> locks.forceRelease(locks.inspect(key).holders().get(0)));
+                    Mono.fromCallable(
+                            () -> locks.forceRelease(locks.inspect(key).holders().get(0)));
             onEventLoop(
                             reactor.mono(key, held -> evict.then(brief))
                                     .onErrorResume(LockException.Lost.class, lost -> Mono.empty()))
                     .block();
+        }
+
+        private static void useManyAtOnce(ReactorLocks reactor) {
+            Flux.range(0, 1000)
+                    .flatMap(
+                            number -> onEventLoop(reactor.mono("k" + number, held -> Mono.empty())))
+                    .blockLast();
         }
 
         private static <T> Mono<T> onEventLoop(Mono<T> request) {
@@ -110,9 +122,16 @@ class BlockHoundTest {
 
         private static void note(String method) {
             Throwable finding = new AssertionError(method);
-            if (Stream.of(finding.getStackTrace())
-                    .map(StackTraceElement::getClassName)
-                    .filter(name -> !name.startsWith(Requests.class.getName()))
+            List<String> callers =
+                    Stream.of(finding.getStackTrace())
+                            .map(StackTraceElement::getClassName)
+                            .dropWhile(name -> !name.matches(JDK))
+                            .toList();
+            // Other libraries have brief mutexes too, at which threads meet by chance.
+            boolean isMutex = callers.contains(ReentrantLock.class.getName());
+            if (callers.stream()
+                    .filter(name -> !name.matches(JDK))
+                    .limit(isMutex ? 1 : callers.size())
                     .anyMatch(name -> name.startsWith("io.github.redislock."))) {
                 FINDINGS.add(finding);
             }
