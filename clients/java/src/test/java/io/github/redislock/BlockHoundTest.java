@@ -94,7 +94,8 @@ class BlockHoundTest {
                     .block();
             for (ReactorLocks each : List.of(reactor, reactor.withFinishOnCancel())) {
                 Mono<Long> failing = brief.repeat(4).then(Mono.error(new ArithmeticException()));
-                onEventLoop(each.mono(key, held -> failing).take(Duration.ofMillis(50))).block();
+                Mono<Long> cancelled = each.mono(key, held -> failing).take(Duration.ofMillis(50));
+                onEventLoop(cancelled).onErrorComplete(ArithmeticException.class).block();
             }
             Mono<Boolean> evict =
                     Mono.fromCallable(

@@ -20,6 +20,7 @@ import reactor.core.Disposable;
 import reactor.core.publisher.BaseSubscriber;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
+import reactor.core.publisher.Sinks;
 
 import java.io.UncheckedIOException;
 import java.time.Duration;
@@ -139,30 +140,38 @@ class ReactorLocksTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void aLossInterruptsWorkThatBlocks(boolean finishesOnCancel) throws Exception {
-        // The interrupt makes the work fail, in a race with the signal of the loss.
-        for (int round = 0; round < 20; round++) {
-            CompletableFuture<Void> started = new CompletableFuture<>();
-            CountDownLatch ended = new CountDownLatch(1);
-            Mono<Object> work =
-                    Mono.fromCallable(
-                            () -> {
-                                started.complete(null);
-                                try {
-                                    return new CompletableFuture<>().get();
-                                } finally {
-                                    ended.countDown();
-                                }
-                            });
-            CompletableFuture<Object> result =
-                    (finishesOnCancel ? reactor.withFinishOnCancel() : reactor)
-                            .mono("k", held -> work)
-                            .toFuture();
-            started.join();
-            memory.revoke("k");
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        CountDownLatch ended = new CountDownLatch(1);
+        Mono<Object> work =
+                Mono.fromCallable(
+                        () -> {
+                            started.complete(null);
+                            try {
+                                return new CompletableFuture<>().get();
+                            } finally {
+                                ended.countDown();
+                            }
+                        });
+        CompletableFuture<Object> result =
+                (finishesOnCancel ? reactor.withFinishOnCancel() : reactor)
+                        .mono("k", held -> work)
+                        .toFuture();
+        started.join();
+        memory.revoke("k");
 
-            assertLost(result);
-            ended.await();
-        }
+        assertLost(result);
+        ended.await();
+    }
+
+    @Test
+    void workThatFailsBecauseALossStopsItDoesNotHideTheLoss() throws Exception {
+        Sinks.One<Integer> end = Sinks.one();
+        Mono<Integer> work =
+                end.asMono().doOnCancel(() -> end.tryEmitError(new InterruptedException()));
+        CompletableFuture<Integer> result = reactor.mono("k", held -> work).toFuture();
+        waitUntil("the work has started", () -> end.currentSubscriberCount() == 1);
+        memory.revoke("k");
+        assertLost(result);
     }
 
     @Test
