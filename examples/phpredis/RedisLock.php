@@ -15,19 +15,19 @@ class LockLost extends RuntimeException
 /**
  * A lock that is held. `with` takes it, calls a function with it, renews it meanwhile, and releases it.
  *
- *     RedisLock::with($redis, 'order:17', 3000, 5000, function (RedisLock $lock) use ($order) {
+ *     RedisLock::with($redis, 'order:17', 30000, 5000, function (RedisLock $lock) use ($order) {
  *         ship($order, $lock->token);
  *     });
  *
  * An alarm interrupts the work each second to renew what is due, so the lease has at least three seconds,
- * and `sleep` can return early. Web servers have no `pcntl`: choose a lease there that no request outlasts,
- * or call `check` between the steps.
+ * and `sleep` can return early. PHP handles the alarm only between calls, and web servers have no `pcntl`.
+ * For one call that may outlast the lease, and in a web server, pass `watchdog: true`.
  *
  * The read timeout of the connection must be longer than the wait.
  */
 final class RedisLock
 {
-    /** @var array<int, self> The locks that this process holds. */
+    /** @var array<int, self> The locks that the alarm renews. */
     private static array $held = [];
 
     private int $renewedAt;
@@ -37,6 +37,7 @@ final class RedisLock
         private string $name,
         private string $owner,
         private int $ttlMs,
+        private bool $watchdog,
         public readonly int $token,
     ) {
         $this->renewedAt = hrtime(true);
@@ -44,6 +45,10 @@ final class RedisLock
 
     /**
      * With a `$waitMs` of 0 the lock is waited for as long as it takes, with null not at all.
+     *
+     * With `$watchdog` the server renews the lease instead of the alarm, for as long as the connection
+     * is open. So a dropped connection ends the renewals until the next `check`, and a child process
+     * that inherits the socket prolongs them.
      *
      * @template T
      * @param callable(RedisLock): T $work
@@ -55,23 +60,43 @@ final class RedisLock
         int $ttlMs,
         ?int $waitMs,
         callable $work,
+        bool $watchdog = false,
     ): mixed {
-        $lock = self::acquire($redis, $name, $ttlMs, $waitMs);
-        self::$held[spl_object_id($lock)] = $lock;
-        if (extension_loaded('pcntl')) {
-            pcntl_async_signals(true);
-            pcntl_signal(SIGALRM, self::renewHeld(...));
-            pcntl_alarm(1);
+        if ($watchdog && self::isPersistent($redis, $name)) {
+            throw new InvalidArgumentException(
+                'watchdog needs a connection that is not persistent: the lock would outlive the request',
+            );
         }
+        $lock = self::acquire($redis, $name, $ttlMs, $waitMs, $watchdog);
         try {
+            $lock->startRenewing();
             $result = $work($lock);
         } finally {
             unset(self::$held[spl_object_id($lock)]);
-            $answer = $lock->release();
+            try {
+                $answer = $lock->release();
+            } catch (RedisException | RedisClusterException $error) {
+                $answer = $error;
+            } finally {
+                if (self::$held === []) {
+                    RedisLockAlarm::stop();
+                }
+            }
         }
         // Not reached after an error of the work, which says more than that the lock was lost.
-        self::checkAnswer($name, $answer);
+        $lock->checkAnswer($answer);
         return $result;
+    }
+
+    /** Throws LockLost unless the lock is held. Do this before a step that has no fence. */
+    public function check(): void
+    {
+        try {
+            $answer = $this->renew();
+        } catch (RedisException | RedisClusterException $error) {
+            $answer = $error;
+        }
+        $this->checkAnswer($answer);
     }
 
     private static function acquire(
@@ -79,6 +104,7 @@ final class RedisLock
         string $name,
         int $ttlMs,
         ?int $waitMs,
+        bool $watchdog,
     ): self {
         $owner = bin2hex(random_bytes(16));
         // The request's id makes it harmless that a command is sent again after the connection
@@ -92,38 +118,44 @@ final class RedisLock
         if ($token === false || $token === null) {
             throw new LockBusy("$name is locked by somebody else");
         }
-        return new self($redis, $name, $owner, $ttlMs, $token);
+        return new self($redis, $name, $owner, $ttlMs, $watchdog, $token);
     }
 
-    /** Throws LockLost unless the lock is held. Do this before a step that has no fence. */
-    public function check(): void
+    private function startRenewing(): void
     {
-        self::checkAnswer($this->name, $this->renew());
+        if ($this->watchdog) {
+            // Not part of LOCK.ACQUIRE: the server must renew only a lock that `with` is sure to release.
+            $this->check();
+        } elseif (extension_loaded('pcntl')) {
+            self::$held[spl_object_id($this)] = $this;
+            RedisLockAlarm::start(self::renewHeld(...));
+        }
     }
 
     /** Renews each lock of which a third of the lease is over. */
     private static function renewHeld(): void
     {
         foreach (self::$held as $lock) {
-            $isDue = hrtime(true) - $lock->renewedAt >= $lock->ttlMs * 1_000_000 / 3;
             // In a transaction or a pipeline the answer would come later, among those of the work.
-            if ($isDue && $lock->redis->getMode() === Redis::ATOMIC) {
+            if ($lock->ageMs() >= $lock->ttlMs / 3 && $lock->redis->getMode() === Redis::ATOMIC) {
                 try {
                     $lock->renew();
-                } catch (RedisException) {
-                    // There is time for another attempt.
+                } catch (RedisException | RedisClusterException) {
+                    // The next alarm tries again.
                 }
             }
         }
-        if (self::$held !== []) {
-            pcntl_alarm(1);
-        }
+    }
+
+    private function ageMs(): float
+    {
+        return (hrtime(true) - $this->renewedAt) / 1e6;
     }
 
     private function renew(): mixed
     {
         $sentAt = hrtime(true);
-        $words = [$this->owner, $this->ttlMs, 'TOKEN', $this->token];
+        $words = [$this->owner, $this->ttlMs, 'TOKEN', $this->token, ...($this->watchdog ? ['WATCHDOG'] : [])];
         $answer = self::send($this->redis, 'LOCK.RENEW', $this->name, ...$words);
         $this->renewedAt = $sentAt;
         return $answer;
@@ -131,17 +163,47 @@ final class RedisLock
 
     private function release(): mixed
     {
-        $words = [$this->owner, 'TOKEN', $this->token];
-        return self::send($this->redis, 'LOCK.RELEASE', $this->name, ...$words);
+        // Work that failed may have left a transaction open, in which the release would never run.
+        if ($this->watchdog && $this->redis->getMode() !== Redis::ATOMIC) {
+            $this->redis->discard();
+        }
+        try {
+            return self::send($this->redis, 'LOCK.RELEASE', $this->name, $this->owner, 'TOKEN', $this->token);
+        } catch (RedisException | RedisClusterException $error) {
+            if ($this->watchdog) {
+                // Ends the renewals. After `close`, phpredis 5 would reconnect to database 0.
+                $this->redis->rawCommand(...($this->redis instanceof RedisCluster ? [$this->name, 'QUIT'] : ['QUIT']));
+            }
+            throw $error;
+        }
     }
 
-    private static function checkAnswer(string $name, mixed $answer): void
+    /** `$answer` is the reply to a renewal or a release, or the error that came instead. */
+    private function checkAnswer(mixed $answer): void
     {
+        if ($answer instanceof Exception) {
+            // The lease began a little before the reply that granted it came.
+            throw $this->ageMs() < 0.9 * $this->ttlMs
+                ? $answer
+                : new LockLost("no renewal of $this->name was confirmed in time", 0, $answer);
+        }
         match ($answer) {
             1 => null,
-            0 => throw new LockLost("somebody else holds $name"),
-            -1 => throw new LockLost("the lease of $name is over"),
+            0 => throw new LockLost("somebody else holds $this->name"),
+            -1 => throw new LockLost("the lease of $this->name is over"),
         };
+    }
+
+    /**
+     * phpredis does not tell: `getPersistentID` is null after a `pconnect` without an id. But PHP lists its
+     * streams that are not persistent, and reading a reply advances the position of the connection's stream.
+     */
+    private static function isPersistent(Redis|RedisCluster $redis, string $name): bool
+    {
+        $positions = fn () => array_map(ftell(...), get_resources('stream'));
+        $before = $positions();
+        self::send($redis, 'PING', $name);
+        return $positions() === $before;
     }
 
     private static function send(
@@ -150,12 +212,113 @@ final class RedisLock
         string $name,
         string|int ...$words,
     ): mixed {
+        $key = $redis->_prefix($name);
         $redis->clearLastError();
         $reply = $redis instanceof RedisCluster
-            // Its first word says which node to ask, here by a key.
-            ? $redis->rawCommand($name, $command, $name, ...$words)
-            : $redis->rawCommand($command, $name, ...$words);
-        $error = $redis->getLastError();
+            // Its first word says which node to ask, by a key to which phpredis adds the prefix.
+            ? $redis->rawCommand($name, $command, $key, ...$words)
+            : $redis->rawCommand($command, $key, ...$words);
+        // An error beside an integer is that of a renewal which the alarm sent in between.
+        $error = is_int($reply) ? null : $redis->getLastError();
         return $error === null ? $reply : throw new RedisException($error);
+    }
+}
+
+/**
+ * Calls a function each second. A process has only one alarm, and a queue worker uses it for its job
+ * timeout. So this class borrows the alarm, calls the earlier handler when that is due, and gives the
+ * alarm back. Alarms count whole seconds, so the earlier one can move by about a second.
+ */
+final class RedisLockAlarm
+{
+    private static ?Closure $eachSecond = null;
+    private static ?Closure $ownHandler = null;
+
+    /** The earlier alarm: its handler, the seconds that it had left when first seen, and its deadline. */
+    private static mixed $handler = null;
+    private static int $seconds = 0;
+    private static float $dueAt = INF;
+    /** When the alarm that was given back rings, which is `$dueAt` but for the rounding. */
+    private static float $ringsAt = INF;
+
+    public static function start(Closure $eachSecond): void
+    {
+        self::$eachSecond = $eachSecond;
+        self::$ownHandler ??= self::tick(...);
+        self::isBorrowed() ? self::tick() : self::borrow();
+    }
+
+    public static function stop(): void
+    {
+        if (self::$eachSecond !== null) {
+            self::$eachSecond = null;
+            self::giveBack();
+        }
+    }
+
+    private static function tick(): void
+    {
+        if (self::$eachSecond !== null && self::now() >= self::$dueAt) {
+            try {
+                self::giveBack();
+            } finally {
+                // The handler may have set its next alarm, or thrown an exception that the work catches.
+                self::borrow();
+            }
+        }
+        if (self::$eachSecond !== null) {
+            (self::$eachSecond)();
+            pcntl_alarm(1);
+        }
+    }
+
+    private static function borrow(): void
+    {
+        $left = pcntl_alarm(0);
+        $handler = pcntl_signal_get_handler(SIGALRM);
+        // An alarm that was given back keeps its deadline, or the rounding would let a series of short locks
+        // put it off for ever. One of a single second cannot be told from a new one.
+        $isSame = $left > 0 && $handler === self::$handler && self::$seconds > 1
+            && abs($left - max(1, self::$ringsAt - self::now())) < 0.6;
+        if (!$isSame) {
+            [self::$handler, self::$seconds] = [$handler, $left];
+            self::$dueAt = $left > 0 ? self::now() + $left : INF;
+        }
+        self::$ringsAt = INF;
+        pcntl_async_signals(true);
+        pcntl_signal(SIGALRM, self::$ownHandler);
+        pcntl_alarm(1);
+    }
+
+    private static function giveBack(): void
+    {
+        // The work has installed a handler of its own, which stays.
+        if (!self::isBorrowed()) {
+            return;
+        }
+        pcntl_alarm(0);
+        pcntl_signal(SIGALRM, self::$handler);
+        $left = self::$dueAt - self::now();
+        if ($left <= 0) {
+            match (self::$handler) {
+                SIG_DFL => exit(128 + SIGALRM),
+                SIG_IGN => null,
+                default => (self::$handler)(SIGALRM, ['signo' => SIGALRM]),
+            };
+        } elseif ($left < INF) {
+            $seconds = max(1, (int) round($left));
+            self::$ringsAt = self::now() + $seconds;
+            pcntl_alarm($seconds);
+        }
+    }
+
+    private static function isBorrowed(): bool
+    {
+        return pcntl_signal_get_handler(SIGALRM) === self::$ownHandler;
+    }
+
+    private static function now(): float
+    {
+        return hrtime(true) / 1e9;
     }
 }
