@@ -5,6 +5,9 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+/* The pause after a renewal that failed. */
+#define RETRY_MS 100
+
 /* Makes a name that no two owners share. */
 static int name_owner(char *owner) {
     unsigned char bytes[16];
@@ -24,8 +27,11 @@ static redisReply *renew(struct redis_lock *lock, redisContext *context) {
 static void *keep_renewing(void *arg) {
     struct redis_lock *lock = arg;
     struct pollfd held = {.fd = lock->held[0], .events = POLLIN};
-    while (poll(&held, 1, lock->ttl_ms / 3) != 1) {
+    long long third_ms = lock->ttl_ms / 3, pause_ms = third_ms;
+    while (poll(&held, 1, pause_ms) != 1) {
         redisReply *reply = renew(lock, lock->renewer);
+        int is_answered = reply != NULL && reply->type == REDIS_REPLY_INTEGER;
+        pause_ms = is_answered || third_ms < RETRY_MS ? third_ms : RETRY_MS;
         if (reply != NULL)
             freeReplyObject(reply);
         else

@@ -9,7 +9,8 @@
  *
  * A context is one connection, which can do nothing else while it waits. So each thread has its own,
  * whose timeout, if any, is longer than the wait. A lock has a thread that renews the lease while it is
- * held, and needs a second context for that. */
+ * held, and needs a second context for that. The thread reconnects with redisReconnect, which repeats
+ * neither AUTH nor SELECT: if the context needed one of them, a dropped connection loses the lock. */
 
 #ifndef REDIS_LOCK_H
 #define REDIS_LOCK_H
@@ -25,9 +26,9 @@ enum redis_lock_result {
     REDIS_LOCK_OVER,
     /* Somebody else holds the lock, so likewise. */
     REDIS_LOCK_TAKEN,
-    /* There is no answer, or an error. The context tells which; it cannot be used again if its
-     * `err` is not 0. Whether the lock is held is not known: free the context, and the lease ends
-     * within its time. */
+    /* There is no answer, or an error. The context tells which: if its `err` is not 0, reconnect it
+     * before the next check or release. Whether the lock is held is not known. After a release that
+     * failed, the lease ends within its time. */
     REDIS_LOCK_FAILED,
 };
 

@@ -10,7 +10,8 @@ require 'securerandom'
 #   end
 #
 # A Redis has one connection, which can do nothing else while it waits. So each thread that waits has
-# a Redis of its own, and its `timeout` is longer than `wait_ms`.
+# a Redis of its own, and its `timeout` is longer than `wait_ms`. Choose the database with `db:`, because
+# the connection for the renewals does not follow a `select`.
 class RedisLock
   # Somebody else had the lock for all of the time that one was ready to wait.
   class Busy < StandardError; end
@@ -18,17 +19,20 @@ class RedisLock
   # The lock was no longer held, so what was done under it may have met work of others.
   class Lost < StandardError; end
 
+  # The pause after a renewal that failed.
+  RETRY_S = 0.1
+
   # The fencing token, higher than that of any holder before.
   attr_reader :token
 
   # With a `wait_ms` of 0 the lock is waited for as long as it takes, with nil not at all.
   def self.with(redis, name, ttl_ms:, wait_ms: nil)
     lock = new(redis, name, ttl_ms, wait_ms)
-    renewal = lock.send(:renew_in_background)
     begin
+      renewal = lock.send(:renew_in_background)
       result = yield lock
     ensure
-      renewal.kill
+      renewal&.kill
       answer = lock.send(:release)
     end
     # Not reached after an error of the work, which says more than that the lock was lost.
@@ -61,16 +65,38 @@ class RedisLock
   # Renews the lease every third of it, over a connection of its own, as the work may keep this one
   # busy.
   def renew_in_background
-    Thread.new(@redis.dup) do |redis|
+    Thread.new(new_connection(@redis)) do |redis|
       loop do
         sleep @ttl_ms / 3000.0
-        break unless renew(redis) == 1
-      rescue Redis::BaseConnectionError
-        # There is time for another attempt.
+        break unless renew_until_answered(redis) == 1
       end
     ensure
       redis.close
     end
+  end
+
+  # `Redis#dup` opens a connection, but the `dup` of a wrapper shares the socket of the client in it.
+  def new_connection(client)
+    return client.dup if client.is_a?(Redis)
+    # Redis::Namespace
+    return new_connection(client.redis) if client.respond_to?(:redis)
+    # The gem redis-client, which Sidekiq 7 uses
+    return client.config.new_client if client.respond_to?(:blocking_call)
+
+    # Pools and delegators
+    client.with { |inner| return new_connection(inner) unless inner.equal?(client) } if client.respond_to?(:with)
+    # A class that says itself how it is copied
+    return client.dup if %i[dup initialize_copy].any? { |name| client.method(name).owner != Kernel }
+
+    raise ArgumentError, "cannot open a connection for the renewals from a #{client.class}: pass the Redis in it"
+  end
+
+  # Errors such as LOADING and NOREPLICAS pass, as a lost connection does. Each client has its own classes for them.
+  def renew_until_answered(redis)
+    renew(redis)
+  rescue StandardError
+    sleep RETRY_S
+    retry
   end
 
   def renew(redis)
