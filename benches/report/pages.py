@@ -74,7 +74,10 @@ def plots(results: Results) -> dict[Path, str]:
         for workload, callers in FREE.items()
         if callers in PLOTTED_CALLERS
     ]
-    files = {FOLDER / "free.svg": plot.bars(FREE_PLOT, free)}
+    files = {
+        FOLDER / "headline.svg": headline.picture(results),
+        FOLDER / "free.svg": plot.bars(FREE_PLOT, free),
+    }
     for workload, title in CONTENDED_PLOTS.items():
         races = by_language(results, workload)
         panels = [plot.Panel(name, metric, races) for metric, name in TITLES.items()]

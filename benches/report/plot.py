@@ -34,7 +34,7 @@ def bar(x: float, y: int, found: Figure, scale: float, is_ours: bool) -> Iterato
     yield text(x + found.high * scale + 5, y, digits(found), is_ours)
 
 
-def bars(title: str, panels: list[Panel]) -> str:
+def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
     """The rows are the libraries of the first panel."""
     parts = [text(10, 20, title, bold=True)]
     width = (WIDTH - PANELS_X) / len(panels)
@@ -51,7 +51,7 @@ def bars(title: str, panels: list[Panel]) -> str:
         parts += [box(10, y, WIDTH - 20, 1, "#e3e7eb"), text(10, y + ROW, language, bold=True)]
         for library in libraries:
             y += ROW
-            parts.append(text(LIBRARY_X, y, library, library.startswith(OURS)))
+            parts.append(text(library_x, y, library, library.startswith(OURS)))
             for panel, x, scale in placed:
                 race = panel.races[language]
                 if found := figure(race, library, panel.metric):

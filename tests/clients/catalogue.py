@@ -86,7 +86,25 @@ JAVA_BUILD = (
     (*MAVEN, "java/pom.xml", "compile", "dependency:copy-dependencies"),
 )
 
+HOLDER_BUILD = (
+    *("cc", "-Wall", "-Wextra", "-Werror", "-pthread", "-o", "../../target/clients/holder"),
+    *("holders/holder.c", "../../examples/hiredis/redis_lock.c", "-lhiredis"),
+)
+
 CLIENTS = (
+    # First, because it waits longest.
+    Client(
+        "bad-days",
+        "tests/clients",
+        ("python3", "bad_days.py"),
+        (HOLDER_BUILD,),
+        protocols=(2,),
+        has_cluster=False,
+    ),
+    Client("php-lock", "tests/clients", ("php", "php_lock.php"), protocols=(2,)),
+    Client(
+        "ruby-lock", "tests/clients", ("ruby", "ruby_lock.rb"), protocols=(2,), has_cluster=False
+    ),
     Client("redis-cli", "examples/redis-cli", ("./demo",)),
     Client("redis-rb", "examples/redis-rb", ("ruby", "-W", "demo.rb"), protocols=(2,)),
     Client("phpredis", "examples/phpredis", ("php", "demo.php"), protocols=(2,)),
@@ -103,6 +121,14 @@ CLIENTS = (
         "examples/spring-boot",
         ("python3", "demo.py"),
         (JAVA_BUILD[0], (*MAVEN, "pom.xml", "package")),
+        protocols=(3,),
+        has_cluster=False,
+    ),
+    Client(
+        "guide",
+        "tests/clients",
+        (PYTHON, "guide.py"),
+        PYTHON_PACKAGES,
         protocols=(3,),
         has_cluster=False,
     ),

@@ -14,7 +14,7 @@
 //! - `mermaid`: the messages to a server are commands that it has.
 //! - `tree`: files and folders that exist.
 //! - Programming languages, `yaml` and `dockerfile`: a part of a file that other tests run or check; see
-//!   [`SOURCES`].
+//!   [`SOURCES`]. The Python of the guide is run itself; see [`PASTED`].
 
 // A test says what it expects by panicking when it does not get it.
 #![allow(
@@ -72,7 +72,16 @@ const CODE: [&str; 11] = [
 
 /// Where these files are. `make test-clients` runs the examples and the mixed fleets, each client package runs its own and the
 /// code of its README, and CI builds and checks what is in `packaging`.
-const SOURCES: [&str; 4] = ["clients", "examples", "packaging", "tests/interop"];
+const SOURCES: [&str; 5] = [
+    "clients",
+    "examples",
+    "packaging",
+    "tests/clients",
+    "tests/interop",
+];
+
+/// The pages whose `python` blocks `tests/clients/guide.py` executes.
+const PASTED: [&str; 3] = ["README.md", "README.zh-CN.md", "docs/locks.md"];
 
 /// The pages whose `bash` blocks `tests/runbooks` executes.
 const RUNBOOKS: &[&str] = &[
@@ -781,6 +790,10 @@ fn code_is_part_of_what_is_run() {
         .map(|text| lines(&text))
         .collect();
     for block in pages.iter().flat_map(Page::blocks) {
+        let (page, _) = block.place.split_once(':').unwrap();
+        if block.language == "python" && PASTED.contains(&page) {
+            continue;
+        }
         let code = lines(&block.lines.join("\n"));
         let mut parts = sources.iter().flat_map(|source| source.windows(code.len()));
         assert!(
