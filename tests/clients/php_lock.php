@@ -205,6 +205,8 @@ if (isset($argv[1])) {
 $runs = [];
 foreach (array_keys($cases) as $name) {
     $runs[$name] = [start([__FILE__, $name], $pipes), $pipes[1]];
+    // Processes that all start at once would starve the short leases of the tests beside this one.
+    usleep(150_000);
 }
 $hasFailed = false;
 foreach ($runs as $name => [$process, $pipe]) {
