@@ -10,8 +10,9 @@ require 'securerandom'
 #   end
 #
 # A Redis has one connection, which can do nothing else while it waits. So each thread that waits has
-# a Redis of its own, and its `timeout` is longer than `wait_ms`. Choose the database with `db:`, because
-# the connection for the renewals does not follow a `select`.
+# a Redis of its own, and its `timeout` is longer than `wait_ms`. The renewals use a copy of the client,
+# so give it `db:` and `password:` instead of calling `select` and `auth`. A wrapper of your own keeps
+# its client in an instance variable, or the renewals have to share that client with the job.
 class RedisLock
   # Somebody else had the lock for all of the time that one was ready to wait.
   class Busy < StandardError; end
@@ -75,20 +76,30 @@ class RedisLock
     end
   end
 
-  # `Redis#dup` opens a connection, but the `dup` of a wrapper shares the socket of the client in it.
   def new_connection(client)
-    return client.dup if client.is_a?(Redis)
-    # Redis::Namespace
-    return new_connection(client.redis) if client.respond_to?(:redis)
+    return copy_redis(client) if client.is_a?(Redis)
     # The gem redis-client, which Sidekiq 7 uses
-    return client.config.new_client if client.respond_to?(:blocking_call)
+    return client.config.new_client if client.class.method_defined?(:blocking_call)
 
-    # Pools and delegators
-    client.with { |inner| return new_connection(inner) unless inner.equal?(client) } if client.respond_to?(:with)
-    # A class that says itself how it is copied
-    return client.dup if %i[dup initialize_copy].any? { |name| client.method(name).owner != Kernel }
+    copy_wrapper(client)
+  end
 
-    raise ArgumentError, "cannot open a connection for the renewals from a #{client.class}: pass the Redis in it"
+  # `dup` opens a connection, but forgets a `select`. Only redis-rb 4 keeps track of one.
+  def copy_redis(redis)
+    redis.dup.tap { |copy| copy._client.db = redis._client.db if copy._client.respond_to?(:db=) }
+  end
+
+  # Renewals go through the wrapper too, as it may change the key. Its `dup` shares the clients in it.
+  def copy_wrapper(wrapper)
+    copy = wrapper.dup
+    copy.instance_variables.each do |name|
+      inner = copy.instance_variable_get(name)
+      next unless inner.equal?(wrapper.instance_variable_get(name))
+      next unless inner.respond_to?(:call) && inner.respond_to?(:close)
+
+      copy.instance_variable_set(name, new_connection(inner))
+    end
+    copy
   end
 
   # Errors such as LOADING and NOREPLICAS pass, as a lost connection does. Each client has its own classes for them.

@@ -21,11 +21,32 @@ class Copyable < Opaque
   def initialize_copy(_) = @redis = @redis.dup
 end
 
+# Wrappers that change the key, so the renewals must not go around them.
+module Prefix
+  def call(command, key, *words) = super(command, "shop:#{key}", *words)
+end
+
+class PrefixedReader < Opaque
+  include Prefix
+  attr_reader :redis
+end
+
+class PrefixedDelegator < SimpleDelegator
+  include Prefix
+end
+
+def namespace(redis) = Redis::Namespace.new('shop', redis: redis, warning: false)
+
 WRAPPERS = {
   plain: ->(redis) { redis },
-  namespace: ->(redis) { Redis::Namespace.new('shop', redis: redis, warning: false) },
+  namespace: ->(redis) { namespace(redis) },
+  selected: ->(redis) { namespace(redis.tap { redis.select(3) }) },
+  nested: ->(redis) { Opaque.new(namespace(ConnectionPool::Wrapper.new(size: 1) { redis })) },
   pool: ->(redis) { ConnectionPool::Wrapper.new(size: 1) { redis } },
   delegator: ->(redis) { SimpleDelegator.new(redis) },
+  opaque: ->(redis) { Opaque.new(redis) },
+  prefixed_reader: ->(redis) { PrefixedReader.new(redis) },
+  prefixed_delegator: ->(redis) { PrefixedDelegator.new(redis) },
   copyable: ->(redis) { Copyable.new(redis) }
 }.freeze
 
@@ -38,11 +59,5 @@ jobs = WRAPPERS.map do |name, wrap|
       lock.check
     end
   end
-end
-
-begin
-  RedisLock.with(Opaque.new(connect), 'ruby:opaque', ttl_ms: 60_000) { abort 'a shared socket was accepted' }
-rescue ArgumentError
-  abort 'the refused lock was not released' if connect.exists?('ruby:opaque')
 end
 jobs.each(&:join)
