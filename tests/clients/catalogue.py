@@ -105,6 +105,7 @@ CLIENTS = (
     Client(
         "ruby-lock", "tests/clients", ("ruby", "ruby_lock.rb"), protocols=(2,), has_cluster=False
     ),
+    Client("shell-lock", "tests/clients", ("./shell_lock",), protocols=(2,), has_cluster=False),
     Client("redis-cli", "examples/redis-cli", ("./demo",)),
     Client("redis-rb", "examples/redis-rb", ("ruby", "-W", "demo.rb"), protocols=(2,)),
     Client("phpredis", "examples/phpredis", ("php", "demo.php"), protocols=(2,)),
