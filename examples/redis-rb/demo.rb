@@ -5,7 +5,8 @@
 require_relative 'redis_lock'
 
 NAME = 'example:redis-rb'
-TTL_MS = 3000
+# A connection to a cluster takes seconds to open on a busy machine, and that counts against the lease.
+TTL_MS = 9000
 PATIENCE_MS = 20_000
 
 Thread.report_on_exception = false
