@@ -10,7 +10,9 @@ require 'securerandom'
 #   end
 #
 # A Redis has one connection, which can do nothing else while it waits. So each thread that waits has
-# a Redis of its own, and its `timeout` is longer than `wait_ms`.
+# a Redis of its own, and its `timeout` is longer than `wait_ms`. The renewals use a copy of the client,
+# so give it `db:` and `password:` instead of calling `select` and `auth`. A wrapper of your own keeps
+# its client in an instance variable, or the renewals have to share that client with the job.
 class RedisLock
   # Somebody else had the lock for all of the time that one was ready to wait.
   class Busy < StandardError; end
@@ -18,17 +20,20 @@ class RedisLock
   # The lock was no longer held, so what was done under it may have met work of others.
   class Lost < StandardError; end
 
+  # The pause after a renewal that failed.
+  RETRY_S = 0.1
+
   # The fencing token, higher than that of any holder before.
   attr_reader :token
 
   # With a `wait_ms` of 0 the lock is waited for as long as it takes, with nil not at all.
   def self.with(redis, name, ttl_ms:, wait_ms: nil)
     lock = new(redis, name, ttl_ms, wait_ms)
-    renewal = lock.send(:renew_in_background)
     begin
+      renewal = lock.send(:renew_in_background)
       result = yield lock
     ensure
-      renewal.kill
+      renewal&.kill
       answer = lock.send(:release)
     end
     # Not reached after an error of the work, which says more than that the lock was lost.
@@ -61,16 +66,48 @@ class RedisLock
   # Renews the lease every third of it, over a connection of its own, as the work may keep this one
   # busy.
   def renew_in_background
-    Thread.new(@redis.dup) do |redis|
+    Thread.new(new_connection(@redis)) do |redis|
       loop do
         sleep @ttl_ms / 3000.0
-        break unless renew(redis) == 1
-      rescue Redis::BaseConnectionError
-        # There is time for another attempt.
+        break unless renew_until_answered(redis) == 1
       end
     ensure
       redis.close
     end
+  end
+
+  def new_connection(client)
+    return copy_redis(client) if client.is_a?(Redis)
+    # The gem redis-client, which Sidekiq 7 uses
+    return client.config.new_client if client.class.method_defined?(:blocking_call)
+
+    copy_wrapper(client)
+  end
+
+  # `dup` opens a connection, but forgets a `select`. Only redis-rb 4 keeps track of one.
+  def copy_redis(redis)
+    redis.dup.tap { |copy| copy._client.db = redis._client.db if copy._client.respond_to?(:db=) }
+  end
+
+  # Renewals go through the wrapper too, as it may change the key. Its `dup` shares the clients in it.
+  def copy_wrapper(wrapper)
+    copy = wrapper.dup
+    copy.instance_variables.each do |name|
+      inner = copy.instance_variable_get(name)
+      next unless inner.equal?(wrapper.instance_variable_get(name))
+      next unless inner.respond_to?(:call) && inner.respond_to?(:close)
+
+      copy.instance_variable_set(name, new_connection(inner))
+    end
+    copy
+  end
+
+  # Errors such as LOADING and NOREPLICAS pass, as a lost connection does. Each client has its own classes for them.
+  def renew_until_answered(redis)
+    renew(redis)
+  rescue StandardError
+    sleep RETRY_S
+    retry
   end
 
   def renew(redis)

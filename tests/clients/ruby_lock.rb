@@ -1,0 +1,63 @@
+# frozen_string_literal: true
+
+# The Ruby lock is renewed while the job blocks its own connection, whatever wraps the client.
+
+require 'connection_pool'
+require 'delegate'
+require 'redis-namespace'
+require_relative '../../examples/redis-rb/redis_lock'
+
+def connect = Redis.new(host: '127.0.0.1', port: ENV.fetch('REDIS_PORT').to_i)
+
+# A wrapper that does not say how to reach its client.
+class Opaque
+  def initialize(redis) = @redis = redis
+  def call(*words) = @redis.call(*words)
+  def close = @redis.close
+end
+
+# The same, but its copies have connections of their own.
+class Copyable < Opaque
+  def initialize_copy(_) = @redis = @redis.dup
+end
+
+# Wrappers that change the key, so the renewals must not go around them.
+module Prefix
+  def call(command, key, *words) = super(command, "shop:#{key}", *words)
+end
+
+class PrefixedReader < Opaque
+  include Prefix
+  attr_reader :redis
+end
+
+class PrefixedDelegator < SimpleDelegator
+  include Prefix
+end
+
+def namespace(redis) = Redis::Namespace.new('shop', redis: redis, warning: false)
+
+WRAPPERS = {
+  plain: ->(redis) { redis },
+  namespace: ->(redis) { namespace(redis) },
+  selected: ->(redis) { namespace(redis.tap { redis.select(3) }) },
+  nested: ->(redis) { Opaque.new(namespace(ConnectionPool::Wrapper.new(size: 1) { redis })) },
+  pool: ->(redis) { ConnectionPool::Wrapper.new(size: 1) { redis } },
+  delegator: ->(redis) { SimpleDelegator.new(redis) },
+  opaque: ->(redis) { Opaque.new(redis) },
+  prefixed_reader: ->(redis) { PrefixedReader.new(redis) },
+  prefixed_delegator: ->(redis) { PrefixedDelegator.new(redis) },
+  copyable: ->(redis) { Copyable.new(redis) }
+}.freeze
+
+jobs = WRAPPERS.map do |name, wrap|
+  Thread.new do
+    Thread.current.name = name.to_s
+    redis = connect
+    RedisLock.with(wrap.call(redis), "ruby:#{name}", ttl_ms: 4500) do |lock|
+      redis.blpop('ruby:nothing', timeout: 5)
+      lock.check
+    end
+  end
+end
+jobs.each(&:join)
