@@ -23,6 +23,9 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
         _ if failure.status == status::REFUSED && password.ends_with('\r') => {
             "the password ends with a carriage return, as from a file with Windows line endings"
         }
+        _ if failure.status == status::REFUSED && password.ends_with('\n') => {
+            "the password ends with a newline, as from a file or a secret that was written with echo"
+        }
         _ if needs_login && environment::has_ignored_password() => {
             "beside REDIS_LOCK_URL, only REDIS_LOCK_AUTH counts for the servers"
         }

@@ -73,8 +73,8 @@ impl Target {
             ))),
             // Two callers that chose different servers would both get the lock.
             Mode::Standalone if self.seeds.len() > 1 => Err(Failure::usage(
-                "several URLs name independent servers: give one at a time \
-                 (only run, show and release can use them as a quorum)",
+                "several URLs name independent servers: give one at a time, \
+                 or add --quorum to run, show or release if they are a quorum's coordinators",
             )),
             _ => Ok(server),
         }

@@ -203,7 +203,9 @@ on_servers! {
         for arguments in ["run --quorum a -- true", "show --quorum a", "release --quorum a --token 1"] {
             redis_lock(&plain, arguments).fails(77, "libredis_quorum.so");
         }
-        redis_lock_at(&urls([node.port(), plain.port()]), "doctor").fails(64, "one at a time");
+        let both = urls([node.port(), plain.port()]);
+        redis_lock_at(&both, "doctor").fails(64, "one at a time");
+        redis_lock_at(&both, "run c true").fails(64, "add --quorum");
     }
 
     fn a_user_without_a_password_is_not_the_default_user(flavour) {

@@ -25,7 +25,7 @@ on_servers! {
         assert_eq!([&own, &locks].map(|server| server.info_number("lock", "lock_grants")), [0, 3]);
     }
 
-    fn a_carriage_return_is_dropped_or_named(flavour) {
+    fn a_line_ending_is_dropped_or_named(flavour) {
         let server = Server::start(flavour);
         add_documented_user(&server, "job");
         let url = format!("{}\r", cli::url(&server));
@@ -39,6 +39,11 @@ on_servers! {
         for name in ["REDISCLI_AUTH", "VALKEYCLI_AUTH"] {
             run(&[("REDIS_URL", &url), (name, "secret\r")]).fails(77, "carriage return");
         }
+        for name in ["REDIS_LOCK_AUTH", "REDISCLI_AUTH"] {
+            run(&[("REDIS_URL", &url), (name, "secret\n")]).fails(77, "ends with a newline");
+        }
+        server.call(("ACL", "SETUSER", "job", ">secret\n"));
+        run(&[("REDIS_URL", &url), ("REDIS_LOCK_AUTH", "secret\n")]).succeeds();
         server.call(("ACL", "SETUSER", "job", ">secret\r"));
         run(&[("REDIS_URL", &url), ("REDISCLI_AUTH", "secret\r")]).succeeds();
     }
