@@ -158,6 +158,9 @@ def quorum(options, flavour):
         first, second, third = nodes = deployment.servers
         for node in nodes:
             store_data(node)
+        assert (
+            "append-only file is off" in examine(options, deployment, first)["crash"]["summary"][0]
+        )
         third.call("CONFIG", "SET", "lock.quorum-max-ttl", 1000)
         assert follow(options, deployment, first)["crash"]["no_grants_ms"] == 0
 

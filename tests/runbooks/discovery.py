@@ -56,14 +56,19 @@ def fail_over_past(options, shard):
     return output
 
 
-def stray_replica(options, flavour):
-    with deployed(Sharded, flavour, is_secured=True, replicas=3) as shard:
+def stray_replica(options, flavour, lines=()):
+    with deployed(Sharded, flavour, is_secured=True, replicas=3, lines=lines) as shard:
         lead_astray(shard)
         *_, stray, heir = shard.servers
         assert len({advice_on(options, shard, stray, node) for node in shard.processes}) == 1
         output = fail_over_past(options, shard)
         assert f"{stray} follows {heir}" in output, output
         wait_until("the replica follows", lambda: follows(stray, heir))
+
+
+def stray_replica_behind_nat(options, flavour):
+    """No replica listens where `INFO replication` shows it."""
+    stray_replica(options, flavour, ("replica-announce-ip 127.0.0.9",))
 
 
 def stray_behind_running_replica(options, flavour):

@@ -11,10 +11,12 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
+import addresses
 import advice
 import discovery
 import first_installation
 import refusals
+import resharding
 import upgrade
 
 from testkit import flavours, runbook
@@ -34,6 +36,8 @@ def cases():
         (upgrade.upgrade, oldest, Replicated),
         (upgrade.upgrade, redis, Quorum),
         (upgrade.from_last_release, valkey, Quorum),
+        (resharding.change_a_cluster, redis),
+        (resharding.change_a_cluster, valkey),
         (refusals.sentinel_logins, valkey),
         (first_installation.install, redis, Monitored),
         (first_installation.install, redis, Sharded),
@@ -48,6 +52,15 @@ def cases():
         (discovery.stray_replica_without_rights, redis),
         (discovery.stray_replica_without_list_of_shards, redis),
         (discovery.cluster_forecasts, redis),
+        (discovery.stray_replica_behind_nat, redis),
+        (resharding.open_slots, oldest),
+        (addresses.with_replicas, redis, addresses.ClusterWithNames),
+        (addresses.with_replicas, oldest, addresses.ClusterWithMappedPorts),
+        (addresses.with_replicas, valkey, addresses.ClusterWithBoth),
+        (addresses.with_replicas, valkey, addresses.ReplicasWithBoth),
+        (addresses.with_replicas, redis, addresses.SentinelsWithBoth),
+        (addresses.quorum, redis),
+        (addresses.inside_a_cluster, valkey),
         (refusals.repeated_lines, redis),
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),

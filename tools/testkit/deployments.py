@@ -232,20 +232,28 @@ class Monitored(Replicated):
 
 
 class Sharded(Replicated):
-    """The same as a shard of a cluster. Two more primaries have one slot each, and vote."""
+    """The same as a shard of a cluster. Two more primaries vote, and have the lowest slots."""
 
-    def _start_servers(self) -> None:
-        lines = (
+    first_slot = 2
+    lines: tuple[str, ...] = ()
+
+    def start_node(self, needs_replicas: bool = True) -> Installed:
+        """An empty node that knows no other."""
+        return self._start_protected(
             "cluster-enabled yes",
             "cluster-allow-replica-migration no",
             f"cluster-node-timeout {self.timeout_s * 1000}",
+            *self.lines,
+            needs_replicas=needs_replicas,
         )
+
+    def _start_servers(self) -> None:
         count = self.replicas + 1
-        self.servers = [self._start_protected(*lines, needs_replicas=True) for _ in range(count)]
+        self.servers = [self.start_node() for _ in range(count)]
         primary, *replicas = self.servers
-        primary.call("CLUSTER", "ADDSLOTSRANGE", 2, 16383)
-        for slot in range(2):
-            self._start_protected(*lines).call("CLUSTER", "ADDSLOTS", slot)
+        primary.call("CLUSTER", "ADDSLOTSRANGE", self.first_slot, 16383)
+        for slots in ((0, 0), (1, self.first_slot - 1)):
+            self.start_node(needs_replicas=False).call("CLUSTER", "ADDSLOTSRANGE", *slots)
         for number, node in enumerate(self.processes):
             node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
             for other in self.processes[:number]:

@@ -38,10 +38,10 @@ class TlsServer(Server):
         return {**super().address(), "port": self.tls_port, "tls_ca": self.tls_ca}
 
 
-def make_certificates(folder: Path) -> Path:
-    """Creates a CA and a certificate for 127.0.0.1. Returns the CA certificate."""
+def make_certificates(folder: Path, names: str = "IP:127.0.0.1") -> Path:
+    """Creates a CA and a certificate for these names. Returns the CA certificate."""
     folder.mkdir()
-    (folder / "names").write_text("subjectAltName=IP:127.0.0.1")
+    (folder / "names").write_text(f"subjectAltName={names}")
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     # Python 3.13 and later refuse a CA certificate without a key usage.
     usage = "-addext keyUsage=critical,keyCertSign"

@@ -9,6 +9,9 @@ const MAX_REDIRECTIONS: usize = 16;
 
 pub(crate) struct Member {
     pub(crate) node: Node,
+    pub(crate) id: String,
+    /// Its IP address with each of its ports. Its replicas connect to one of them, whatever clients are told.
+    pub(crate) ip_addresses: Vec<Address>,
     /// Whether the locks of a shard are on this node.
     pub(crate) has_locks: bool,
     /// Whether it is the primary of slots, and so votes on who replaces another.
@@ -24,6 +27,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
         let node = server.node.clone();
         return Ok(vec![Member {
             node,
+            id: String::new(),
+            ip_addresses: Vec::new(),
             has_locks: true,
             is_voter: true,
             is_online: true,
@@ -43,6 +48,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
             let has_locks = is_primary(node) && (is_online(node) || is_down);
             members.extend(address(node, server.node.is_tls()).map(|address| Member {
                 node: server.node.at(&address),
+                id: text_field(node, "id").unwrap_or_default(),
+                ip_addresses: ip_addresses(node),
                 has_locks,
                 is_voter: has_locks && has_slots,
                 is_online: is_online(node),
@@ -66,6 +73,19 @@ fn address(node: &Value, is_tls: bool) -> Option<Address> {
         host: endpoint.or(text_field(node, "ip")).unwrap_or_default(),
         port: port.try_into().ok()?,
     })
+}
+
+fn ip_addresses(node: &Value) -> Vec<Address> {
+    let address = |port| {
+        Some(Address {
+            host: text_field(node, "ip")?,
+            port: number_field(node, port)?.try_into().ok()?,
+        })
+    };
+    ["port", "tls-port"]
+        .into_iter()
+        .filter_map(address)
+        .collect()
 }
 
 /// Sends a command to the node that has its key, and leaves `server` connected to that node.

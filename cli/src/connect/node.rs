@@ -83,6 +83,11 @@ impl Node {
         Self(self.0.clone().set_addr(other))
     }
 
+    /// `None` for a socket.
+    pub(crate) fn address(&self) -> Option<Address> {
+        self.to_string().parse().ok()
+    }
+
     pub(super) fn with_login(&self, login: &RedisConnectionInfo) -> Self {
         Self(self.0.clone().set_redis_settings(login.clone()))
     }

@@ -51,6 +51,15 @@ impl Cost {
         }
     }
 
+    /// Continues the summary's line.
+    pub(super) fn and(mut self, sentence: Option<String>) -> Self {
+        if let Some((line, sentence)) = self.summary.last_mut().zip(sentence) {
+            line.push(' ');
+            line.push_str(&sentence);
+        }
+        self
+    }
+
     pub(super) fn worst(costs: Vec<Self>) -> Self {
         let verdicts = || costs.iter().map(|cost| cost.two_holders);
         let pauses: Option<Vec<u64>> = costs.iter().map(|cost| cost.no_grants_ms).collect();

@@ -1,9 +1,11 @@
-//! For how long nothing is granted after a primary has crashed.
+//! For how long nothing is granted after a primary has crashed, and what its restart loses.
 
 use super::cost::{Pause, time};
 use super::member::Member;
 use super::shard::{MAX_LAG, MAX_TTL, MIN_REPLICAS};
 use crate::deployment::discovery::Link;
+
+const LOSS: &str = "loses all writes since its last snapshot, or all data if it has none";
 
 /// Who replaces a crashed primary.
 #[derive(Clone, Copy)]
@@ -53,6 +55,44 @@ pub(super) fn restart_pause(server: &Member) -> Pause {
     };
     let words = format!("Nothing is granted until it is restarted{}", then_quiet(ms));
     Pause { ms, words }
+}
+
+/// The data that a crash loses for want of an append-only file. The first member is the primary.
+pub(super) fn restart_loss(members: &[Member]) -> Option<String> {
+    let (primary, replicas) = members.split_first()?;
+    let names = without_append_only_file(members)?;
+    if replicas.is_empty() {
+        return Some(format!(
+            "The append-only file is off, so the restart {LOSS}."
+        ));
+    }
+    let who = if primary.lacks_append_only_file() {
+        "A primary without it"
+    } else {
+        "After a failover, a primary without it"
+    };
+    Some(format!(
+        "The append-only file is off on {names}. {who} that restarts before it is replaced, as under systemd, {LOSS}, \
+         and its replicas then erase their newer data too."
+    ))
+}
+
+/// The same for the nodes of a quorum.
+pub(super) fn node_restart_loss(nodes: &[Member]) -> Option<String> {
+    let names = without_append_only_file(nodes)?;
+    Some(format!(
+        "The append-only file is off on {names}. A node without it that restarts {LOSS}."
+    ))
+}
+
+/// Their names, in an order that does not depend on where the search began.
+fn without_append_only_file(members: &[Member]) -> Option<String> {
+    let lacking = members
+        .iter()
+        .filter(|member| member.lacks_append_only_file());
+    let mut names: Vec<&str> = lacking.map(|member| member.report.node.as_str()).collect();
+    names.sort_unstable();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pause {

@@ -42,6 +42,8 @@ pub(super) struct Member {
     pub(super) is_down: bool,
     /// Whether whoever replaces a crashed primary would pass this replica over.
     pub(super) is_barred: bool,
+    /// The slots that stay half moved away from this primary, and that one of its replicas does not know of.
+    pub(super) unshared_moves: Vec<u16>,
     settings: Value,
     /// Whether its module knows `LOCK.DOCTOR SETTINGS`.
     is_recent: bool,
@@ -59,6 +61,7 @@ impl Member {
             link: Link::None,
             is_down: false,
             is_barred: false,
+            unshared_moves: Vec::new(),
             settings: Value::Nil,
             is_recent: false,
         }
@@ -96,7 +99,14 @@ impl Member {
     }
 
     fn read(&mut self) -> Result<()> {
-        let sections = ["server", "replication", "memory", "modules", "lock"];
+        let sections = [
+            "server",
+            "replication",
+            "memory",
+            "persistence",
+            "modules",
+            "lock",
+        ];
         match self
             .server
             .send(("INFO", sections.as_slice()))?
@@ -186,6 +196,10 @@ impl Member {
         self.info.is_some()
             && self.field("maxmemory") != "0"
             && self.field("maxmemory_policy") != "noeviction"
+    }
+
+    pub(super) fn lacks_append_only_file(&self) -> bool {
+        self.field("aof_enabled") == "0"
     }
 
     /// Whether every write is on disk before its reply.

@@ -9,6 +9,7 @@ mod member;
 mod quorum;
 mod report;
 mod shard;
+mod slots;
 mod watchers;
 
 use crate::connect::{Target, in_parallel};
@@ -103,7 +104,12 @@ fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
             return Ok(());
         }
     }
-    for (mut members, supervisor) in in_parallel(entry.all_groups()?, shard::examine) {
+    let is_cluster = entry.is_cluster();
+    let mut groups = in_parallel(entry.all_groups()?, shard::examine);
+    if is_cluster {
+        slots::judge(groups.iter_mut().map(|(members, _)| members).collect());
+    }
+    for (mut members, supervisor) in groups {
         if let Some(first) = coordinator.take()
             && let Some(same) = members.iter_mut().find(|one| one.is_same_server(&first))
         {

@@ -2,6 +2,7 @@
 
 use super::compare;
 use super::cost::{Cost, Pause, time, verdict};
+use super::forecast::node_restart_loss;
 use super::member::{Found, Member};
 use crate::connect::{Address, in_parallel};
 use crate::deployment::coordinator::{self, Listed};
@@ -56,6 +57,7 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     let pause = pause(voters.len(), nodes.len(), waits.into_iter().max());
     let is_complete = nodes.iter().all(|node| node.info.is_some());
     let cost = Cost::new("a node", &nodes, verdict(has_fault, is_complete), &pause);
+    let cost = cost.and(node_restart_loss(&nodes));
     Some((nodes, cost))
 }
 

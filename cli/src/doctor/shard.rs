@@ -2,7 +2,7 @@
 
 use super::compare;
 use super::cost::{Cost, verdict};
-use super::forecast::{Replacement, failover_pause, restart_pause};
+use super::forecast::{Replacement, failover_pause, restart_loss, restart_pause};
 use super::member::{Found, Member};
 use crate::connect::in_parallel;
 use crate::deployment::Info;
@@ -51,6 +51,9 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
         restart_pause(only)
     } else {
         compare::versions(members);
+        has_fault |= members
+            .iter()
+            .any(|member| !member.unshared_moves.is_empty());
         has_fault |= !compare::clocks(members);
         has_fault |= !check_max_ttl(members);
         has_fault |= !check_min_replicas(members, replacement);
@@ -73,7 +76,7 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
     };
     let victim = members.first().map(|primary| primary.report.node.clone());
     let two_holders = verdict(has_fault, is_complete);
-    Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause)
+    Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause).and(restart_loss(members))
 }
 
 /// Outside a cluster, which has another remedy. The first member is the primary.

@@ -5,6 +5,7 @@
 
 use super::shard::{Shard, announce};
 use crate::connect::{Address, in_parallel};
+use crate::deployment::node_table::NodeTable;
 use crate::deployment::{Server, is_same, wait_for};
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::{error, text};
@@ -39,7 +40,7 @@ pub(super) fn gather(shard: &mut Shard, new: &Address) {
 fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()> {
     let follows = |replica: &mut Server| -> Result<bool> {
         let primary = replica.info()?.primary();
-        Ok(primary.is_some_and(|primary| is_same(&primary, new)))
+        Ok(primary.is_some_and(|primary| is_same(&primary, new)) || follows_by_id(replica, new))
     };
     if wait_for("it", GRACE, || Ok(follows(replica)?.then_some(()))).is_ok() {
         return Ok(());
@@ -60,4 +61,11 @@ fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()
     })?;
     announce(format!("{} follows {new}", replica.node));
     Ok(())
+}
+
+/// A replica may reach its primary at another address than clients do.
+fn follows_by_id(replica: &mut Server, new: &Address) -> bool {
+    let primary = NodeTable::read(&mut Server::new(replica.node.at(new)));
+    let tables = primary.ok().zip(NodeTable::read(replica).ok());
+    tables.is_some_and(|(primary, replica)| replica.own.primary == primary.own.id)
 }

@@ -9,6 +9,7 @@ mod proof;
 mod saving;
 mod sentinel;
 mod shard;
+mod slots;
 
 use crate::connect::{Address, Target};
 use crate::deployment::discovery::{self, Group, Supervisor};
@@ -70,6 +71,10 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     }
     if saves_roles {
         saving::check_right(&mut shard, options.dry_run, &mut checks)?;
+    }
+    // This comes last, since a reshard can begin at any time.
+    if let Plan::Cluster(new) = &plan {
+        slots::check(&mut shard, new, &mut checks);
     }
     checks.conclude()?;
     if options.dry_run {
@@ -175,7 +180,11 @@ fn plan(
         Supervisor::Cluster(Err(failure)) => checks.skip("for replicas that are down", failure),
         Supervisor::Cluster(Ok(_)) | Supervisor::Nobody => {}
     }
-    let new = shard.choose(options.to.as_ref())?;
+    let wanted = match &options.to {
+        Some(address) if is_cluster => Some(shard.announced(address)),
+        address => address.clone(),
+    };
+    let new = shard.choose(wanted.as_ref())?;
     let mut lacks = Vec::new();
     let plan = if is_cluster {
         lacks.push(rights::lack(

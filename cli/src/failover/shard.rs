@@ -11,7 +11,7 @@ use std::iter;
 use std::time::Duration;
 
 pub(super) struct Replica {
-    /// As the primary names it.
+    /// As the primary names it, or the cluster.
     pub(super) address: Address,
     pub(super) server: Server,
     /// From before the failover.
@@ -100,6 +100,18 @@ impl Shard {
             timeout,
             has_failed_steps: false,
         })
+    }
+
+    /// The address that a cluster announces for the replica at this one, which may be the one that its primary shows.
+    pub(super) fn announced(&self, address: &Address) -> Address {
+        let mut replicas = self.replicas.iter();
+        let replica = replicas.find(|replica| is_same(&replica.address, address));
+        let replica = replica.or_else(|| {
+            let info = self.server_at(address).info().ok()?;
+            let mut replicas = self.replicas.iter();
+            replicas.find(|replica| replica.info.field("run_id") == info.field("run_id"))
+        });
+        replica.map_or(address, |replica| &replica.address).clone()
     }
 
     /// Returns the replica to promote.

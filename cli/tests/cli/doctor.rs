@@ -37,6 +37,43 @@ on_servers! {
         assert!(has_line(&text, &[&address(&primary), "WARNING: CONFIG is disabled"]), "{text}");
     }
 
+    fn the_forecast_says_what_a_restart_loses_without_an_append_only_file(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower().config("lock.max-ttl", "60000").config("appendfsync", "everysec");
+        let forecast = |server: &Server| {
+            let report = redis_lock(server, "doctor --json").json(0);
+            report["crash"]["summary"][0].as_str().unwrap().to_owned()
+        };
+        let switch_on = |server: &Server| {
+            assert_eq!(server.call("CONFIG SET appendonly yes"), "OK");
+            wait_until("the file", || {
+                let fields = server.info("persistence");
+                fields["aof_rewrite_in_progress"] == "0" && fields["aof_rewrite_scheduled"] == "0"
+            });
+        };
+        let primary = build().start();
+        primary.call("LOCK.QUIET END");
+        let text = forecast(&primary);
+        assert!(text.contains("the restart loses all writes since its last snapshot"), "{text}");
+
+        let replica = build().replica_of(&primary).start();
+        for server in [&primary, &replica] {
+            assert_eq!(server.call("CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 60"), "OK");
+        }
+        wait_until("the replica", || primary.info_number("replication", "min_slaves_good_slaves") == 1);
+        primary.call("LOCK.QUIET END");
+        let text = forecast(&primary);
+        let mut names = [&primary, &replica].map(address);
+        names.sort();
+        assert!(text.contains(&format!("is off on {}.", names.join(", "))), "{text}");
+        assert!(text.contains("its replicas then erase their newer data"), "{text}");
+        switch_on(&primary);
+        let text = forecast(&primary);
+        assert!(text.contains(&format!("is off on {}. After a failover", address(&replica))), "{text}");
+        switch_on(&replica);
+        let text = forecast(&primary);
+        assert!(!text.contains("append-only"), "{text}");
+    }
+
     fn a_node_is_also_asked_as_a_coordinator(flavour) needs(own_config) {
         let quorum = Quorum::start_all([(); 3].map(|()| Server::build(flavour).aof().without_follower()));
         redis_lock(&quorum[0], "doctor").succeeds();

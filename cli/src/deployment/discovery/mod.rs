@@ -2,6 +2,8 @@
 //!
 //! It judges nothing, and a server that does not reply is found like any other.
 
+mod shard;
+
 use super::is_same;
 use super::sentinels::{self, Instance, View};
 use super::server::{Info, Server};
@@ -38,7 +40,7 @@ pub(crate) struct Known {
 /// Which server lists a replica as connected.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The primary, at this address.
+    /// The primary, which lists it at this address. In a cluster, this is the address that the replica announces.
     Direct(Address),
     /// Another replica.
     Indirect,
@@ -50,7 +52,7 @@ pub(crate) enum Link {
 pub(crate) enum Supervisor {
     #[default]
     Nobody,
-    /// The error says why its list of nodes is unknown.
+    /// The error says why its list of nodes is unknown, or of no use.
     Cluster(Result<Electorate>),
     Sentinels(Watch),
     /// There may be Sentinels, which could not be asked.
@@ -138,14 +140,24 @@ impl Entry {
 
     /// The group of this server.
     pub(crate) fn group(mut self) -> Group {
-        let nodes = self.cluster();
-        let mut group = Group::around(self.node);
-        match nodes {
-            Some(Ok(nodes)) => group.add_shard(&nodes),
-            Some(Err(failure)) => group.supervisor = Supervisor::Cluster(Err(failure)),
-            None => group.add_sentinels(&self.target),
+        let Some(members) = self.cluster() else {
+            let mut group = Group::around(self.node);
+            group.add_sentinels(&self.target);
+            return group;
+        };
+        let by_replication = |failure| Group {
+            supervisor: Supervisor::Cluster(Err(failure)),
+            ..Group::around(self.node.clone())
+        };
+        match members.and_then(|members| shard::around_entry(&self.node, &members)) {
+            Err(failure) => by_replication(failure),
+            // The user may work inside a network whose nodes announce addresses for the outside.
+            Ok(group) => {
+                let inside = group.first_failure().map(by_replication);
+                let inside = inside.filter(|inside| inside.first_failure().is_none());
+                inside.unwrap_or(group)
+            }
         }
-        group
     }
 
     /// The group of this server, and in a cluster those of all other shards.
@@ -156,11 +168,7 @@ impl Entry {
         let mut starts: Vec<_> = nodes.iter().collect();
         starts.sort_by_key(|member| (member.shard, !member.has_locks));
         starts.dedup_by_key(|member| member.shard);
-        let mut groups = in_parallel(starts, |start| {
-            let mut group = Group::around(start.node.clone());
-            group.add_shard(&nodes);
-            group
-        });
+        let mut groups = in_parallel(starts, |start| shard::around(start, &nodes));
         // A node that has missed a failover may list one shard as two.
         let name = |group: &Group| group.servers.first().map(|first| first.node.to_string());
         groups.sort_by_key(name);
@@ -193,7 +201,7 @@ impl Known {
     }
 
     fn is_at(&self, node: &Node) -> bool {
-        let [own, other] = [&self.node, node].map(|node| node.to_string().parse().ok());
+        let [own, other] = [&self.node, node].map(Node::address);
         self.is_named(node)
             || own
                 .zip(other)
@@ -214,6 +222,13 @@ impl Known {
 impl Group {
     /// What replication alone shows: the servers above this one, and all below those.
     fn around(node: Node) -> Self {
+        let mut group = Self::above(node, |replica, address| replica.node.at(address));
+        group.add_replicas();
+        group
+    }
+
+    /// This server and those above it. `locate` says where to reach the server that a replica follows at an address.
+    fn above(node: Node, locate: impl Fn(&Known, &Address) -> Node) -> Self {
         let mut entry = Known::read(node);
         entry.is_entry = true;
         let mut group = Self::default();
@@ -222,15 +237,23 @@ impl Group {
             && let Some(address) = top.info.as_ref().ok().and_then(Info::primary)
         {
             let count = group.servers.len();
-            group.add([top.node.at(&address)]);
+            group.add([locate(top, &address)]);
             // Replicas can form a ring.
             if group.servers.len() == count {
                 break;
             }
             group.servers.rotate_right(1);
         }
-        group.add_replicas();
         group
+    }
+
+    /// Why the primary, or a replica that is connected to it, could not be asked.
+    fn first_failure(&self) -> Option<Failure> {
+        let is_direct = |known: &&Known| matches!(known.link, Link::Direct(_));
+        let replicas = self.servers.iter().filter(is_direct);
+        let mut servers = self.servers.first().into_iter().chain(replicas);
+        let failure = servers.find_map(|known| known.info.as_ref().err())?;
+        Some(Failure::new(failure.status, failure))
     }
 
     fn position(&self, node: &Node) -> Option<usize> {
@@ -274,28 +297,6 @@ impl Group {
             }
             next += 1;
         }
-    }
-
-    /// Adds the nodes that the cluster counts to the primary's shard.
-    fn add_shard(&mut self, nodes: &[cluster::Member]) {
-        let shard_by = |matches: fn(&Known, &Node) -> bool| {
-            let mut listed = self
-                .servers
-                .iter()
-                .filter_map(|known| nodes.iter().find(|member| matches(known, &member.node)));
-            listed.next().map(|member| member.shard)
-        };
-        // Looking up the names of all nodes is the last resort.
-        let shard = shard_by(Known::is_named).or_else(|| shard_by(Known::is_at));
-        let (own, others): (Vec<_>, Vec<_>) =
-            nodes.iter().partition(|member| Some(member.shard) == shard);
-        self.add(own.iter().map(|member| member.node.clone()));
-        self.add_replicas();
-        let voters = others.iter().filter(|member| member.is_voter);
-        self.supervisor = Supervisor::Cluster(Ok(Electorate {
-            voters: voters.clone().count(),
-            online: voters.filter(|member| member.is_online).count(),
-        }));
     }
 
     /// Adds the Sentinels, and the servers that any of them knows. The primary is the one that the first names.

@@ -1,0 +1,138 @@
+//! Finds the servers of a cluster's shard at the addresses that the cluster announces to clients.
+//!
+//! `INFO replication` has other addresses for them: IP addresses that a certificate may lack, and ports behind a
+//! mapping. Those only say who follows whom, and are dialled only for a replica that the cluster does not list.
+
+use super::{Electorate, Group, Known, Link, Supervisor};
+use crate::connect::cluster::Member;
+use crate::connect::{Address, Node, in_parallel};
+use crate::deployment::node_table::NodeTable;
+use crate::deployment::server::{Info, Server};
+use crate::failure::{Failure, Result};
+
+/// The shard of this member.
+pub(super) fn around(start: &Member, members: &[Member]) -> Group {
+    let mut group = Group::above(start.node.clone(), |replica, address| {
+        let in_shard = || {
+            let shard = member_of(replica, members)?.shard;
+            let mut others = members.iter().filter(|one| !replica.is_named(&one.node));
+            others.find(|one| one.shard == shard && one.has_locks)
+        };
+        let primary = member_at(address, members).or_else(in_shard);
+        primary.map_or_else(|| replica.node.at(address), |one| one.node.clone())
+    });
+    let mut listed = group.servers.iter();
+    let top = listed.find_map(|known| member_of(known, members));
+    let shard = top.unwrap_or(start).shard;
+    let (own, others): (Vec<_>, Vec<_>) = members.iter().partition(|one| one.shard == shard);
+    group.add(own.iter().map(|one| one.node.clone()));
+    link_replicas(&mut group, members);
+    let voters = others.iter().filter(|one| one.is_voter);
+    group.supervisor = Supervisor::Cluster(Ok(Electorate {
+        voters: voters.clone().count(),
+        online: voters.filter(|one| one.is_online).count(),
+    }));
+    group
+}
+
+/// The shard of the server at the user's address.
+pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
+    let mut group = around(identify(entry, members)?, members);
+    // The user's address is known to work, also where a host cannot reach its own announced one.
+    if let Some(primary) = group.servers.first_mut().filter(|first| first.is_entry) {
+        primary.node = entry.clone();
+    }
+    Ok(group)
+}
+
+/// The user's address may be a socket, a loopback address or a load balancer.
+fn identify<'m>(entry: &Node, members: &'m [Member]) -> Result<&'m Member> {
+    let name = entry.to_string();
+    if let Some(member) = members.iter().find(|one| one.node.to_string() == name) {
+        return Ok(member);
+    }
+    let table = NodeTable::read(&mut Server::new(entry.clone()))?;
+    let member = members.iter().find(|one| one.id == table.own.id);
+    member.ok_or_else(|| Failure::failed(format!("CLUSTER SHARDS does not list {entry}")))
+}
+
+fn member_of<'m>(known: &Known, members: &'m [Member]) -> Option<&'m Member> {
+    members.iter().find(|one| known.is_named(&one.node))
+}
+
+/// The member that an address in `INFO replication` stands for. A failed one may have left its address to a new one.
+fn member_at<'m>(address: &Address, members: &'m [Member]) -> Option<&'m Member> {
+    let matching = members
+        .iter()
+        .filter(|one| one.ip_addresses.contains(address));
+    matching.min_by_key(|one| !one.is_online)
+}
+
+fn link_replicas(group: &mut Group, members: &[Member]) {
+    let mut upstream = 0;
+    while upstream < group.servers.len() {
+        for position in connected_to(upstream, group, members) {
+            if let Some(replica) = group.servers.get_mut(position) {
+                replica.link = match replica.node.address() {
+                    Some(address) if upstream == 0 => Link::Direct(address),
+                    _ => Link::Indirect,
+                };
+            }
+        }
+        upstream += 1;
+    }
+}
+
+/// The positions of the replicas that the server at this position lists as connected. Adds those that are new.
+fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<usize> {
+    let Some(upstream) = group.servers.get(position) else {
+        return Vec::new();
+    };
+    let node = upstream.node.clone();
+    let listed: Vec<Address> = upstream.info.iter().flat_map(Info::replicas).collect();
+    let stands_for = |address: &Address, known: &Known| {
+        known.is_named(&node.at(address))
+            || member_at(address, members).is_some_and(|one| known.is_named(&one.node))
+    };
+    let is_listed = |known: &Known| listed.iter().any(|address| stands_for(address, known));
+
+    // A node that has missed a failover may count a replica to another shard.
+    let outsiders = listed.iter().filter_map(|one| member_at(one, members));
+    let outsiders =
+        outsiders.filter(|one| !group.servers.iter().any(|known| known.is_named(&one.node)));
+    let mut outsiders = in_parallel(outsiders, |one| Known::read(one.node.clone()));
+    outsiders.retain(|known| may_follow(known, &node, members));
+    group.servers.extend(outsiders);
+
+    let mut found: Vec<(usize, &Known)> = group.servers.iter().enumerate().skip(1).collect();
+    found.retain(|(other, known)| {
+        let is_silent = known.info.is_err() && (position == 0 || is_listed(known));
+        *other != position
+            && known.link == Link::None
+            && (is_silent || may_follow(known, &node, members))
+    });
+    // Behind a mapping no address matches, and only the number of replicas is sure. The likeliest come first.
+    found.sort_by_key(|(_, known)| {
+        let info = known.info.as_ref().ok();
+        let is_linked = info.is_some_and(Info::is_linked);
+        let has_replicas = info.is_some_and(|info| info.replicas().next().is_some());
+        (!is_listed(known), !is_linked, !has_replicas)
+    });
+    found.truncate(listed.len());
+
+    let is_new = |address: &&Address| !found.iter().any(|(_, known)| stands_for(address, known));
+    let unlisted = listed.iter().rev().filter(is_new);
+    let unlisted = unlisted.take(listed.len() - found.len());
+    let unlisted: Vec<Node> = unlisted.map(|address| node.at(address)).collect();
+    let mut positions: Vec<usize> = found.into_iter().map(|(position, _)| position).collect();
+    positions.extend(group.add(unlisted));
+    positions
+}
+
+/// Whether this is a replica that follows `upstream`, or a server whose inner address the cluster does not show.
+fn may_follow(replica: &Known, upstream: &Node, members: &[Member]) -> bool {
+    let followed = replica.info.as_ref().ok().and_then(Info::primary);
+    followed.is_some_and(|address| {
+        member_at(&address, members).is_none_or(|one| one.node.to_string() == upstream.to_string())
+    })
+}

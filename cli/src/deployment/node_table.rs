@@ -1,0 +1,169 @@
+//! What a node of a cluster says in `CLUSTER NODES`: of itself, of the others, and of the slots that it has open.
+
+use super::server::Server;
+use crate::connect::Address;
+use crate::failure::{Failure, Result};
+use crate::reply::bytes;
+use crate::text::escape;
+use std::ops::RangeInclusive;
+
+pub(crate) struct NodeTable {
+    pub(crate) own: Line,
+    others: Vec<Line>,
+}
+
+pub(crate) struct Line {
+    pub(crate) id: String,
+    /// With its host name, if it announces one.
+    address: Option<Address>,
+    flags: String,
+    /// The id of the node that it follows, or `-`.
+    pub(crate) primary: String,
+    slots: Vec<RangeInclusive<u16>>,
+    /// A node shows only its own.
+    pub(crate) open_slots: Vec<OpenSlot>,
+}
+
+/// A slot whose keys are being moved one by one.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct OpenSlot {
+    pub(crate) number: u16,
+    /// The id of the node that gets it, or `None` on that node itself.
+    target: Option<String>,
+}
+
+impl OpenSlot {
+    /// Reads `[5->-id]` or `[5-<-id]`.
+    fn parse(word: &str) -> Option<Self> {
+        let (number, rest) = word.strip_prefix('[')?.strip_suffix(']')?.split_once('-')?;
+        Some(Self {
+            number: number.parse().ok()?,
+            target: rest.strip_prefix(">-").map(str::to_owned),
+        })
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.target.is_some()
+    }
+}
+
+impl Line {
+    /// Reads `id ip:port@bus,hostname flags primary ping pong epoch link slots...`.
+    fn parse(line: &str) -> Option<Self> {
+        let words: Vec<&str> = line.split(' ').collect();
+        let [id, endpoint, flags, primary, _, _, _, _, slots @ ..] = words.as_slice() else {
+            return None;
+        };
+        let mut address: Option<Address> = endpoint.split('@').next()?.parse().ok();
+        let hostname = endpoint.split(',').nth(1).filter(|name| !name.is_empty());
+        if let Some((address, hostname)) = address.as_mut().zip(hostname) {
+            hostname.clone_into(&mut address.host);
+        }
+        let range = |word: &&str| {
+            let (first, last) = word.split_once('-').unwrap_or((word, word));
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        };
+        Some(Self {
+            id: (*id).to_owned(),
+            address,
+            flags: (*flags).to_owned(),
+            primary: (*primary).to_owned(),
+            slots: slots.iter().filter_map(range).collect(),
+            open_slots: slots.iter().copied().filter_map(OpenSlot::parse).collect(),
+        })
+    }
+
+    pub(crate) fn has_flag(&self, flag: &str) -> bool {
+        self.flags.split(',').any(|one| one == flag)
+    }
+
+    fn name(&self) -> String {
+        let address = self.address.as_ref();
+        address.map_or_else(|| self.id.clone(), Address::to_string)
+    }
+}
+
+impl NodeTable {
+    pub(crate) fn read(server: &mut Server) -> Result<Self> {
+        let reply = server.call_idempotent(("CLUSTER", "NODES"))?;
+        Self::parse(bytes(&reply).unwrap_or_default()).ok_or_else(|| {
+            Failure::failed("CLUSTER NODES has no line for the node itself").context(&server.node)
+        })
+    }
+
+    fn parse(text: &[u8]) -> Option<Self> {
+        let lines = text.split(|byte| *byte == b'\n');
+        let mut others: Vec<Line> = lines
+            .filter_map(|line| Line::parse(&escape(line)))
+            .collect();
+        let own = others.iter().position(|line| line.has_flag("myself"))?;
+        Some(Self {
+            own: others.remove(own),
+            others,
+        })
+    }
+
+    fn find(&self, matches: impl Fn(&Line) -> bool) -> Option<&Line> {
+        let mut lines = [&self.own].into_iter().chain(&self.others);
+        lines.find(|line| matches(line))
+    }
+
+    /// The commands that close one of this node's open slots. After each of them, only one node serves each lock.
+    pub(crate) fn remedy(&self, slot: &OpenSlot) -> String {
+        let number = slot.number;
+        let source = self.find(|line| line.slots.iter().any(|range| range.contains(&number)));
+        let named = slot.target.as_ref().unwrap_or(&self.own.id);
+        // A replica may have taken over from the node that was named.
+        let target = self.find(|line| line.id == *named);
+        let target = target.map(|node| self.find(|line| line.id == node.primary).unwrap_or(node));
+        let steps = match source.zip(target) {
+            Some((source, target)) if source.id == target.id => format!(
+                "Its keys have moved, so send CLUSTER SETSLOT {number} STABLE to {}.",
+                self.own.name()
+            ),
+            Some((source, target)) => {
+                let (from, to) = (source.name(), target.name());
+                format!(
+                    "Finish the move: send CLUSTER SETSLOT {number} IMPORTING {} to {to}, and CLUSTER SETSLOT \
+                     {number} MIGRATING {} to {from}. There, MIGRATE the keys that CLUSTER GETKEYSINSLOT {number} 100 \
+                     lists to {to}, until none is left. Then send CLUSTER SETSLOT {number} NODE {} to {to}, and to \
+                     {from}. The manual's cluster.md has a script for this.",
+                    source.id, target.id, target.id
+                )
+            }
+            None => "Finish the move as the manual's cluster.md says.".to_owned(),
+        };
+        format!("{steps} Do not run redis-cli --cluster fix, which can give a lock to two holders.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remedies(text: &str) -> Vec<String> {
+        let table = NodeTable::parse(text.as_bytes()).unwrap();
+        let slots = table.own.open_slots.iter();
+        slots.map(|slot| table.remedy(slot)).collect()
+    }
+
+    #[test]
+    fn each_open_slot_gets_the_remedy_for_its_state() {
+        let remedies = remedies(
+            "b 10.0.0.2:7002@17002,two.example,shard-id=x master - 0 0 2 connected 100-199 300\n\
+             a ::1:7001@17001, myself,master - 0 0 1 connected 0-99 [5->-b] [150-<-b] [300->-b] [6->-c] [7->-gone]\n\
+             c 10.0.0.3:7003@17003 slave b 0 0 2 connected\n",
+        );
+        let expected = [
+            "SETSLOT 5 IMPORTING a to two.example:7002, and CLUSTER SETSLOT 5 MIGRATING b to ::1:7001.",
+            "SETSLOT 150 IMPORTING b to ::1:7001, and CLUSTER SETSLOT 150 MIGRATING a to two.example:7002.",
+            "SETSLOT 300 STABLE to ::1:7001.",
+            "SETSLOT 6 NODE b to two.example:7002, and to ::1:7001.",
+            "Finish the move as",
+        ];
+        assert_eq!(remedies.len(), expected.len());
+        for (remedy, words) in remedies.iter().zip(expected) {
+            assert!(remedy.contains(words), "{remedy}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Finds the slots that an interrupted move has left open.
+
+use super::member::Member;
+use crate::connect::in_parallel;
+use crate::deployment::Info;
+use crate::deployment::node_table::{NodeTable, OpenSlot};
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// A running reshard closes a slot, or moves more of its keys, within this time.
+const PATIENCE: Duration = Duration::from_secs(3);
+const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
+
+/// The slots that one primary has kept open.
+struct Kept {
+    table: NodeTable,
+    slots: Vec<OpenSlot>,
+    has_moved_keys: bool,
+}
+
+/// The first member of each shard is its primary. A slot is named once, although two primaries have it open.
+pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
+    let kept = in_parallel(&mut shards, |members| watch(members.first_mut()?));
+    let moving = kept.iter().flatten().filter(|kept| kept.has_moved_keys);
+    let moving = moving.flat_map(|kept| &kept.slots);
+    let moving: BTreeSet<u16> = moving.map(|slot| slot.number).collect();
+    let mut named = BTreeSet::new();
+    for (members, kept) in shards.into_iter().zip(kept) {
+        let Some(((primary, replicas), kept)) = members.split_first_mut().zip(kept) else {
+            continue;
+        };
+        for slot in &kept.slots {
+            let number = slot.number;
+            if moving.contains(&number) {
+                if named.insert(number) {
+                    primary.report.warnings.push(format!(
+                        "The slot {number} is open, and keys are moving. Ask again when the reshard has ended."
+                    ));
+                }
+                continue;
+            }
+            if slot.is_leaving() && !replicas.iter_mut().all(|replica| knows_of(replica, slot)) {
+                primary.unshared_moves.push(number);
+            }
+            if named.insert(number) {
+                let remedy = kept.table.remedy(slot);
+                let problem = format!(
+                    "The slot {number} stays open, as after an interrupted reshard. {remedy}"
+                );
+                primary.report.problems.push(problem);
+            }
+        }
+    }
+}
+
+fn watch(primary: &mut Member) -> Option<Kept> {
+    let mut table = look(primary)?;
+    let mut slots = table.own.open_slots.clone();
+    if slots.is_empty() {
+        return None;
+    }
+    let (moves_before, end) = (count_moves(primary), Instant::now() + PATIENCE);
+    while !slots.is_empty() && Instant::now() < end {
+        thread::sleep(BETWEEN_LOOKS);
+        table = look(primary)?;
+        slots.retain(|slot| table.own.open_slots.contains(slot));
+    }
+    Some(Kept {
+        table,
+        slots,
+        has_moved_keys: count_moves(primary) != moves_before,
+    })
+}
+
+fn look(member: &mut Member) -> Option<NodeTable> {
+    if !member.report.was_examined {
+        return None;
+    }
+    let table = NodeTable::read(&mut member.server);
+    let table = table.inspect_err(|failure| member.report.skip("look for open slots", failure));
+    table.ok()
+}
+
+/// A replica that cannot be asked is reported for that, and decides nothing here.
+fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
+    look(replica).is_none_or(|table| table.own.open_slots.contains(slot))
+}
+
+/// How often this node has sent or received keys by `MIGRATE`.
+fn count_moves(primary: &mut Member) -> Option<u64> {
+    let info = Info(primary.server.call(("INFO", "commandstats")).ok()?);
+    let successes = |command| {
+        let count = |name| {
+            let mut parts = info.field(command).split(',');
+            parts.find_map(|part| part.strip_prefix(name)?.parse::<u64>().ok())
+        };
+        Some(count("calls=")?.saturating_sub(count("failed_calls=")?))
+    };
+    let commands = ["cmdstat_migrate", "cmdstat_restore-asking"];
+    Some(commands.into_iter().filter_map(successes).sum())
+}

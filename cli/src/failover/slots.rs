@@ -1,0 +1,66 @@
+//! Refuses a failover that would forget a slot's move.
+//!
+//! A successor that does not know of the move takes each lock that has moved for a free one, and grants it again.
+
+use super::checks::Checks;
+use super::shard::Shard;
+use crate::connect::Address;
+use crate::deployment::Server;
+use crate::deployment::node_table::{NodeTable, OpenSlot};
+use crate::failure::{Failure, Result};
+use std::thread;
+use std::time::Duration;
+
+/// A running reshard opens one slot after the other, so a single look can fall between two.
+const LOOKS: usize = 10;
+const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
+
+pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks) {
+    let mut new = shard.server_at(successor);
+    match unknown_to(&mut new, &mut shard.old) {
+        Ok(slots) => {
+            for (number, remedy) in slots {
+                checks.refuse(Failure::failed(format!(
+                    "{} has slot {number} open, and {successor} does not know of that move, so a lock could get two \
+                     holders. If a reshard is running, let it end. If not: {remedy}",
+                    shard.old.node
+                )));
+            }
+        }
+        Err(failure) => checks.skip("for open slots", failure),
+    }
+}
+
+/// The primary's open slots that the replica does not know of, each with its remedy.
+fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, String)>> {
+    // Valkey tells its replicas, though not at the same instant. So there a slot counts only if it stays unknown.
+    let tells_replicas = !primary.info()?.field("valkey_version").is_empty();
+    let (mut table, mut unknown) = look(replica, primary)?;
+    for _ in 1..LOOKS {
+        let is_decided = if tells_replicas {
+            unknown.is_empty()
+        } else {
+            !unknown.is_empty()
+        };
+        if is_decided {
+            break;
+        }
+        thread::sleep(BETWEEN_LOOKS);
+        let before = unknown;
+        (table, unknown) = look(replica, primary)?;
+        unknown.retain(|slot| !tells_replicas || before.contains(slot));
+    }
+    let with_remedy = |slot: &OpenSlot| (slot.number, table.remedy(slot));
+    Ok(unknown.iter().map(with_remedy).collect())
+}
+
+fn look(replica: &mut Server, primary: &mut Server) -> Result<(NodeTable, Vec<OpenSlot>)> {
+    let table = NodeTable::read(primary)?;
+    let mut unknown = table.own.open_slots.clone();
+    if !unknown.is_empty()
+        && let Ok(known) = NodeTable::read(replica)
+    {
+        unknown.retain(|slot| !known.own.open_slots.contains(slot));
+    }
+    Ok((table, unknown))
+}

@@ -1,0 +1,180 @@
+"""Executes docs/cluster.md beside held locks, and leaves slots open for the doctor and failover."""
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from load import Load, connect
+from support import DATA, deployed, has_data, is_primary, redis_lock, store_data
+
+from testkit import runbook, wait_until
+from testkit.cluster import node_id
+from testkit.deployments import PASSWORD, Sharded
+
+# That of the hash tag {k}. A reshard begins with a primary's lowest slot.
+SLOT = 7629
+
+ADMIN_PASSWORD = 'it\'s "a" \\pass $word é'
+ODD_KEYS = ["{k} two words", "{k}\"quoted\" 'twice'", "{k}line\nbreak\\n\0é", "{k}*$(false)"]
+
+
+def open_slot(source, target, keys):
+    target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", node_id(source))
+    source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", node_id(target))
+    migrate(source, target, keys)
+
+
+def migrate(source, target, keys):
+    login = ["AUTH", source.password] if source.password else []
+    source.call("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, *login, "KEYS", *keys)
+
+
+def examine(options, cluster):
+    """The doctor's exit status, its problems and warnings about slots, and its forecast."""
+    status, output = redis_lock(options, cluster, cluster.servers[0], "doctor", "--json")
+    report = json.loads(output)
+    problems, warnings = (
+        [line for node in report["nodes"] for line in node[kind] if line.startswith("The slot ")]
+        for kind in ("problems", "warnings")
+    )
+    return status, problems, warnings, report["crash"]["two_holders"]
+
+
+def await_approval(options, cluster):
+    wait_until("a clean bill", lambda: examine(options, cluster) == (0, [], [], False))
+
+
+def fail_over_with_open_slot(options, cluster, primary, replica):
+    """Returns the primary afterwards. Only Valkey's replicas know of an open slot."""
+    knows = "valkey" in cluster.flavour
+    status, (problem,), _, two_holders = examine(options, cluster)
+    assert (status, two_holders) == (1, not knows), problem
+    for flags in (["--dry-run"], ["--accept-quiet-time"]):
+        status, output = redis_lock(options, cluster, primary, "failover", *flags)
+        assert status == int(not knows), output
+        assert knows or f"has slot {SLOT} open" in output and "Finish the move" in output, output
+    assert (is_primary(primary), is_primary(replica)) == (not knows, knows)
+    return replica if knows else primary
+
+
+def change_a_cluster(options, flavour):
+    executed = {"Functions for a cluster"}
+
+    def follow(heading, **variables):
+        prologue = [f"export REDIS_LOCK_USER=admin REDIS_LOCK_AUTH={shlex.quote(ADMIN_PASSWORD)}"]
+        prologue += [f"{name}={value}" for name, value in variables.items()]
+        steps = ["Functions for a cluster", heading]
+        runbook.run(cluster, steps, options.program, "\n".join(prologue))
+        executed.add(heading)
+
+    with (
+        deployed(Sharded, flavour, is_secured=True, first_slot=SLOT) as cluster,
+        contextlib.closing(Load(connect(cluster, None), holders=150)) as load,
+    ):
+        first = cluster.primary()
+        store_data(first)
+        first.call("MSET", *(word for key in ODD_KEYS for word in (key, "odd")))
+        added = [cluster.start_node() for _ in range(2)]
+        for node in cluster.processes:
+            node.call("ACL", "SETUSER", "admin", "on", f">{ADMIN_PASSWORD}", "~*", "&*", "+@all")
+            # The other two primaries started with a quiet time.
+            if node not in added and is_primary(node):
+                node.call("LOCK.QUIET", "END")
+        second, replica = added
+
+        follow("Add a shard", source=first, target=second, replicas=f"({replica})")
+        assert second.call("CONFIG", "GET", "min-replicas-to-write")[1] == b"1"
+        follow("Reshard", source=first, target=second, count=2)
+        load.check(second)
+
+        open_slot(second, first, list(load.held)[:10])
+        second = fail_over_with_open_slot(options, cluster, second, replica)
+        (replica,) = set(added) - {second}
+        for key in list(load.held)[:20]:
+            assert load.client.execute_command("LOCK.ACQUIRE", key, "another", 1000) is None, key
+        follow("Finish an interrupted move", source=second, target=first, slot=SLOT)
+        load.check(first)
+
+        follow("Reshard", source=second, target=first, count=1)
+        follow("Remove a shard", source=second, target=first, replicas=f"({replica})")
+        for node in added:
+            node.stop()
+        await_approval(options, cluster)
+        assert first.call("CLUSTER", "NODES").count(b"\n") == len(cluster.processes) - len(added)
+        assert has_data(first)
+        assert first.call("MGET", *ODD_KEYS) == [b"odd"] * len(ODD_KEYS)
+        load.finish(first)
+    return executed
+
+
+def follow_advice(cluster, advice):
+    nodes = {str(node): node for node in cluster.processes}
+    opening, _, closing = advice.partition("There, MIGRATE")
+    for command, name in re.findall(r"(CLUSTER SETSLOT .*?) to ([\d.]+:\d+)", opening):
+        source = nodes[name]
+        source.call(*command.split())
+    if closing:
+        listing, name = re.search(r"that (.*?) lists to (\S+),", closing).groups()
+        while keys := source.call(*listing.split()):
+            migrate(source, nodes[name], [key.decode() for key in keys])
+        command, *names = re.search(r"Then send (.*?) to (\S+), and to (\S+)\.", closing).groups()
+        for name in names:
+            nodes[name].call(*command.split())
+
+
+def open_slots(options, flavour):
+    """The doctor objects only to a move that has stopped, and its advice finishes that."""
+    with deployed(Sharded, flavour, is_secured=True, first_slot=SLOT) as cluster:
+        source, target = cluster.primary(), cluster.processes[-1]
+        for node in cluster.processes[-2:]:
+            node.call("LOCK.QUIET", "END")
+        store_data(source)
+        ballast = [f"{{k}}ballast:{number}" for number in range(1500)]
+        source.call("MSET", *(word for key in ballast for word in (key, 1)))
+        open_slot(source, target, list(DATA)[:10])
+
+        with ThreadPoolExecutor(1) as background:
+            examination = background.submit(examine, options, cluster)
+            while not examination.done():
+                migrate(source, target, [ballast.pop()])
+                time.sleep(0.1)
+        _, problems, warnings, _ = examination.result()
+        assert (len(problems), len(warnings)) == (0, 1), (problems, warnings)
+
+        status, (problem,), _, _ = examine(options, cluster)
+        assert status == 1
+        follow_advice(cluster, problem)
+        assert has_data(target)
+        await_approval(options, cluster)
+
+        # A move that stopped after its first command, on the node that is to get the slot.
+        source.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", node_id(target))
+        status, output = redis_lock(options, cluster, source, "failover", "--dry-run")
+        assert status == int("valkey" not in flavour), output
+        follow_advice(cluster, output if status else examine(options, cluster)[1][0])
+        assert has_data(source)
+        await_approval(options, cluster)
+
+        with resharding(source, target):
+            assert examine(options, cluster)[1] == []
+
+
+@contextlib.contextmanager
+def resharding(source, target):
+    """Moves thousands of slots, each of which is open for a moment."""
+    ids = ["--cluster-from", node_id(source), "--cluster-to", node_id(target)]
+    command = ["redis-cli", "--cluster", "reshard", str(source), *ids, "--cluster-slots", "8000"]
+    login = {**os.environ, "REDISCLI_AUTH": PASSWORD}
+    with subprocess.Popen(
+        [*command, "--cluster-yes"], env=login, stdout=subprocess.DEVNULL
+    ) as tool:
+        try:
+            wait_until("the first slot has moved", lambda: source.call("DBSIZE") == 0)
+            yield
+        finally:
+            tool.kill()
