@@ -34,6 +34,12 @@ def migrate(source, target, keys):
     source.call("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, *login, "KEYS", *keys)
 
 
+def call_in(server, database, command):
+    with contextlib.closing(server.connect()) as client:
+        client.call(f"SELECT {database}")
+        return client.call(command)
+
+
 def examine(options, cluster):
     """The doctor's exit status, its problems and warnings about slots, and its forecast."""
     status, output = redis_lock(options, cluster, cluster.servers[0], "doctor", "--json")
@@ -72,8 +78,10 @@ def change_a_cluster(options, flavour):
         runbook.run(cluster, steps, options.program, "\n".join(prologue))
         executed.add(heading)
 
+    has_databases = flavour.startswith("valkey") and not flavour.startswith("valkey-8")
+    lines = ("cluster-databases 2",) * has_databases
     with (
-        deployed(Sharded, flavour, is_secured=True, first_slot=SLOT) as cluster,
+        deployed(Sharded, flavour, is_secured=True, first_slot=SLOT, lines=lines) as cluster,
         contextlib.closing(Load(connect(cluster, None), holders=150)) as load,
     ):
         first = cluster.primary()
@@ -92,6 +100,7 @@ def change_a_cluster(options, flavour):
         follow("Reshard", source=first, target=second, count=2)
         load.check(second)
 
+        assert call_in(second, int(has_databases), "SET {k}elsewhere 1") == b"OK"
         open_slot(second, first, list(load.held)[:10])
         second = fail_over_with_open_slot(options, cluster, second, replica)
         (replica,) = set(added) - {second}
@@ -107,6 +116,7 @@ def change_a_cluster(options, flavour):
         await_approval(options, cluster)
         assert first.call("CLUSTER", "NODES").count(b"\n") == len(cluster.processes) - len(added)
         assert has_data(first)
+        assert call_in(first, int(has_databases), "GET {k}elsewhere") == b"1"
         assert first.call("MGET", *ODD_KEYS) == [b"odd"] * len(ODD_KEYS)
         load.finish(first)
     return executed
