@@ -1,4 +1,4 @@
-//! Servers with their own defaults, and the settings of `docs/failures.md`.
+//! Servers with their own defaults, and the settings of `docs/failures.md` and `docs/setup.md`.
 
 use std::mem;
 
@@ -13,13 +13,25 @@ pub(super) const MAX_TTL: i64 = 60_000;
 pub(super) enum Layout {
     /// A primary with two replicas.
     Plain,
-    /// The same with append-only files.
+    /// The same with `appendfsync always`.
     Durable,
+    /// The same without append-only files.
+    Snapshots,
     /// A primary with one replica.
     Pair,
     Sentinel,
     /// A shard of three servers, and two primaries that vote.
     Cluster,
+    /// A shard of three servers, one of two, and a primary that votes.
+    TwoShards,
+}
+
+/// What a server keeps on disk, unless its layout says so.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Persistence {
+    /// An append-only file with `appendfsync everysec`, as the set-up page has it.
+    EverySecond,
+    Snapshots,
 }
 
 pub(super) struct Deployment {
@@ -30,10 +42,17 @@ pub(super) struct Deployment {
     pub(super) others: Vec<Server>,
     /// In front of each server, as far as there is one.
     pub(super) networks: Vec<Proxy>,
+    persistence: Persistence,
 }
 
-fn settings() -> [(&'static str, String); 6] {
+fn settings(persistence: Persistence) -> [(&'static str, String); 8] {
+    let append_only = match persistence {
+        Persistence::EverySecond => "yes",
+        Persistence::Snapshots => "no",
+    };
     [
+        ("appendonly", append_only.to_owned()),
+        ("appendfsync", "everysec".to_owned()),
         ("lock.max-ttl", MAX_TTL.to_string()),
         ("min-replicas-to-write", "1".to_owned()),
         ("min-replicas-max-lag", "2".to_owned()),
@@ -44,31 +63,47 @@ fn settings() -> [(&'static str, String); 6] {
     ]
 }
 
-pub(super) fn build(flavour: Flavour) -> ServerBuilder {
+fn build(flavour: Flavour, persistence: Persistence) -> ServerBuilder {
     let builder = Server::build(flavour)
         .without_follower()
         .without_coordinator();
-    (settings().iter()).fold(builder, |builder, (name, value)| {
+    (settings(persistence).iter()).fold(builder, |builder, (name, value)| {
         builder.config(name, value)
     })
 }
 
 impl Deployment {
-    pub(super) fn start(flavour: Flavour, layout: Layout) -> Self {
+    pub(super) fn start(flavour: Flavour, layout: Layout, persistence: Persistence) -> Self {
+        let persistence = match layout {
+            Layout::Durable => Persistence::EverySecond,
+            Layout::Snapshots => Persistence::Snapshots,
+            _ => persistence,
+        };
+        let build = || build(flavour, persistence);
         let deployment = match layout {
-            Layout::Plain => Self::replicated(2, || build(flavour)),
-            Layout::Durable => Self::replicated(2, || {
-                (build(flavour).config("appendonly", "yes")).config("appendfsync", "always")
-            }),
-            Layout::Pair => Self::replicated(1, || build(flavour)),
-            Layout::Sentinel => Self::monitored(flavour),
-            Layout::Cluster => Self::sharded(flavour),
+            Layout::Plain | Layout::Snapshots => Self::replicated(2, persistence, build),
+            Layout::Durable => {
+                Self::replicated(2, persistence, || build().config("appendfsync", "always"))
+            }
+            Layout::Pair => Self::replicated(1, persistence, build),
+            Layout::Sentinel => Self::monitored(flavour, persistence),
+            Layout::Cluster => Self::sharded([3, 1, 1], persistence, build),
+            Layout::TwoShards => Self::sharded([3, 2, 1], persistence, build),
         };
         deployment.wait_for_replicas();
         deployment
     }
 
-    fn replicated(replicas: usize, build: impl Fn() -> ServerBuilder + Sync) -> Self {
+    /// For one more server with the same settings.
+    pub(super) fn build(&self) -> ServerBuilder {
+        build(self.primary().flavour(), self.persistence)
+    }
+
+    fn replicated(
+        replicas: usize,
+        persistence: Persistence,
+        build: impl Fn() -> ServerBuilder + Sync,
+    ) -> Self {
         let (network, primary) = (Proxy::start(), build().start().into_new_node());
         network.lead_to(primary.port());
         let address = format!("127.0.0.1 {}", network.port());
@@ -81,11 +116,12 @@ impl Deployment {
             servers,
             others: Vec::new(),
             networks: vec![network],
+            persistence,
         }
     }
 
-    fn monitored(flavour: Flavour) -> Self {
-        let site: Site = Site::start(flavour, &settings());
+    fn monitored(flavour: Flavour, persistence: Persistence) -> Self {
+        let site: Site = Site::start(flavour, &settings(persistence));
         site.sentinels.find_down_after(5_000);
         let members = [site.primary].into_iter().chain(site.replicas);
         let (servers, networks) = members.map(|it| (it.server, it.network)).unzip();
@@ -94,16 +130,22 @@ impl Deployment {
             servers,
             others: Vec::new(),
             networks,
+            persistence,
         }
     }
 
-    fn sharded(flavour: Flavour) -> Self {
-        let [servers, second, third] = shards::start([3, 1, 1], || build(flavour));
+    fn sharded(
+        sizes: [usize; 3],
+        persistence: Persistence,
+        build: impl Fn() -> ServerBuilder,
+    ) -> Self {
+        let [servers, second, third] = shards::start(sizes, build);
         Self {
             sentinels: None,
             servers,
             others: second.into_iter().chain(third).collect(),
             networks: Vec::new(),
+            persistence,
         }
     }
 

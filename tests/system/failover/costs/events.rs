@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use testkit::{Reply, Server, Stopped, cli};
 
-use super::deployment::{Deployment, build, side_by_side};
+use super::deployment::{Deployment, side_by_side};
 use crate::failover::site::{eventually, field};
 
 /// How long a freeze, a script or a lag lasts.
@@ -14,7 +14,7 @@ const WHILE: Duration = Duration::from_secs(3);
 
 const STOOD_STILL: &str = "4";
 
-fn ok(server: &Server, command: &str) {
+pub(super) fn ok(server: &Server, command: &str) {
     assert_eq!(server.call(command), "OK", "{command}");
 }
 
@@ -190,7 +190,7 @@ pub(super) fn replicas_return_from_another_primary(site: &mut Deployment) {
 
 pub(super) fn replicas_are_added(site: &mut Deployment) {
     let mut added = side_by_side(&site.servers[..2], |source| {
-        build(source.flavour()).replica_of(source).start()
+        site.build().replica_of(source).start()
     });
     site.others.extend(added.pop());
     site.servers.extend(added);
@@ -200,7 +200,7 @@ pub(super) fn replicas_are_added(site: &mut Deployment) {
 pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     let primary = site.primary();
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");
-    let stray = build(primary.flavour()).start();
+    let stray = site.build().start();
     ok(&stray, "CONFIG SET masteruser stray masterauth secret");
     // The snapshot is not to prolong the outage.
     ok(primary, "CONFIG SET repl-diskless-sync-delay 0");

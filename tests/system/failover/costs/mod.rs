@@ -1,18 +1,19 @@
 //! Runs the rows of the table "The cost of each event" in `docs/guarantees.md`, which has the expected results.
 //!
-//! Each event runs on one of two servers. `REDIS_LOCK_EVENTS=all` runs it on both, and any other value selects the rows
-//! that have these words.
+//! Each event runs on one of two servers, with the append-only file. `REDIS_LOCK_EVENTS=all` runs it on both, with and
+//! without that file, and any other value does so for the rows that have these words.
 
 mod clients;
 mod deployment;
 mod events;
+mod resharding;
 
 use std::{env, fs, thread};
 
 use testkit::{Flavour, on_servers, root};
 
 use clients::Clients;
-use deployment::{Deployment, Layout};
+use deployment::{Deployment, Layout, Persistence};
 
 /// How many deployments run side by side. They spend their time waiting.
 const AT_ONCE: usize = 14;
@@ -36,18 +37,18 @@ type Event = (On, Layout, u64, fn(&mut Deployment));
 /// The first cell of each row, and the ways in which the event is brought about.
 #[rustfmt::skip]
 const ROWS: &[(&str, &[Event])] = {
-    use Layout::{Cluster, Durable, Pair, Plain, Sentinel};
+    use Layout::{Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};
     use On::{Redis, Valkey, ValkeyOnly};
     &[
         ("the replicas restart one at a time", &[
             (Valkey, Plain, SHORT, events::replicas_restart_in_turn),
         ]),
         ("both restart at once, and load the snapshots that they saved at shutdown", &[
-            (Redis, Plain, DEFAULT, events::replicas_stop_and_start),
+            (Redis, Snapshots, DEFAULT, events::replicas_stop_and_start),
         ]),
         ("both restart at once after a crash, or from append-only files", &[
             (Redis, Plain, DEFAULT, events::replicas_crash_and_start),
-            (Valkey, Durable, DEFAULT, events::replicas_stop_and_start),
+            (Valkey, Plain, DEFAULT, events::replicas_stop_and_start),
         ]),
         ("the only replica restarts", &[
             (Valkey, Pair, DEFAULT, events::replicas_crash_and_start),
@@ -101,6 +102,18 @@ const ROWS: &[(&str, &[Event])] = {
         ("all servers restart at once", &[
             (Redis, Plain, DEFAULT, events::all_stop_and_start),
         ]),
+        ("a cluster [gets a shard](cluster.md#add-a-shard)", &[
+            (Valkey, Cluster, SHORT, resharding::shard_is_added),
+        ]),
+        ("[a reshard](cluster.md#reshard) moves the lock's slot", &[
+            (Redis, TwoShards, SHORT, resharding::slot_moves),
+        ]),
+        ("that move is interrupted, and [then finished](cluster.md#finish-an-interrupted-move)", &[
+            (Valkey, TwoShards, SHORT, resharding::move_is_interrupted),
+        ]),
+        ("another shard is emptied and [removed](cluster.md#remove-a-shard)", &[
+            (Redis, TwoShards, SHORT, resharding::shard_is_removed),
+        ]),
     ]
 };
 
@@ -127,8 +140,19 @@ fn is_selected(row: &str, on: On, flavour: Flavour) -> bool {
     }
 }
 
-fn cost_of((_, layout, ttl, event): Event, flavour: Flavour) -> [&'static str; 4] {
-    let mut deployment = Deployment::start(flavour, layout);
+fn persistences() -> &'static [Persistence] {
+    match env::var_os("REDIS_LOCK_EVENTS") {
+        Some(_) => &[Persistence::EverySecond, Persistence::Snapshots],
+        None => &[Persistence::EverySecond],
+    }
+}
+
+fn cost_of(
+    (_, layout, ttl, event): Event,
+    flavour: Flavour,
+    persistence: Persistence,
+) -> [&'static str; 4] {
+    let mut deployment = Deployment::start(flavour, layout, persistence);
     let clients = Clients::start(&deployment, ttl);
     if ttl == SHORT {
         Clients::wait_until_renewals_are_near(deployment.primary(), ttl);
@@ -153,13 +177,16 @@ on_servers! {
         let events = rows.flat_map(|(row, (_, events))| events.iter().map(move |event| (row, *event)));
         let events: Vec<_> = events.filter(|((row, _), (on, ..))| is_selected(row, *on, flavour)).collect();
         assert!(!events.is_empty(), "REDIS_LOCK_EVENTS selects no row");
-        for batch in events.chunks(AT_ONCE) {
-            thread::scope(|scope| {
-                for ((row, expected), event) in batch {
-                    let check = move || assert_eq!(cost_of(*event, flavour), **expected, "{row}");
-                    thread::Builder::new().name(row.clone()).spawn_scoped(scope, check).unwrap();
-                }
-            });
+        for &persistence in persistences() {
+            for batch in events.chunks(AT_ONCE) {
+                thread::scope(|scope| {
+                    for ((row, expected), event) in batch {
+                        let check = move || assert_eq!(cost_of(*event, flavour, persistence), **expected, "{row}");
+                        let name = format!("{row} ({persistence:?})");
+                        thread::Builder::new().name(name).spawn_scoped(scope, check).unwrap();
+                    }
+                });
+            }
         }
     }
 }
