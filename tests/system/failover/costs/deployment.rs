@@ -13,6 +13,8 @@ pub(super) const MAX_TTL: i64 = 60_000;
 pub(super) enum Layout {
     /// A primary with two replicas.
     Plain,
+    /// The same with append-only files.
+    AppendOnly,
     /// The same with `appendfsync always`.
     Durable,
     /// The same without append-only files.
@@ -75,13 +77,15 @@ fn build(flavour: Flavour, persistence: Persistence) -> ServerBuilder {
 impl Deployment {
     pub(super) fn start(flavour: Flavour, layout: Layout, persistence: Persistence) -> Self {
         let persistence = match layout {
-            Layout::Durable => Persistence::EverySecond,
+            Layout::AppendOnly | Layout::Durable => Persistence::EverySecond,
             Layout::Snapshots => Persistence::Snapshots,
             _ => persistence,
         };
         let build = || build(flavour, persistence);
         let deployment = match layout {
-            Layout::Plain | Layout::Snapshots => Self::replicated(2, persistence, build),
+            Layout::Plain | Layout::AppendOnly | Layout::Snapshots => {
+                Self::replicated(2, persistence, build)
+            }
             Layout::Durable => {
                 Self::replicated(2, persistence, || build().config("appendfsync", "always"))
             }

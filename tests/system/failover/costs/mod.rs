@@ -37,7 +37,7 @@ type Event = (On, Layout, u64, fn(&mut Deployment));
 /// The first cell of each row, and the ways in which the event is brought about.
 #[rustfmt::skip]
 const ROWS: &[(&str, &[Event])] = {
-    use Layout::{Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};
+    use Layout::{AppendOnly, Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};
     use On::{Redis, Valkey, ValkeyOnly};
     &[
         ("the replicas restart one at a time", &[
@@ -48,7 +48,7 @@ const ROWS: &[(&str, &[Event])] = {
         ]),
         ("both restart at once after a crash, or from append-only files", &[
             (Redis, Plain, DEFAULT, events::replicas_crash_and_start),
-            (Valkey, Plain, DEFAULT, events::replicas_stop_and_start),
+            (Valkey, AppendOnly, DEFAULT, events::replicas_stop_and_start),
         ]),
         ("the only replica restarts", &[
             (Valkey, Pair, DEFAULT, events::replicas_crash_and_start),
