@@ -56,6 +56,10 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     if signals.was_interrupted() && !is_handled {
         signals::die_of(Signal::SIGINT);
     }
+    // systemd takes death by TERM for a clean stop, but the status 143 for a failure.
+    if signals.was_terminated() && ending.status == signals::exit_status(Signal::SIGTERM as i32) {
+        signals::die_of(Signal::SIGTERM);
+    }
     Ok(ending.status)
 }
 

@@ -23,6 +23,7 @@ pub(super) const USER: [Signal; 2] = [Signal::SIGUSR1, Signal::SIGUSR2];
 pub(super) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     was_interrupted: bool,
+    was_terminated: bool,
 }
 
 impl Signals {
@@ -49,6 +50,7 @@ impl Signals {
         })
         .await;
         self.was_interrupted |= signal == Signal::SIGINT;
+        self.was_terminated |= signal == Signal::SIGTERM;
         signal
     }
 
@@ -60,6 +62,10 @@ impl Signals {
 
     pub(super) fn was_interrupted(&self) -> bool {
         self.was_interrupted
+    }
+
+    pub(super) fn was_terminated(&self) -> bool {
+        self.was_terminated
     }
 }
 

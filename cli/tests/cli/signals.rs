@@ -105,6 +105,40 @@ on_servers! {
         wrapper.signal(SIGTERM);
         wrapper.prints("TERM");
         wrapper.prints_nothing_more();
-        assert_eq!(wrapper.status(), Some(143));
+        assert_eq!(wrapper.status(), None);
+    }
+
+    /// systemd takes death by TERM for a clean stop, and any status but 0 for a failure.
+    fn term_ends_the_wrapper_as_it_ends_a_program(flavour) {
+        let server = Server::start(flavour);
+        let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
+        let mut holder = start("echo started; exec sleep 90");
+        holder.prints("started");
+        let mut waiter = start("echo never");
+        wait_for_waiters(&server, "job", 1);
+        waiter.signal(SIGTERM);
+        assert_eq!(waiter.status(), None);
+        wait_for_waiters(&server, "job", 0);
+        holder.signal(SIGTERM);
+        assert_eq!(holder.status(), None);
+        assert_eq!(server.dbsize(), 0);
+
+        let mut shell = cli::command("sh");
+        shell.args(["-c", "redis-lock run job -- \"$@\"; echo $?", "sh"]);
+        shell.env("REDIS_URL", cli::url(&server));
+        Wrapper::start(&mut shell, "kill $PPID; exec sleep 90").prints("143");
+    }
+
+    fn a_failure_is_no_clean_stop(flavour) {
+        let server = Server::start(flavour);
+        let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
+        // Nobody has asked the wrapper to stop.
+        assert_eq!(start("kill $$").status(), Some(143));
+
+        let mut wrapper = start("echo started; exec sleep 90");
+        wrapper.prints("started");
+        server.call("DEL job");
+        wrapper.signal(SIGTERM);
+        assert_eq!(wrapper.status(), Some(76));
     }
 }
