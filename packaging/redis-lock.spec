@@ -27,6 +27,7 @@ cp -a "$TREE/." %{buildroot}
 
 %files
 %defattr(-, root, root, 755)
+%config(noreplace) /etc/needrestart/conf.d/redis-lock.conf
 /usr/bin/*
 /usr/lib/redis/modules/*
 /usr/share/redis-lock
