@@ -3,12 +3,13 @@
 import contextlib
 import os
 import re
+import shlex
 import subprocess
 import threading
 
 from support import deployed, has_data, is_primary, redis_lock, store_data
 
-from testkit import ROOT, ReplyError, Server, temporary, wait_until
+from testkit import ROOT, ReplyError, Server, free_port, guide, temporary, wait_until
 from testkit.access import documented_rules
 from testkit.deployments import SENTINEL_PASSWORD, Monitored, Sharded, Single
 
@@ -85,9 +86,14 @@ class Reader:
         self.executed.add(f"setup: {number}")
         return BLOCKS[number]
 
+    def logins(self):
+        return self.block("read -rs REDISCLI_AUTH") + self.block("read -rs REDIS_LOCK_SENTINEL")
+
+    def prologue(self):
+        return HOST + self.logins()
+
     def on_host(self, server, *words, typed="", replace=("", "")):
         """Runs the block with these words in a shell on the host of this server."""
-        logins = self.block("read -rs REDISCLI_AUTH") + self.block("read -rs REDIS_LOCK_SENTINEL")
         text = self.block(*words).replace(*replace)
         text = text.replace("/etc/redis/redis.conf", str(server.home / "server.conf"))
         text = text.replace(PACKAGED, str(self.deployment.module))
@@ -97,7 +103,7 @@ class Reader:
             if part is not before:
                 restart(server)
             output += self.shell(
-                f"set -e\n{HOST}{logins}{part}",
+                f"set -e\n{self.prologue()}{part}",
                 f"{PASSWORD}\n{SENTINEL_PASSWORD}\n{typed}\n",
                 PORT=str(server.port),
                 PROGRAM=str(self.options.program),
@@ -118,6 +124,18 @@ class Reader:
         if done.returncode:
             raise RuntimeError(f"this failed:\n{script}\n{done.stdout}{done.stderr}")
         return done.stdout
+
+
+class TlsReader(Reader):
+    """Gives the commands no options: the page's block for TLS has to be enough."""
+
+    def __init__(self, options, deployment, port):
+        super().__init__(options, deployment)
+        self.port = port
+
+    def prologue(self):
+        tls = self.block("rediss://").replace("6379", str(self.port))
+        return 'sudo() { "$@"; }; hostname() { echo localhost; }\n' + self.logins() + tls
 
 
 @contextlib.contextmanager
@@ -231,8 +249,16 @@ def run_job(reader, deployment):
     with temporary(Server, modules=[]) as own:
         own.call("CONFIG", "SET", "requirepass", "own")
         crontab = {"REDIS_URL": f"redis://127.0.0.1:{own.port}", "REDISCLI_AUTH": "own"}
-        reader.shell(reader.block("job:report"), program="sh", **crontab)
+        reader.shell(reader.block("set -a"), program="sh", **crontab)
         assert own.call("GET", "token").isdigit()
+
+
+def run_service(reader):
+    """Does with the page's unit what systemd would. tests/host gives it to the real one."""
+    unit = reader.shell("sudo() { cat; }\n" + reader.block("ExecStart="))
+    settings = dict(re.findall(r"^(\w+)=(.*)", unit, re.M))
+    folder, file = (shlex.quote(settings[name]) for name in ("WorkingDirectory", "EnvironmentFile"))
+    return reader.shell(f"cd {folder} && set -a && . {file} && exec {settings['ExecStart']}")
 
 
 def check_rules(server):
@@ -246,11 +272,17 @@ def check_rules(server):
 def restart_all(options, deployment, servers):
     """Everything was saved, and each server starts with it."""
     (primary,) = filter(is_primary, deployment.servers)
-    # With replicas, these servers keep their data only in memory.
-    primary.call("SAVE")
     for server in deployment.processes:
-        restart(server)
+        if server is not primary:
+            restart(server)
+    # Its service manager has it back before anything replaces it.
+    primary.crash()
+    primary.start_again()
     for server in servers:
+        # With replicas, a sync for each write would be a price for nothing.
+        has_replicas = server in deployment.servers and not isinstance(deployment, Single)
+        expected = b"everysec" if has_replicas else b"always"
+        assert server.call("CONFIG", "GET", "appendfsync")[1] == expected
         assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
         assert server.call("CONFIG", "GET", "maxmemory-policy")[1] == b"noeviction"
         assert server.call("CONFIG", "GET", "timeout")[1] == b"0"
@@ -285,8 +317,8 @@ def install(options, flavour, layout):
 
         with counting(deployment):
             for server in servers:
+                reader.on_host(server, "CONFIG SET appendonly")
                 if server not in replicated:
-                    reader.on_host(server, "CONFIG SET appendonly")
                     reader.on_host(server, "grep PONG")
             if replicated:
                 load_with_replicas(reader, deployment)
@@ -301,4 +333,34 @@ def install(options, flavour, layout):
             run_job(reader, deployment)
         check_rules(servers[0])
         restart_all(options, deployment, servers)
+        return reader.executed
+
+
+def install_with_tls(options, flavour):
+    """The certificate has only a name, and the server asks its clients for theirs."""
+    with deployed(type("Single", (AsFound, Single), {}), flavour) as deployment:
+        (server,) = deployment.servers
+        files, port = deployment.home / "tls", free_port()
+        guide.make_tls_files(files, "localhost")
+        move_user(server)
+        server.add_line(f"tls-ca-cert-file {files}/ca.crt\ntls-cert-file {files}/client.crt")
+        server.add_line(f"tls-key-file {files}/client.key\ntls-port {port}")
+        restart(server)
+        store_data(server)
+
+        reader = TlsReader(options, deployment, port)
+        for words in ("CONFIG SET appendonly", "grep PONG", "noeviction", "ACL SETUSER"):
+            reader.on_host(server, words, typed=JOB_PASSWORD)
+        reader.on_host(server, "CONFIG REWRITE")
+        assert has_data(server)
+
+        login = reader.block("REDIS_LOCK_USER=")
+        login = login.replace("redis://10.0.0.2:6379", f"rediss://localhost:{port}")
+        reader.shell(login + reader.block("CACERT=$HOME"), f"{JOB_PASSWORD}\n")
+        report = deployment.home / "report"
+        report.write_text('#!/bin/sh\nprintf %s "$LOCK_TOKEN"\n')
+        report.chmod(0o755)
+        assert reader.shell(reader.block("set -a"), program="sh").isdigit()
+        server.call("DEL", "job:report")
+        assert run_service(reader).isdigit()
         return reader.executed

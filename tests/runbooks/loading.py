@@ -1,0 +1,100 @@
+"""Follows docs/install.md: loads the module into a running server, and removes it."""
+
+import contextlib
+import subprocess
+
+from support import has_data, store_data
+
+from testkit import MODULE, ReplyError, guide, temporary
+from testkit.access import documented_rules
+from testkit.deployments import DURABLE, Installed
+
+COORDINATOR = MODULE.with_name(MODULE.name.replace("redis_lock", "redis_quorum"))
+ROLES = ("application", "job", "operator", "maintainer", "coordinator")
+# Names that resemble those of the module, and the places where a rule can stand.
+ODD_USERS = {
+    "most": "~lock.* &lock.quorum:* +@all -@blocking -lock.node +lock.qinfo",
+    "selective": "+ping (+LOCK.ACQUIRE +get ~a:* +lock.release) (~b:* +set)",
+}
+
+
+def follow(server, *words):
+    """Runs a block as on the server's host, and returns its output. The caller restarts."""
+    text = guide.block("install.md", *words)
+    text = text.replace("/etc/redis/redis.conf", str(server.home / "server.conf"))
+    text = text.replace("/usr/lib/redis/modules", str(MODULE.parent))
+    host = 'set -e; sudo() { "$@"; }; systemctl() { :; }\n'
+    host += f'redis-cli() {{ command redis-cli -p {server.port} "$@"; }}\n'
+    return subprocess.check_output(["bash", "-c", host + text], text=True)
+
+
+def restart(server):
+    server.shut_down()
+    server.start_again()
+
+
+def has_module(server):
+    return b"lock" in (module[1] for module in server.call("MODULE", "LIST"))
+
+
+def load_while_running(_, flavour):
+    with temporary(Installed, flavour=flavour, modules=[]) as server:
+        store_data(server)
+        setting = guide.block("install.md", "enable-module-command")
+        with contextlib.suppress(ReplyError):
+            server.call("CONFIG", "SET", *setting.split())
+        assert "not allowed" in follow(server, "MODULE LOAD")
+
+        server.add_line(setting)
+        restart(server)
+        assert follow(server, "MODULE LOAD") == "OK\n"
+        assert server.call("LOCK.ACQUIRE", "order:17", "alice", 600000) > 0
+        restart(server)
+        assert not has_module(server)
+
+        assert follow(server, "MODULE LOAD") == "OK\n"
+        line = guide.block("install.md", "loadmodule /")
+        server.add_line(line.replace("/usr/lib/redis/modules", str(MODULE.parent)))
+        restart(server)
+        assert server.call("LOCK.RELEASE", "order:17", "alice") == 1
+        assert has_data(server)
+
+
+def other_rights(server):
+    """Each user's passwords and patterns, and its answers for commands of the server itself."""
+    commands = ["PING", "INFO", "GET a:1", "SET b:1 1", "GET lock.a", "BLPOP lock.a 1", "ROLE"]
+    rights = {}
+    for name in map(bytes.decode, server.call("ACL", "USERS")):
+        user = server.call("ACL", "GETUSER", name)
+        answers = [server.call("ACL", "DRYRUN", name, *command.split()) for command in commands]
+        rights[name] = (user[3], user[7], user[9], answers)
+    return rights
+
+
+def remove(_, flavour):
+    for place in ("configuration", "aclfile", "by hand"):
+        with temporary(
+            Installed, *DURABLE, flavour=flavour, modules=[MODULE, COORDINATOR]
+        ) as server:
+            users = {role: " ".join(documented_rules(role)) for role in ROLES} | ODD_USERS
+            if b"lock" in server.call("ACL", "CAT"):
+                users["category"] = "~* +@lock +get"
+            lines = "".join(f"user {name} on >{name} {rules}\n" for name, rules in users.items())
+            if place == "configuration":
+                server.add_line(lines)
+            else:
+                (server.home / "the users").write_text(lines)
+                server.add_line(f'aclfile "{server.home}/the users"')
+            restart(server)
+            store_data(server)
+            server.call("CONFIG", "SET", "lock.max-ttl", 60000, "quorum.retry-delay", 70)
+            server.call("CONFIG", "REWRITE")
+            if place == "aclfile":
+                server.call("ACL", "SAVE")
+            before = other_rights(server)
+
+            follow(server, "sed -i")
+            restart(server)
+            assert not has_module(server), place
+            assert has_data(server), place
+            assert other_rights(server) == before, place

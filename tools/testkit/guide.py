@@ -1,0 +1,25 @@
+"""The blocks of the guide's pages, and the files that its reader has."""
+
+import re
+import subprocess
+from pathlib import Path
+
+from .paths import ROOT
+from .tls import make_certificates
+
+
+def block(page: str, *words: str) -> str:
+    """The only block of a page in docs/ that has all of these words."""
+    text = (ROOT / "docs" / page).read_text()
+    blocks: list[str] = re.findall(r"^```\w+\n(.*?)^```", text, re.M | re.S)
+    (found,) = {code for code in blocks if all(word in code for word in words)}
+    return found
+
+
+def make_tls_files(folder: Path, *hosts: str) -> None:
+    """Creates the files that the set-up page names. The certificate has no address, only names."""
+    make_certificates(folder)
+    (folder / "names").write_text("subjectAltName=" + ",".join(f"DNS:{host}" for host in hosts))
+    sign = "x509 -req -in node.csr -CA ca.crt -CAkey ca.key -days 2 -extfile names -out client.crt"
+    subprocess.run(["openssl", *sign.split()], cwd=folder, check=True, capture_output=True)
+    (folder / "node.key").rename(folder / "client.key")
