@@ -1,0 +1,239 @@
+"""A deployment from its first installation to the removal, by the guide."""
+
+import contextlib
+import re
+import tempfile
+from pathlib import Path
+
+import jobs
+from machine import ADDRESSES, hosts
+from reader import JOB_PASSWORD, QUOTED, Reader
+
+from testkit import guide, wait_until
+
+SENTINEL_CONFIGURATION = "/etc/redis/sentinel.conf"
+
+
+@contextlib.contextmanager
+def readers(options, count, has_tls):
+    with tempfile.TemporaryDirectory() as folder, hosts(options.debian, count) as booted:
+        certificates = Path(folder, "tls") if has_tls else None
+        if has_tls:
+            guide.make_tls_files(certificates, *ADDRESSES)
+        yield [Reader(host, certificates) for host in booted]
+
+
+def start_server(reader, *lines):
+    """Debian's server, as it was in use before the reader came to the guide."""
+    reader.host.shell(guide.block("install.md", "install redis-server"))
+    reader.listen(6379)
+    reader.add_lines(f"requirepass {QUOTED}", *lines)
+    reader.host.shell("sudo systemctl restart redis-server")
+
+
+def start_sentinel(reader, primary):
+    reader.host.shell("sudo apt-get install redis-sentinel; sudo systemctl stop redis-sentinel")
+    reader.host.shell(f"sudo sed -i -E '/mymaster|hostnames/d' {SENTINEL_CONFIGURATION}")
+    lines = [f"sentinel monitor main {primary.name} 6379 2", f"sentinel auth-pass main {QUOTED}"]
+    if reader.has_tls:
+        lines += ["sentinel resolve-hostnames yes", "sentinel announce-hostnames yes"]
+        lines += [f"sentinel announce-ip {reader.name}", "tls-replication yes"]
+    reader.listen(26379, SENTINEL_CONFIGURATION)
+    reader.add_lines(*lines, file=SENTINEL_CONFIGURATION)
+    reader.host.shell("sudo systemctl start redis-sentinel")
+
+
+def install_and_restart_nothing(reader, package):
+    units = ("redis-server", "redis-sentinel", "report")
+    before = [reader.host.unit(unit, "MainPID") for unit in units]
+    output = reader.install(package)
+    assert [reader.host.unit(unit, "MainPID") for unit in units] == before, output
+
+
+def await_doctor(reader):
+    """Sentinels take some seconds to learn of a change."""
+    with contextlib.suppress(TimeoutError):
+        healthy = "redis-lock doctor >/dev/null && echo yes || true"
+        wait_until("the doctor is content", lambda: reader.type(healthy), interval=2)
+    reader.follow("setup.md", "redis-lock doctor\n")
+
+
+def finish_set_up(everybody):
+    for reader in everybody:
+        reader.follow("setup.md", "noeviction")
+        if len(everybody) > 1:
+            reader.follow("setup.md", "lock.max-ttl")
+        reader.follow("setup.md", "ACL SETUSER", typed=JOB_PASSWORD)
+    await_doctor(everybody[0])
+    for reader in everybody:
+        assert reader.follow("setup.md", "CONFIG REWRITE").endswith("OK")
+
+
+def primary_of(everybody):
+    (primary,) = (reader for reader in everybody if reader.info("role") == "master")
+    return primary
+
+
+def crash(everybody):
+    """systemd has the primary back at once, and the replicas copy what it has loaded."""
+    primary = primary_of(everybody)
+    assert primary.call("LOCK.ACQUIRE order:17 alice 60000").isdigit()
+    primary.call("SET order paid")
+    for reader in everybody:
+        wait_until("the write arrives", lambda reader=reader: reader.call("GET order"), interval=1)
+    primary.wait_for("aof_buffer_length", "0")
+    primary.host.shell("sudo systemctl kill --signal KILL redis-server")
+    restarts = ("redis-server", "NRestarts")
+    wait_until("the restart", lambda: primary.host.unit(*restarts) == "1", interval=0.5)
+    primary.wait_for("loading", "0")
+    for reader in everybody:
+        if reader is not primary:
+            reader.wait_for("master_replid", primary.info("master_replid"))
+            reader.wait_for("master_link_status", "up")
+        assert reader.call("EXISTS data order order:17") == "3", "the crash has erased writes"
+
+
+def remove(everybody):
+    # The replicas come first, since each restart of the primary makes them copy its data.
+    for reader in sorted(everybody, key=lambda reader: reader.info("role") == "master"):
+        reader.wait_for("aof_rewrite_in_progress", "0")
+        reader.follow("install.md", "sed -i")
+        reader.host.shell("sudo apt-get purge redis-lock")
+        assert reader.call("MODULE LIST") == ""
+        assert reader.call("GET data") == "kept"
+        assert reader.call("ACL DRYRUN jobs PING") == "OK"
+
+
+def one_server(options, has_tls):
+    """With TLS, the users are in an ACL file."""
+    with readers(options, 1, has_tls) as everybody:
+        (reader,) = everybody
+        start_server(reader)
+        if has_tls:
+            reader.call("ACL LIST | sudo -u redis tee /etc/redis/users.acl")
+            reader.add_lines("aclfile /etc/redis/users.acl")
+            reader.host.shell("sudo systemctl restart redis-server")
+        reader.call("SET data kept")
+        install_and_restart_nothing(reader, options.package)
+        reader.follow("setup.md", "CONFIG SET appendonly")
+        reader.follow("setup.md", "grep PONG")
+        finish_set_up(everybody)
+        if has_tls:
+            reader.call("ACL SAVE")
+
+        jobs.prepare(reader, reader.url(6379), has_sentinels=False)
+        jobs.run_from_cron(reader.host, reader)
+        jobs.run_as_service(reader.host, reader)
+        crash(everybody)
+
+        jobs.start_service(reader.host)
+        jobs.wait_for_report(reader.host)
+        install_and_restart_nothing(reader, options.package)
+        assert "lock_version" in reader.follow("upgrade.md", "systemctl restart")
+        jobs.stop_service(reader.host)
+        remove(everybody)
+
+
+def start_under_sentinel(everybody):
+    primary, *replicas = everybody
+    for reader in everybody:
+        lines = [f"replica-announce-ip {reader.name}"] * reader.has_tls
+        if reader is not primary:
+            lines += [f"replicaof {primary.name} 6379", f"masterauth {QUOTED}"]
+            lines += ["tls-replication yes"] * reader.has_tls
+        start_server(reader, *lines)
+    for replica in replicas:
+        replica.wait_for("master_link_status", "up")
+    for reader in everybody:
+        start_sentinel(reader, primary)
+    primary.call("SET data kept")
+
+
+def await_sentinels(everybody):
+    """As the script for upgrades does before its failover."""
+    for reader in everybody:
+        ask = "unset REDISCLI_AUTH; redis-cli -p 26379"
+
+        def knows_all(reader=reader, ask=ask):
+            replicas = reader.type(f"{ask} SENTINEL REPLICAS main")
+            is_linked = replicas.count("master-link-status\nok") == 2
+            is_linked &= not re.search("s_down|disconnected", replicas)
+            return is_linked and "sentinels=3" in reader.type(f"{ask} INFO sentinel")
+
+        wait_until("the Sentinels know everybody", knows_all, interval=1)
+
+
+def load_with_replicas(everybody):
+    old, *replicas = everybody
+    for reader in everybody:
+        reader.follow("setup.md", "CONFIG SET appendonly")
+    for replica in replicas:
+        replica.follow("setup.md", "master_link_status")
+    old.follow("setup.md", "CONFIG SET masterauth")
+    if old.has_tls:
+        old.call("CONFIG SET tls-replication yes")
+        old.add_lines("tls-replication yes")
+    await_sentinels(everybody)
+    output = old.follow("setup.md", "failover --no-rewrite")
+    new = re.search(r"(\S+):6379 is the primary", output)[1]
+    old.type(guide.block("setup.md", "replicaof").replace("10.0.0.2", new))
+    old.follow("setup.md", "master_link_status")
+
+
+def sentinel(options, has_tls):
+    """Without TLS, the hosts begin with the earlier release."""
+    with readers(options, 3, has_tls) as everybody:
+        start_under_sentinel(everybody)
+        for reader in everybody:
+            install_and_restart_nothing(reader, options.package if has_tls else options.earlier)
+        load_with_replicas(everybody)
+        finish_set_up(everybody)
+        await_sentinels(everybody)
+        everybody[0].follow("setup.md", "--dry-run")
+
+        worker = everybody[0]
+        urls = ",".join(reader.url(26379) for reader in everybody)
+        jobs.prepare(worker, urls, has_sentinels=True)
+        jobs.start_service(worker.host)
+        jobs.wait_for_report(worker.host)
+        token = worker.host.shell("cat token")
+        for reader in everybody:
+            install_and_restart_nothing(reader, options.package)
+        worker.upgrade_under_sentinel(everybody)
+        await_doctor(worker)
+        assert {reader.info("lock_version") for reader in everybody} == {worker.release()}
+        assert token in primary_of(everybody).call("LOCK.INFO job:report")
+        # The job still runs under the command that it began with.
+        worker.host.shell("sudo systemctl stop report")
+
+        jobs.run_as_service(worker.host, primary_of(everybody))
+        crash(everybody)
+        remove(everybody)
+
+
+def host_for_jobs(options):
+    with readers(options, 1, has_tls=False) as (reader,):
+        output = reader.install(options.package)
+        assert re.findall(r"^Setting up (\S+)", output, re.M) == ["redis-lock"], output
+
+
+def server_that_came_with_the_package(options):
+    """0.1.4 has made apt install a server, which apt therefore counts as a dependency."""
+    with readers(options, 1, has_tls=False) as (reader,):
+        reader.install(options.earlier)
+        assert "redis-server" in reader.host.shell("apt-mark showauto").split()
+        line = guide.block("install.md", "loadmodule /")
+        reader.add_lines(f"requirepass {QUOTED}", line, line.replace("_lock", "_quorum"))
+        reader.host.shell("sudo systemctl restart redis-server")
+        server = reader.info("run_id")
+
+        install_and_restart_nothing(reader, options.package)
+        reader.host.shell("sudo apt-get autoremove")
+        assert reader.info("run_id") == server
+        # needrestart is at work here, and still restarts the server for another library.
+        reader.host.shell("sudo apt-get install redis-sentinel")
+        assert reader.info("run_id") == server
+        library = "/usr/lib/*/libjemalloc.so.2"
+        reader.host.shell(f"sudo sed -i '' {library}; sudo needrestart")
+        assert reader.info("run_id") != server
+        assert reader.info("lock_version") == reader.release()

@@ -1,0 +1,102 @@
+"""An operator at one host, who types the blocks of the guide."""
+
+import re
+import shlex
+import subprocess
+
+from testkit import guide, runbook, wait_until
+
+# They have to survive the shell, the server's configuration, and systemd's EnvironmentFile.
+PASSWORD = 'a "b" \\c $d \'e'
+JOB_PASSWORD = PASSWORD + " `f` & \\"
+QUOTED = '"' + PASSWORD.replace("\\", "\\\\").replace('"', '\\"') + '"'
+CONFIGURATION = "/etc/redis/redis.conf"
+
+
+class Reader:
+    """`certificates` is a folder with the files for TLS, or None."""
+
+    def __init__(self, host, certificates=None):
+        self.host, self.has_tls = host, certificates is not None
+        # With TLS, the certificate has only names.
+        self.name = host.name if self.has_tls else host.address
+        self.login = guide.block("setup.md", "read -rs REDISCLI_AUTH")
+        if self.has_tls:
+            self.login += guide.block("setup.md", "rediss://")
+            for file in ("ca.crt", "client.crt", "client.key"):
+                host.write(f"tls/{file}", (certificates / file).read_bytes(), 0o600)
+
+    def url(self, port):
+        return f"{'rediss' if self.has_tls else 'redis'}://{self.name}:{port}"
+
+    def type(self, script, typed=""):
+        """Runs a script in a shell that was prepared as the set-up page says."""
+        return self.host.shell(self.login + script, f"{PASSWORD}\n{typed}\n")
+
+    def follow(self, page, *words, typed=""):
+        return self.type(guide.block(page, *words), typed)
+
+    def call(self, command):
+        return self.type(f"redis-cli -e {command}")
+
+    def info(self, field):
+        """Empty if the server has no such field, or is down."""
+        return self.type(f"redis-cli INFO everything | sed -n 's/^{field}://p'")
+
+    def wait_for(self, field, value):
+        wait_until(f"{field} is {value}", lambda: self.info(field) == value, interval=0.5)
+
+    def add_lines(self, *lines, file=CONFIGURATION):
+        self.host.shell(f"sudo tee -a {file}", "\n".join(["", *lines, ""]))
+
+    def listen(self, port, file=CONFIGURATION):
+        """Opens a stock configuration to the other hosts."""
+        self.add_lines("bind * -::*", file=file)
+        if self.has_tls:
+            self.host.shell("sudo install -o redis -m 600 tls/* /etc/redis")
+            self.add_lines(
+                *("port 0", f"tls-port {port}", "tls-ca-cert-file /etc/redis/ca.crt"),
+                *("tls-cert-file /etc/redis/client.crt", "tls-key-file /etc/redis/client.key"),
+                file=file,
+            )
+
+    def install(self, package):
+        """Returns apt's output. The package takes the name that the page gives it."""
+        line = guide.block("install.md", "make package").splitlines()[-1]
+        self.host.write(re.search(r"dist/\S+", line)[0], package.read_bytes())
+        # The same release again replaces its files as an upgrade does.
+        return self.host.shell(f"{line} --reinstall --allow-downgrades")
+
+    def release(self):
+        return self.host.shell("redis-lock --version").split()[-1]
+
+    def upgrade_under_sentinel(self, everybody):
+        """Runs the script of the page on upgrades, in which `restart` stands for ssh."""
+        servers = {f"{reader.name}:6379": reader for reader in everybody}
+        (old,) = (name for name, reader in servers.items() if reader.info("role") == "master")
+        blocks = runbook.blocks()
+        steps = ["Before you start", "1. Restart the replicas", "Wait for Sentinel"]
+        steps += ["Under Sentinel", "4. Restart the old primary"]
+        script = "".join(blocks[step] for step in steps)
+        definitions = f"""old={old} replicas=({shlex.join(servers.keys() - {old})}) name=main
+sentinels=({" ".join(f"{reader.name}:26379" for reader in everybody)})
+restart() {{ echo "{runbook.CALL} $1"; read -r; }}
+"""
+        if self.has_tls:
+            script = script.replace("redis://", "rediss://")
+        with subprocess.Popen(
+            self.host.command(self.login + definitions + script),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        ) as shell:
+            print(PASSWORD, file=shell.stdin, flush=True)
+            output = ""
+            for line in shell.stdout:
+                output += line
+                if line.startswith(runbook.CALL):
+                    servers[line.split()[-1]].host.shell("sudo systemctl restart redis-server")
+                    print(file=shell.stdin, flush=True)
+        assert shell.returncode == 0, output
+        assert servers[old].info("role") == "slave", output
