@@ -1,7 +1,6 @@
 """The blocks of the guide's pages, and the files that its reader has."""
 
 import re
-import subprocess
 from pathlib import Path
 
 from .paths import ROOT
@@ -18,8 +17,6 @@ def block(page: str, *words: str) -> str:
 
 def make_tls_files(folder: Path, *hosts: str) -> None:
     """Creates the files that the set-up page names. The certificate has no address, only names."""
-    make_certificates(folder)
-    (folder / "names").write_text("subjectAltName=" + ",".join(f"DNS:{host}" for host in hosts))
-    sign = "x509 -req -in node.csr -CA ca.crt -CAkey ca.key -days 2 -extfile names -out client.crt"
-    subprocess.run(["openssl", *sign.split()], cwd=folder, check=True, capture_output=True)
-    (folder / "node.key").rename(folder / "client.key")
+    make_certificates(folder, ",".join(f"DNS:{host}" for host in hosts))
+    for suffix in ("crt", "key"):
+        (folder / f"node.{suffix}").rename(folder / f"client.{suffix}")
