@@ -14,8 +14,9 @@ const TTL: i64 = 4_400;
 /// its replicas get nothing, but go on sending acknowledgements.
 ///
 /// A server counts its replicas once a second. If that is its first act after a freeze, it refuses all writes until the
-/// next count, which is longer than the watchdog waits. So the freeze is tried anew in that case.
-/// Each attempt begins with a delay of its own: without that, all would meet the count at the same point of its second.
+/// next count, which is longer than the watchdog waits. In that case the holder must be warned in time, and the freeze is
+/// tried anew. Each attempt begins with a delay of its own: without that, all would meet the count at the same point of
+/// its second.
 fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
     let attempt = |delay| {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
@@ -39,12 +40,23 @@ fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
         let counted = servers
             .old
             .info_number("replication", "min_slaves_good_slaves");
-        (counted > 0).then_some((servers, holder, lease_ends))
+        if counted == 0 {
+            assert_warned_in_time(&servers, holder, lease_ends);
+            return None;
+        }
+        Some((servers, holder, lease_ends))
     };
     [0, 300, 800, 500, 700, 100]
         .into_iter()
         .find_map(attempt)
         .expect("a server that counts its replicas")
+}
+
+/// The holder's connection closes while its lease still runs, and that lease was not renewed.
+#[track_caller]
+fn assert_warned_in_time(servers: &Servers<2>, holder: Raw, lease_ends: i64) {
+    holder.wait_until_closed();
+    assert_eq!(servers.old.deadline("k"), lease_ends);
 }
 
 on_servers! {
@@ -58,8 +70,7 @@ on_servers! {
 
     fn beside_replicas_that_lag_it_warns_its_holder_in_time(flavour) needs(replicaof, plaintext) {
         let (servers, holder, lease_ends) = freeze(flavour, true);
-        holder.wait_until_closed();
-        assert_eq!(servers.old.deadline("k"), lease_ends);
+        assert_warned_in_time(&servers, holder, lease_ends);
         let renew = || servers.old.call("LOCK.RENEW k a 1000");
         assert_eq!(renew().error_code(), Some("NOREPLICAS"));
         servers.network.heal();
