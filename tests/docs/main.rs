@@ -85,6 +85,7 @@ const PASTED: [&str; 3] = ["README.md", "README.zh-CN.md", "docs/locks.md"];
 
 /// The pages whose `bash` blocks `tests/runbooks` executes.
 const RUNBOOKS: &[&str] = &[
+    "docs/cluster.md",
     "docs/compatibility.md",
     "docs/jobs.md",
     "docs/quorum-operations.md",
