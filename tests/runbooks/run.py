@@ -15,6 +15,7 @@ import addresses
 import advice
 import discovery
 import first_installation
+import loading
 import refusals
 import resharding
 import upgrade
@@ -64,6 +65,12 @@ def cases():
         (refusals.repeated_lines, redis),
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),
+        (first_installation.install_with_tls, oldest),
+        (loading.load_while_running, oldest),
+        (loading.load_while_running, valkey),
+        (loading.remove, oldest),
+        (loading.remove, redis),
+        (loading.remove, valkey),
     ]
 
 
