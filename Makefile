@@ -331,6 +331,23 @@ gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a 
 	$(MAKE) --no-print-directory build
 	$(AS_ROOT) python3 tests/partitions/gaps.py
 
+# The last deb that made apt install a server, packed by its own script.
+$(RELEASES)/0.1.4.deb: | $(RELEASES)/0.1.4-source
+	scripts/install-deps --package
+	ln -sfn $(abspath .tools) $|/.tools
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) CARGO_TARGET_DIR=$|/target $|/scripts/package $|/dist
+	mv $|/dist/*.deb $@
+
+# PACKAGE=FILE tests this deb instead of a new one, EARLIER=FILE is that of 0.1.4, and ONLY="TLS jobs" runs some cases.
+.PHONY: test-host
+EARLIER ?= $(RELEASES)/0.1.4.deb
+test-host: export PYTHONPATH = $(CURDIR)/tools
+test-host: $(EARLIER) $(if $(PACKAGE),,package) ## Follow the guide on Debian hosts under systemd, as root
+	scripts/install-deps --host
+	$(AS_ROOT) python3 tests/host/run.py $(TARGET)/debian-12 \
+	  $(or $(PACKAGE),dist/redis-lock_$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)-1_$$(dpkg --print-architecture).deb) \
+	  $(EARLIER) $(if $(ONLY),-k $(ONLY))
+
 sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
 	[ -x .tools/bin/cargo-cyclonedx ] || \
 	  cargo install --quiet --locked --root .tools --version 0.5.10 cargo-cyclonedx
