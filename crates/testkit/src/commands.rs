@@ -41,7 +41,7 @@ const COUNT: (&str, &str, &str) = ("count", "integer", "COUNT");
 pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.ACQUIRE",
-        summary: "Acquires a lock for an owner if nobody holds it, or waits for it",
+        summary: "Acquires a lock for an owner if nobody holds it, or waits for it; times are in milliseconds",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
                  [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
@@ -54,7 +54,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.RACQUIRE",
-        summary: "Acquires a lock, or adds one hold if the owner has it already",
+        summary: "Acquires a lock, or adds one hold if the owner has it already; times are in milliseconds",
         complexity: "O(1)",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [WATCHDOG] [REQID id] \
                  [TOKEN token]",
@@ -81,7 +81,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.RENEW",
-        summary: "Replaces what is left of an owner's lease",
+        summary: "Replaces what is left of an owner's lease; ttl is in milliseconds",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "key owner ttl [TOKEN token] [WATCHDOG]",
         args: &[KEY, OWNER, TTL, TOKEN, WATCHDOG],
@@ -93,7 +93,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.MACQUIRE",
-        summary: "Acquires several locks for an owner, all of them or none, or waits for them",
+        summary: "Acquires several locks for an owner, all of them or none, or waits for them; times are in milliseconds",
         complexity: "O(N) where N is the number of keys",
         syntax: "numkeys key [key ...] owner ttl [BLOCK timeout] [WATCHDOG]",
         args: &[NUMKEYS, KEYS, OWNER, TTL, BLOCK, WATCHDOG],
@@ -117,7 +117,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.MRENEW",
-        summary: "Replaces what is left of an owner's leases of several locks",
+        summary: "Replaces what is left of an owner's leases of several locks; ttl is in milliseconds",
         complexity: "O(N) where N is the number of keys",
         syntax: "numkeys key [key ...] owner ttl",
         args: &[NUMKEYS, KEYS, OWNER, TTL],
@@ -146,7 +146,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QACQUIRE",
-        summary: "Acquires a lock over a quorum of independent servers, or tries until it can",
+        summary: "Acquires a lock over a quorum of independent servers, or tries until it can; times are in milliseconds",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key owner ttl [BLOCK timeout] [SHARED]",
         args: &[KEY, OWNER, TTL, BLOCK, SHARED],
@@ -158,7 +158,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QRENEW",
-        summary: "Replaces what is left of an owner's lease over a quorum of servers",
+        summary: "Replaces what is left of an owner's lease over a quorum of servers; ttl is in milliseconds",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key owner ttl [TOKEN token]",
         args: &[KEY, OWNER, TTL, TOKEN],

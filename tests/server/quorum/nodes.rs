@@ -844,8 +844,9 @@ on_every_server! {
     fn wrong_arguments_are_named(flavour) {
         let node = node(flavour);
         let mut witness = node.witness();
-        let no_integer = |name: &str| format!("ERR {name} is not an integer or out of range");
-        let positive = |name: &str| format!("ERR {name} must be positive");
+        let unit = |name: &str| if name == "ttl" { "; give it in milliseconds" } else { "" };
+        let no_integer = |name: &str| format!("ERR {name} is not an integer or out of range{}", unit(name));
+        let positive = |name: &str| format!("ERR {name} must be positive{}", unit(name));
         let negative = |name: &str| format!("ERR {name} is negative");
         let commands = [
             "LOCK.NODE VOTE k o $ttl $token $attempt",
