@@ -111,9 +111,12 @@ fn ask_in_vain(primary: &Server) {
     }
 }
 
-/// Fetches a snapshot as an operator does.
-fn back_up(primary: &Server) {
+/// Fetches a snapshot as an operator does, with a user that has these rights.
+fn back_up(primary: &Server, rights: &str) {
+    let user = format!("ACL SETUSER backup reset on >secret {rights}");
+    assert_eq!(primary.call(user), "OK");
     let mut fetch = Command::new("redis-cli");
+    fetch.args(["--user", "backup", "--pass", "secret"]);
     fetch.args(["-p", &primary.port().to_string(), "--rdb"]);
     let fetched = fetch.arg(primary.dir().join("copy.rdb")).output().unwrap();
     assert!(fetched.status.success(), "{fetched:?}");
@@ -249,8 +252,9 @@ on_every_server! {
         servers.cut();
         servers.old.call("CLIENT KILL TYPE replica");
         ask_in_vain(&servers.old);
-        back_up(&servers.old);
-        back_up(&servers.old);
+        for rights in ["+sync +replconf", "+sync"].repeat(2) {
+            back_up(&servers.old, rights);
+        }
         servers.network.heal();
         assert_grants(&servers.old, "k");
     }

@@ -4,7 +4,7 @@
 //! it was refused. A request is left out only on such evidence: one too many costs a pause, and one too few a second
 //! holder.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// How many connections are remembered that want only a snapshot. The filter does not see them close.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
@@ -67,15 +67,15 @@ enum Pending {
 pub(super) struct Handshakes {
     /// With the statistics from before it.
     pending: Option<(Pending, Calls)>,
-    /// The server closes these connections after the snapshot. `redis-cli --rdb` opens one, and so does a full
-    /// resync over two connections.
-    snapshot_clients: BTreeSet<u64>,
+    /// Connections that have asked for only a snapshot, and whether the server has agreed to close them after it.
+    /// `redis-cli --rdb` opens one, and so does a full resync over two connections.
+    snapshot_clients: BTreeMap<u64, bool>,
 }
 
 impl Handshakes {
     pub(super) const NONE: Self = Self {
         pending: None,
-        snapshot_clients: BTreeSet::new(),
+        snapshot_clients: BTreeMap::new(),
     };
 
     /// The server is about to look at a command. Returns what [`settle`](Self::settle) says of the one before.
@@ -98,7 +98,9 @@ impl Handshakes {
     }
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
-        if client.is_some_and(|client| self.snapshot_clients.contains(&client)) {
+        // A backup goes on to `SYNC` even if its user may not send `REPLCONF`. No replica asks in this way.
+        let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
+        if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;
         }
         let argument = |index: usize| arguments.get(index).copied().unwrap_or_default().to_vec();
@@ -122,9 +124,8 @@ impl Handshakes {
                 (!calls(command).is_one_refusal_after(before)).then_some(request)
             }
             (Pending::SnapshotOnly { client }, before) => {
-                if calls(Command::Replconf).is_one_success_after(before) {
-                    self.snapshot_clients.insert(client);
-                }
+                let has_agreed = calls(Command::Replconf).is_one_success_after(before);
+                self.snapshot_clients.insert(client, has_agreed);
                 if self.snapshot_clients.len() > MAX_SNAPSHOT_CLIENTS {
                     self.snapshot_clients.pop_first();
                 }
