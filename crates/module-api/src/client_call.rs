@@ -149,4 +149,4 @@ impl<'c> Context<'c> {
 }
 
 /// Whether such a command runs.
-static IS_RUNNING: MainThread<Cell<bool>> = MainThread(Cell::new(false));
+pub(crate) static IS_RUNNING: MainThread<Cell<bool>> = MainThread(Cell::new(false));

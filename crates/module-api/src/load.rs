@@ -2,6 +2,7 @@
 
 use super::api::{ERR, OK, api, first_missing, is_valkey};
 use super::args::Args;
+use super::client_call::IS_RUNNING;
 use super::context::Context;
 use super::event::Topic;
 use super::library::check_is_current;
@@ -116,6 +117,10 @@ fn clean_up<M: Module>() {
 /// Called by the server only.
 #[doc(hidden)]
 pub unsafe fn on_unload<M: Module>() -> c_int {
+    // The command that asks for it would return into code that is gone.
+    if IS_RUNNING.0.get() {
+        return ERR;
+    }
     if guard(|| with_state::<M, _>(|shared| shared.module.can_unload())).flatten() == Some(false) {
         return ERR;
     }

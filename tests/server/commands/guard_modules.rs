@@ -1,7 +1,7 @@
 //! Guarded commands of other modules, which may block whatever their flags say.
 
 use testkit::guarding::{guard, is_denied, login, scripted};
-use testkit::{Flavour, Server, ToWords, on_every_server, on_servers};
+use testkit::{Flavour, Server, ToWords, on_every_server, on_servers, wait_until};
 
 fn take(server: &Server) -> i64 {
     server.call("LOCK.ACQUIRE lock o 1000000").as_int()
@@ -115,6 +115,19 @@ on_every_server! {
             assert_eq!(reply.error_code(), None, "{command}: {reply:?}");
             assert_eq!(client.call(("EVAL", "return 8", 0)), 8, "{command}");
         }
+    }
+
+    fn a_guarded_command_cannot_unload_this_module(flavour) {
+        let server = Server::start(flavour);
+        server.load_relay();
+        let guarded = guard("lock", take(&server), "RELAY MODULE UNLOAD lock");
+        let mut client = server.raw();
+        // The server refuses by itself while a timer of the module is pending.
+        wait_until("the module to refuse", || client.call(&guarded).as_text().contains("not possible"));
+        assert_eq!(client.call("MULTI"), "OK");
+        client.call(&guarded);
+        assert_eq!(client.call("EXEC").items()[0].error_code(), Some("ERR"));
+        assert_eq!(client.call("LOCK.RELEASE lock o"), 1);
     }
 
     fn a_server_without_scripts_guards_them_only_in_a_transaction(flavour) needs(own_config) {
