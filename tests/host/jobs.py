@@ -52,6 +52,13 @@ def stop_service(host):
     assert result(host) == "success", "a stop is no failure"
 
 
+def upgrade_program(host):
+    """needrestart has to see an outdated daemon, although its parent is `run`."""
+    before = host.unit("report", "MainPID")
+    host.shell("sudo sed -i '' /bin/sleep; sudo needrestart")
+    assert host.unit("report", "MainPID") not in (before, "0")
+
+
 def run_as_service(host, primary):
     start_service(host, is_daemon=False)
     assert result(host) == "success"

@@ -43,8 +43,8 @@ def start_sentinel(reader, primary):
     reader.host.shell("sudo systemctl start redis-sentinel")
 
 
-def install_and_restart_nothing(reader, package):
-    units = ("redis-server", "redis-sentinel", "report")
+def install_and_restart_no_server(reader, package):
+    units = ("redis-server", "redis-sentinel")
     before = [reader.host.unit(unit, "MainPID") for unit in units]
     output = reader.install(package)
     assert [reader.host.unit(unit, "MainPID") for unit in units] == before, output
@@ -114,7 +114,7 @@ def one_server(options, has_tls):
             reader.add_lines("aclfile /etc/redis/users.acl")
             reader.host.shell("sudo systemctl restart redis-server")
         reader.call("SET data kept")
-        install_and_restart_nothing(reader, options.package)
+        install_and_restart_no_server(reader, options.package)
         reader.follow("setup.md", "CONFIG SET appendonly")
         reader.follow("setup.md", "grep PONG")
         finish_set_up(everybody)
@@ -126,10 +126,11 @@ def one_server(options, has_tls):
         jobs.run_as_service(reader.host, reader)
         crash(everybody)
 
+        install_and_restart_no_server(reader, options.package)
         jobs.start_service(reader.host)
         jobs.wait_for_report(reader.host)
-        install_and_restart_nothing(reader, options.package)
         assert "lock_version" in reader.follow("upgrade.md", "systemctl restart")
+        jobs.upgrade_program(reader.host)
         jobs.stop_service(reader.host)
         remove(everybody)
 
@@ -185,7 +186,7 @@ def sentinel(options, has_tls):
     with readers(options, 3, has_tls) as everybody:
         start_under_sentinel(everybody)
         for reader in everybody:
-            install_and_restart_nothing(reader, options.package if has_tls else options.earlier)
+            install_and_restart_no_server(reader, options.package if has_tls else options.earlier)
         load_with_replicas(everybody)
         finish_set_up(everybody)
         await_sentinels(everybody)
@@ -194,17 +195,16 @@ def sentinel(options, has_tls):
         worker = everybody[0]
         urls = ",".join(reader.url(26379) for reader in everybody)
         jobs.prepare(worker, urls, has_sentinels=True)
+        for reader in everybody:
+            install_and_restart_no_server(reader, options.package)
         jobs.start_service(worker.host)
         jobs.wait_for_report(worker.host)
         token = worker.host.shell("cat token")
-        for reader in everybody:
-            install_and_restart_nothing(reader, options.package)
         worker.upgrade_under_sentinel(everybody)
         await_doctor(worker)
         assert {reader.info("lock_version") for reader in everybody} == {worker.release()}
         assert token in primary_of(everybody).call("LOCK.INFO job:report")
-        # The job still runs under the command that it began with.
-        worker.host.shell("sudo systemctl stop report")
+        jobs.stop_service(worker.host)
 
         jobs.run_as_service(worker.host, primary_of(everybody))
         crash(everybody)
@@ -227,7 +227,7 @@ def server_that_came_with_the_package(options):
         reader.host.shell("sudo systemctl restart redis-server")
         server = reader.info("run_id")
 
-        install_and_restart_nothing(reader, options.package)
+        install_and_restart_no_server(reader, options.package)
         reader.host.shell("sudo apt-get autoremove")
         assert reader.info("run_id") == server
         # needrestart is at work here, and still restarts the server for another library.
