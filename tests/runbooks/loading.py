@@ -72,7 +72,7 @@ def other_rights(server):
 
 
 def remove(_, flavour):
-    for place in ("configuration", "aclfile", "by hand"):
+    for place in ("configuration", "aclfile", "configuration by hand", "aclfile by hand"):
         with temporary(
             Installed, *DURABLE, flavour=flavour, modules=[MODULE, COORDINATOR]
         ) as server:
@@ -80,15 +80,16 @@ def remove(_, flavour):
             if b"lock" in server.call("ACL", "CAT"):
                 users["category"] = "~* +@lock +get"
             lines = "".join(f"user {name} on >{name} {rules}\n" for name, rules in users.items())
-            if place == "configuration":
-                server.add_line(lines)
+            if "configuration" in place:
+                server.add_line(lines + 'user quoted on nopass "+lock.info" +ping')
             else:
                 (server.home / "the users").write_text(lines)
-                server.add_line(f'aclfile "{server.home}/the users"')
+                server.add_line(f' ACLFILE\t"{server.home}/the users"')
             restart(server)
             store_data(server)
             server.call("CONFIG", "SET", "lock.max-ttl", 60000, "quorum.retry-delay", 70)
-            server.call("CONFIG", "REWRITE")
+            if "by hand" not in place:
+                server.call("CONFIG", "REWRITE")
             if place == "aclfile":
                 server.call("ACL", "SAVE")
             before = other_rights(server)
