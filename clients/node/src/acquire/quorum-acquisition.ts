@@ -118,6 +118,7 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     this.throwIfCancelled();
     if (Array.isArray(replies)) {
       const refusal = replies.find((reply) => reply?.error);
+      if (refusal && this.session.isClientClosed()) throw clientClosedError(refusal.error);
       if (refusal) throw explain(refusal.error);
       this.#abandoned = this.#abandoned.filter((_, index) => !replies[index]);
     }
