@@ -122,5 +122,12 @@ export class Attempt {
 }
 
 function isRefusal({ value, error }: Reply): boolean {
-  return error ? codeOf(error) !== undefined : value === null;
+  return error ? codeOf(error) !== undefined || neverConnected(error) : value === null;
+}
+
+/** The package's own connections do not reconnect, so the request has not left the process. */
+function neverConnected(error: unknown): boolean {
+  const { code, syscall } = Object(error);
+  // The error for a name with several addresses has only a code.
+  return code === "ECONNREFUSED" || syscall === "connect" || syscall === "getaddrinfo";
 }

@@ -122,3 +122,25 @@ test("a node in place of a coordinator names the missing module", async () => {
     await node.stop();
   }
 });
+
+// Its release and a second request would use up the time of a try on a slow link.
+test("a try does not undo a request whose connection was refused", async (t) => {
+  const quorumModule = MODULE.replace(/lock\.so$/, "quorum.so");
+  const up = await Server.start("--loadmodule", quorumModule, "--quorum.node-timeout", "1500");
+  const down = await Server.start();
+  await down.stop();
+  const healthy = new Redis(up.port);
+  const refusing = new Redis(down.port).on("error", () => {});
+  t.after(async () => {
+    for (const client of [healthy, refusing]) client.disconnect();
+    await up.stop();
+  });
+  await healthy.config("SET", "quorum.nodes", `127.0.0.1:${up.port}`);
+  await healthy.call("LOCK.QUIET", "END");
+  await acquire(new Quorum([healthy]), "job", { renew: false });
+  await healthy.config("RESETSTAT");
+
+  const quorum = new Quorum([refusing, healthy]);
+  assert.ok(!(await tryAcquire(quorum, "job", { failoverTimeout: 60_000 })));
+  assert.doesNotMatch(await healthy.info("commandstats"), /lock\.qrelease/i);
+});
