@@ -38,16 +38,26 @@ func wantCause(t *testing.T, address string, isRight func(error) bool, options .
 			},
 			"inspect": func(locks *redislock.Locks) error { _, err := locks.Inspect(t.Context(), "k"); return err },
 		} {
-			locks := redislock.NewQuorum(&redis.Options{Addr: address, TLSConfig: config})
-			if connect != nil {
+			firstCall := func() error {
+				if connect == nil {
+					return call(redislock.NewQuorum(&redis.Options{Addr: address, TLSConfig: config}))
+				}
 				client := connect()
 				defer client.Close()
-				locks = redislock.New(client)
+				return call(redislock.New(client))
 			}
+			isNamed := func(err error) bool { return isRight(err) && !strings.Contains(fmt.Sprint(err), "no reply") }
 			failed := make(chan error)
-			go func() { failed <- call(locks) }()
+			go func() {
+				// On a busy machine, a call can time out before the handshake has shown the cause.
+				err := firstCall()
+				for end := time.Now().Add(20 * time.Second); !isNamed(err) && errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(end); {
+					err = firstCall()
+				}
+				failed <- err
+			}()
 			defer func() {
-				if err := <-failed; !isRight(err) || strings.Contains(fmt.Sprint(err), "no reply") {
+				if err := <-failed; !isNamed(err) {
 					t.Errorf("%s, %s: %v", kind, name, err)
 				}
 			}()

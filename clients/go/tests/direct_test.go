@@ -18,6 +18,7 @@ import (
 // A slowLink delays the server's replies, and counts the connections that the client closes.
 type slowLink struct {
 	delay, closed atomic.Int64
+	onReply       atomic.Value // A context.CancelFunc, which is called before a reply is delayed.
 	client        *redis.Client
 	locks         *redislock.Locks
 }
@@ -49,6 +50,9 @@ func (l *slowLink) relay(near net.Conn) {
 	go func() {
 		reply := make([]byte, 4096)
 		for size, err := far.Read(reply); err == nil; size, err = far.Read(reply) {
+			if cancel, ok := l.onReply.Load().(context.CancelFunc); ok {
+				cancel()
+			}
 			time.Sleep(time.Duration(l.delay.Load()))
 			near.Write(reply[:size])
 		}
@@ -101,10 +105,12 @@ func TestARepeatedReleaseIsNoLoss(t *testing.T) {
 func TestACancelledDirectRequestIsWithdrawn(t *testing.T) {
 	client := newClient(t)
 	untilDirect(t, func(link *slowLink, lock *redislock.Lock) {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		// Not a deadline: after a pause of the process, the reply could overtake its timer.
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+		link.onReply.Store(cancel)
 		_, err := link.locks.Acquire(ctx, t.Name()+":other")
-		wantError(t, err, context.DeadlineExceeded)
+		wantError(t, err, context.Canceled)
 		check(t, lock.Release(t.Context()))
 		until(t, "the grant is released", func() bool { return client.Exists(t.Context(), t.Name()+":other").Val() == 0 })
 	})
