@@ -13,7 +13,7 @@ import java.util.concurrent.atomic.AtomicLong;
  */
 final class RandomIds {
     private static final int ID_BYTES = 16;
-    private static final byte[] SECRET = new byte[32];
+    private static final byte[] SECRET = new byte[24];
     private static final AtomicLong COUNT = new AtomicLong();
 
     static {
@@ -24,12 +24,14 @@ final class RandomIds {
 
     /** Returns 32 hexadecimal digits. */
     static String next() {
-        // Processes that were restored from one snapshot share the secret and the count.
+        // Processes that were restored from one snapshot share the secret and the count. Restored
+        // virtual machines also resume one monotonic clock, but not one time of day.
         byte[] input =
-                ByteBuffer.allocate(SECRET.length + 2 * Long.BYTES)
+                ByteBuffer.allocate(SECRET.length + 3 * Long.BYTES)
                         .put(SECRET)
                         .putLong(COUNT.incrementAndGet())
                         .putLong(System.nanoTime())
+                        .putLong(System.currentTimeMillis())
                         .array();
         try {
             byte[] hash = MessageDigest.getInstance("SHA-256").digest(input);
