@@ -24,8 +24,6 @@ import java.util.stream.Stream;
 /** Looks for blocking calls on event loops, in a new process so that first requests count too. */
 @Timeout(180)
 class BlockHoundTest {
-    private static final String RIGHT = "nothing has blocked";
-
     @Test
     void noRequestBlocksAThreadThatMustNot(@TempDir Path folder) throws Exception {
         Path output = folder.resolve("output");
@@ -34,7 +32,13 @@ class BlockHoundTest {
             Process process =
                     new ProcessBuilder(
                                     Path.of(System.getProperty("java.home"), "bin/java").toString(),
+                                    "-XX:TieredStopAtLevel=1",
+                                    "-XX:+UseSerialGC",
                                     "-XX:+AllowRedefinitionToAddDeleteMethods",
+                                    // Otherwise BlockHound attaches from a third process, which
+                                    // gives up after ten seconds.
+                                    "-XX:+StartAttachListener",
+                                    "-Djdk.attach.allowAttachSelf=true",
                                     "-cp",
                                     System.getProperty("java.class.path"),
                                     Requests.class.getName(),
@@ -44,13 +48,12 @@ class BlockHoundTest {
                             .redirectOutput(output.toFile())
                             .start();
             try {
-                process.waitFor();
+                int status = process.waitFor();
+                assertEquals(0, status, Files.readString(output));
             } finally {
                 process.destroyForcibly();
             }
         }
-        List<String> lines = Files.readAllLines(output);
-        assertEquals(RIGHT, lines.get(lines.size() - 1), String.join("\n", lines));
     }
 
     static final class Requests {
@@ -62,6 +65,7 @@ class BlockHoundTest {
         public static void main(String[] ports) {
             BlockHound.install(
                     builder -> builder.blockingMethodCallback(method -> note(method.toString())));
+            int status = 1;
             try {
                 RedisLocks locks = new RedisLocks(Connections.open("lettuce", port(ports[0])));
                 useInEveryWay(locks, "first");
@@ -77,11 +81,11 @@ class BlockHoundTest {
                 // The control: this call does block.
                 FINDINGS.clear();
                 onEventLoop(Mono.fromRunnable(() -> LockSupport.parkNanos(1))).block();
-                System.out.println(isClean && !FINDINGS.isEmpty() ? RIGHT : "wrong");
-            } catch (RuntimeException failure) {
+                status = isClean && !FINDINGS.isEmpty() ? 0 : 1;
+            } catch (RuntimeException | Error failure) {
                 failure.printStackTrace();
             } finally {
-                Runtime.getRuntime().halt(0);
+                Runtime.getRuntime().halt(status);
             }
         }
 
