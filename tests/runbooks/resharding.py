@@ -139,7 +139,9 @@ def follow_advice(cluster, advice):
 
 def open_slots(options, flavour):
     """The doctor objects only to a move that has stopped, and its advice finishes that."""
-    with deployed(Sharded, flavour, is_secured=True, first_slot=SLOT) as cluster:
+    # Clients are sent to IP addresses all the same, and so the advice has to name those.
+    lines = ("cluster-announce-hostname unused.invalid",)
+    with deployed(Sharded, flavour, is_secured=True, first_slot=SLOT, lines=lines) as cluster:
         source, target = cluster.primary(), cluster.processes[-1]
         for node in cluster.processes[-2:]:
             node.call("LOCK.QUIET", "END")

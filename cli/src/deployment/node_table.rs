@@ -5,6 +5,7 @@ use crate::connect::Address;
 use crate::failure::{Failure, Result};
 use crate::reply::bytes;
 use crate::text::escape;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 pub(crate) struct NodeTable {
@@ -14,7 +15,7 @@ pub(crate) struct NodeTable {
 
 pub(crate) struct Line {
     pub(crate) id: String,
-    /// With its host name, if it announces one.
+    /// With its host name, if it announces one and names are in use.
     address: Option<Address>,
     flags: String,
     /// The id of the node that it follows, or `-`.
@@ -49,13 +50,14 @@ impl OpenSlot {
 
 impl Line {
     /// Reads `id ip:port@bus,hostname flags primary ping pong epoch link slots...`.
-    fn parse(line: &str) -> Option<Self> {
+    fn parse(line: &str, uses_names: bool) -> Option<Self> {
         let words: Vec<&str> = line.split(' ').collect();
         let [id, endpoint, flags, primary, _, _, _, _, slots @ ..] = words.as_slice() else {
             return None;
         };
         let mut address: Option<Address> = endpoint.split('@').next()?.parse().ok();
-        let hostname = endpoint.split(',').nth(1).filter(|name| !name.is_empty());
+        let hostname = endpoint.split(',').nth(1);
+        let hostname = hostname.filter(|name| uses_names && !name.is_empty());
         if let Some((address, hostname)) = address.as_mut().zip(hostname) {
             hostname.clone_into(&mut address.host);
         }
@@ -86,15 +88,18 @@ impl Line {
 impl NodeTable {
     pub(crate) fn read(server: &mut Server) -> Result<Self> {
         let reply = server.call_idempotent(("CLUSTER", "NODES"))?;
-        Self::parse(bytes(&reply).unwrap_or_default()).ok_or_else(|| {
+        // A cluster that sends its clients to IP addresses may announce names that do not resolve.
+        let address = server.node.address();
+        let uses_names = address.is_some_and(|address| address.host.parse::<IpAddr>().is_err());
+        Self::parse(bytes(&reply).unwrap_or_default(), uses_names).ok_or_else(|| {
             Failure::failed("CLUSTER NODES has no line for the node itself").context(&server.node)
         })
     }
 
-    fn parse(text: &[u8]) -> Option<Self> {
+    fn parse(text: &[u8], uses_names: bool) -> Option<Self> {
         let lines = text.split(|byte| *byte == b'\n');
         let mut others: Vec<Line> = lines
-            .filter_map(|line| Line::parse(&escape(line)))
+            .filter_map(|line| Line::parse(&escape(line), uses_names))
             .collect();
         let own = others.iter().position(|line| line.has_flag("myself"))?;
         Some(Self {
@@ -142,7 +147,7 @@ mod tests {
     use super::*;
 
     fn remedies(text: &str) -> Vec<String> {
-        let table = NodeTable::parse(text.as_bytes()).unwrap();
+        let table = NodeTable::parse(text.as_bytes(), true).unwrap();
         let slots = table.own.open_slots.iter();
         slots.map(|slot| table.remedy(slot)).collect()
     }
