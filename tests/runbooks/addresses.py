@@ -1,6 +1,7 @@
 """The doctor and `redis-lock failover` where servers are not at the addresses that they listen on:
 with certificates that have only a host name, and behind mapped ports."""
 
+import contextlib
 import json
 import shutil
 from types import SimpleNamespace
@@ -9,7 +10,7 @@ from support import deployed, is_primary, redis_lock
 
 from testkit import Proxy, free_port, wait_until
 from testkit.cluster import node_id
-from testkit.deployments import DURABLE, Deployment, Sharded
+from testkit.deployments import DURABLE, Deployment, Sharded, Single
 from testkit.tls import make_certificates
 
 # No server listens on this loopback address. It stands for that of a gateway.
@@ -216,6 +217,15 @@ def with_replicas(options, flavour, layout):
         assert "WARNING" not in output, output
         if not isinstance(site, ClusterWithBoth):
             return
+        # Redis 7.0 omits a replica from CLUSTER SHARDS until it has heard whom that follows now.
+        name = node_id(new)
+        wait_until(
+            "the nodes know the new roles",
+            lambda: all(
+                node.call("CLUSTER", "NODES").decode().count(name) == len(site.servers)
+                for node in site.servers
+            ),
+        )
         await_approval(options, site, old)
 
         # Its primary still lists it. It is neither a second node, nor a reason for more replicas.
@@ -255,6 +265,13 @@ def inside_a_cluster(options, flavour):
         assert f"localhost:{new.port} can take over from {old}" in output, output
 
         announce(NOWHERE)
+        with deployed(Single, flavour, is_secured=True) as elsewhere:
+            with contextlib.closing(elsewhere.servers[0].connect()) as stranger:
+                stranger.call(f"CONFIG SET bind {NOWHERE}")
+                stranger.call(f"CONFIG SET port {old.port}")
+            status, output = redis_lock(options, cluster, old, "failover", "--dry-run")
+            assert (status, "which is another server" in output) == (0, True), output
+
         status, output = redis_lock(options, cluster, old, "failover", "--to", str(new))
         assert status == 0, output
         assert is_primary(new)

@@ -38,6 +38,15 @@ pub(super) fn around(start: &Member, members: &[Member]) -> Group {
 /// The shard of the server at the user's address.
 pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
     let mut group = around(identify(entry, members)?, members);
+    // From here, the announced address may lead to another server, which must not be failed over in its place.
+    let own = Known::read(entry.clone());
+    let is_other = |known: &&Known| known.is_entry && known.info.is_ok() && !known.is(&own);
+    if let Some(other) = group.servers.iter().find(is_other) {
+        return Err(Failure::failed(format!(
+            "{entry} announces {}, which is another server",
+            other.node
+        )));
+    }
     // The user's address is known to work, also where a host cannot reach its own announced one.
     if let Some(primary) = group.servers.first_mut().filter(|first| first.is_entry) {
         primary.node = entry.clone();
