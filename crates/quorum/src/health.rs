@@ -199,7 +199,10 @@ impl Health {
 
     /// Whether a round can still find a majority if it leaves these nodes out.
     pub fn can_spare(&self, nodes: NodeSet, now: SteadyMicros) -> bool {
-        let gone = self.those(|known| known.is_gone(now));
+        // A node that does not vote yet still answers other messages.
+        let gone = self.those(|known| {
+            known.is_gone(now) || (known.is_faulty && known.contact == Contact::Answered)
+        });
         let missing = |node: &usize| nodes.contains(*node) || gone.contains(*node);
         self.is_majority_without((0..self.nodes.count()).filter(missing).collect())
     }
@@ -316,6 +319,19 @@ mod tests {
         let lines = told(&mut health, 0, votes("1"));
         assert!(lines[0].starts_with("node c does not vote: is the same server as a"));
         assert_eq!((health.voting(), health.clocks().len()), (2, 2));
+    }
+
+    #[test]
+    fn no_node_can_be_spared_beside_one_that_answers_and_does_not_vote() {
+        let mut health = health("a,b,c", None);
+        let (slow, now) = ([1].into_iter().collect(), SteadyMicros(0));
+        assert!(health.can_spare(slow, now));
+        health.heard(2, Status::Fails("NOVOTE".to_owned()));
+        // It refuses votes, but not the messages that undo them.
+        for contact in [Contact::Failed, Contact::Answered] {
+            health.contacted(2, contact);
+            assert!(!health.can_spare(slow, now), "{contact:?}");
+        }
     }
 
     #[test]
