@@ -73,6 +73,10 @@ impl Running {
             first.get_or_insert_with(|| reason.clone());
         }
         let answer = answer_to(&self.job, message, sent);
+        // A withdrawal can be overdue while the vote before it is still awaited, and must not pass for its answer.
+        if matches!(message, Message::Unvote { .. }) {
+            return (answer, Vec::new());
+        }
         (answer, self.round.answered(node, answer, now))
     }
 

@@ -423,6 +423,17 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
     assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
 }
 
+/// The polls withdraw their votes from the first node, where that message is overdue too.
+#[test]
+fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
+    for block in (400..1_500).step_by(50) {
+        let mut play = Play::new([Yes(300), No(300), Dead]);
+        let timeout = Some(Timeout::Millis(block.try_into().expect("not 0")));
+        let ttl = ttl();
+        assert_eq!(play.ask(Task::Acquire { ttl, timeout }).0, "no", "{block}");
+    }
+}
+
 #[test]
 fn places_are_kept_for_longer_only_while_the_majority_is_slow() {
     for (second, keep) in [(Disk(500), "1100:"), (Disk(0), "100:")] {
