@@ -12,6 +12,8 @@ pub struct Turn {
     pub(super) free: NodeSet,
     /// Whether a node has called since the last round began. If none has, another round would have the same outcome.
     pub(super) is_called: bool,
+    /// Whether a node has ever voted for the request. If the request still waits, that was in vain.
+    had_vote: bool,
 }
 
 impl Turn {
@@ -22,10 +24,11 @@ impl Turn {
 
     /// The nodes on which the lock is free, if they are too few. A vote that stayed there for a whole round would keep
     /// the holder's renewal from copying its lock to them.
+    ///
+    /// `None` until the request has had a vote in vain: mostly a near node has only called before the distant ones.
     pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
-        (1..nodes.majority())
-            .contains(&self.free.count())
-            .then_some(self.free)
+        let is_minority = (1..nodes.majority()).contains(&self.free.count());
+        (self.had_vote && is_minority).then_some(self.free)
     }
 
     /// Notes that the round is [withdrawn](crate::round::Round::withdraw). If it finds the lock free, another must follow.
@@ -36,7 +39,10 @@ impl Turn {
     /// Notes the answer to a vote. A node that granted the lock is free again when the round has failed.
     pub fn answered(&mut self, node: usize, answer: Answer) {
         match answer {
-            Answer::Granted(_) => self.free.insert(node),
+            Answer::Granted(_) => {
+                self.free.insert(node);
+                self.had_vote = true;
+            }
             _ => self.free.remove(node),
         }
     }

@@ -156,3 +156,29 @@ fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Ve
     assert_eq!(world.holders(), 1);
     Ok(())
 }
+
+/// The near node calls long before the others, so a poll begins in between.
+#[test]
+fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
+    let mut world = World::new(3, 30_000, 0);
+    world.servers[1].distance = 400;
+    world.servers[2].distance = 400;
+    for _ in 0..2 {
+        world.join(Client::writer("leader"));
+        world.pass(1_000)?;
+    }
+    for _ in 0..8 {
+        // A poll that is under way would have to end first.
+        let votes = world.servers[1].votes;
+        while world.servers[1].votes == votes {
+            world.pass(20)?;
+        }
+        world.release("leader");
+        // The longest pause after a call, and a round.
+        world.pass(150 + 400 + 50)?;
+        assert_eq!(world.holders(), 1);
+        world.join(Client::writer("leader"));
+        world.pass(2_300)?;
+    }
+    Ok(())
+}
