@@ -8,12 +8,14 @@
 //! * `overdue.rs`: answers that are awaited beyond the node timeout.
 //! * `retry.rs`: when a request has another round.
 //! * `polls.rs`: the rounds of waiting requests that no node has called.
+//! * `poll_table.rs`: the polls that slow nodes hold up.
 //! * `waiting.rs`: clients that wait for a lock.
 //! * `watch.rs`: which nodes vote, and what their clocks say.
 //! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
 
 mod job;
 mod overdue;
+mod poll_table;
 mod polls;
 mod retry;
 mod running;
@@ -28,7 +30,7 @@ use super::link::{Outbound, Sent};
 use super::requests::{command_of, may_repeat};
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
-use polls::Polls;
+use poll_table::Polls;
 use quorum::attempt::Attempt;
 use quorum::clock::Clock;
 use quorum::health::Health;
@@ -40,7 +42,7 @@ use quorum::settings::{Address, Settings};
 use quorum::tie::Tie;
 use quorum::turn::Turn;
 use redis::Cmd;
-use running::Running;
+use running::{RoundId, Running};
 use std::collections::{BTreeSet, HashMap};
 use std::mem;
 use std::rc::Rc;
@@ -73,14 +75,6 @@ enum What {
     Status(SteadyMicros),
     /// A request no longer waits. The answer to that does not matter.
     Leave,
-}
-
-/// A round or a survey, by a number that is never used again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct RoundId(u64);
-
-impl RoundId {
-    const NONE: Self = Self(0);
 }
 
 /// See the [module](self).

@@ -4,48 +4,14 @@
 //! in two ways:
 //!
 //! * They share a connection with the renewals, and a node reads only 16 KB of it between two syncs. So a slow node gets
-//!   only [`AT_ONCE`] polls at a time. Further polls leave that node out, or are postponed if a majority needs it.
+//!   only [a few](super::poll_table) polls at a time. Further polls leave that node out, or are postponed if a majority needs it.
 //! * Their votes occupy a node that lacks the holder's lock, so that no renewal can copy the lock to it. So those votes
 //!   are withdrawn at once.
 
 use super::{Coordinator, Number, RoundId, Stage, Tag, What};
 use crate::link::Report;
 use lock::time::SteadyMicros;
-use quorum::round::{Answer, Message, NodeSet, Step};
-use std::collections::{HashSet, VecDeque};
-
-/// How many polls a slow node has to answer at most. With the owners of the client packages, these fit into one read.
-const AT_ONCE: usize = 32;
-
-/// The polls that slow nodes hold up.
-pub(super) struct Polls {
-    /// For each node, the polls that it was sent while it was slow, and has not answered.
-    unanswered: Vec<HashSet<RoundId>>,
-    /// The requests whose polls are postponed, each with its last round. The first has waited longest.
-    postponed: VecDeque<(Number, RoundId)>,
-}
-
-impl Polls {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self {
-            unanswered: vec![HashSet::new(); nodes],
-            postponed: VecDeque::new(),
-        }
-    }
-
-    /// How many answers in a row it takes a slow majority to get through the postponed polls.
-    pub(super) fn backlog(&self) -> u64 {
-        (self.postponed.len() / AT_ONCE) as u64
-    }
-
-    /// The nodes that get no more polls for now.
-    fn full(&self) -> NodeSet {
-        let nodes = self.unanswered.iter().enumerate();
-        nodes
-            .filter_map(|(node, rounds)| (rounds.len() >= AT_ONCE).then_some(node))
-            .collect()
-    }
-}
+use quorum::round::{Answer, Message, Step};
 
 impl Coordinator {
     /// Begins a poll of a request. False if it is postponed.

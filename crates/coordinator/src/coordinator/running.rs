@@ -13,6 +13,14 @@ use std::rc::Rc;
 /// What the client is told about a node that did not answer before the ttl was over, or whose answer does not fit.
 const NO_REASON: &str = "gave no answer that could count";
 
+/// A round or a survey, by a number that is never used again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct RoundId(pub(super) u64);
+
+impl RoundId {
+    pub(super) const NONE: Self = Self(0);
+}
+
 /// A round whose messages are under way, or that may have to be undone.
 pub(super) struct Running {
     pub(super) number: Number,

@@ -1,0 +1,39 @@
+//! The [polls](super::polls) that slow nodes hold up.
+
+use super::job::Number;
+use super::running::RoundId;
+use quorum::round::NodeSet;
+use std::collections::{HashSet, VecDeque};
+
+/// How many polls a slow node has to answer at most. With the owners of the client packages, these fit into one read.
+const AT_ONCE: usize = 32;
+
+/// See the [module](self).
+pub(super) struct Polls {
+    /// For each node, the polls that it was sent while it was slow, and has not answered.
+    pub(super) unanswered: Vec<HashSet<RoundId>>,
+    /// The requests whose polls are postponed, each with its last round. The first has waited longest.
+    pub(super) postponed: VecDeque<(Number, RoundId)>,
+}
+
+impl Polls {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            unanswered: vec![HashSet::new(); nodes],
+            postponed: VecDeque::new(),
+        }
+    }
+
+    /// How many answers in a row it takes a slow majority to get through the postponed polls.
+    pub(super) fn backlog(&self) -> u64 {
+        (self.postponed.len() / AT_ONCE) as u64
+    }
+
+    /// The nodes that get no more polls for now.
+    pub(super) fn full(&self) -> NodeSet {
+        let nodes = self.unanswered.iter().enumerate();
+        nodes
+            .filter_map(|(node, rounds)| (rounds.len() >= AT_ONCE).then_some(node))
+            .collect()
+    }
+}
