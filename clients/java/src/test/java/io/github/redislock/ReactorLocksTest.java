@@ -362,7 +362,9 @@ class ReactorLocksTest {
                             }
 
                             @Override
-                            protected void hookOnError(Throwable failure) {}
+                            protected void hookOnError(Throwable failure) {
+                                // The future has the failure, so Reactor need not log it.
+                            }
                         });
         return end;
     }

@@ -98,7 +98,7 @@ class ReactorSchedulingTest {
                     throw new RejectedExecutionException();
                 });
         ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
-        assertThrows(RejectedExecutionException.class, chosen.mono(job, this::start)::block);
+        assertThrows(RejectedExecutionException.class, chosen.mono(job, held -> start())::block);
         assertFreeBeforeTheMinimumHold();
     }
 
@@ -108,7 +108,7 @@ class ReactorSchedulingTest {
             throws Exception {
         replaceBoundedElastic(tasks::add);
         ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
-        Disposable request = chosen.mono(job, this::start).subscribe();
+        Disposable request = chosen.mono(job, held -> start()).subscribe();
         Runnable task = tasks.take();
         request.dispose();
 
@@ -120,7 +120,7 @@ class ReactorSchedulingTest {
     @Test
     void workDoesNotStartAfterALossOfWhichNoListenerKnowsYet() throws Exception {
         replaceBoundedElastic(tasks::add);
-        CompletableFuture<Boolean> result = reactor.mono("k", this::start).toFuture();
+        CompletableFuture<Boolean> result = reactor.mono("k", held -> start()).toFuture();
         Runnable task = tasks.take();
         // These take more threads than the listeners can have.
         for (int number = 0; number < 100; number++) {
@@ -187,7 +187,7 @@ class ReactorSchedulingTest {
         told.await();
     }
 
-    private Mono<Boolean> start(LockHandle held) {
+    private Mono<Boolean> start() {
         return Mono.just(hasStarted.getAndSet(true));
     }
 

@@ -65,6 +65,8 @@ class WebFluxPageTest {
     }
 
     private Mono<Integer> sellOne(String item, long token) {
+        assertEquals("ticket", item);
+        assertTrue(token > 0);
         return Mono.fromCallable(() -> sold.get() + 1);
     }
 

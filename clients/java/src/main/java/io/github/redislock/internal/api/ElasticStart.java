@@ -72,8 +72,8 @@ public final class ElasticStart {
                 () -> {
                     try {
                         schedule(ready);
-                    } catch (RejectedExecutionException full) {
-                        // The first task keeps its place.
+                    } catch (RejectedExecutionException ignored) {
+                        // The scheduler is full. The first task keeps its place.
                     }
                     repeatIfLate(ready, patience * PATIENCE_FACTOR);
                 });
