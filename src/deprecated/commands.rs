@@ -1,12 +1,15 @@
 //! `LOCK.QVOTE` and its five relatives: one command for each message of `LOCK.NODE`.
 //!
 //! They are commands of their own, so ACL rules that name them keep their meaning. Their replies differ from those of
-//! the messages in one point: `LOCK.QEXTEND` tells the wall clock, and `LOCK.QRELOCK` gets that time back.
+//! the messages in two points. `LOCK.QEXTEND` tells the wall clock, and `LOCK.QRELOCK` gets that time back. And
+//! `LOCK.QEXTEND` answers 0 beside other readers.
 
 use crate::commands::node::{end, extend, relock, settle, unvote, vote};
 use crate::commands::{FIRST, OnPrimary};
 use crate::error::Error;
 use crate::locks::Locks;
+use crate::reply;
+use lock::rules::Done;
 use lock::time::Now;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, Entry, KeySpec, KeyUse, Reply, Spec};
 use quorum::node::Window;
@@ -112,7 +115,13 @@ impl Command<Locks> for Extend {
     );
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        extend::run_with_time(ctx, args, module, |_, now| wall_ms(now))
+        extend::run_with(ctx, args, module, |_, now, has_other_readers| {
+            if has_other_readers {
+                reply::done(Done::NotYours)
+            } else {
+                extend::no_lock(wall_ms(now))
+            }
+        })
     }
 }
 

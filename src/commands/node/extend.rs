@@ -17,17 +17,23 @@ use quorum::node::{Extended, Holder};
 ///
 /// The reply is `[token, attempt, mode]`, the attempt as a string since it can be higher than any
 /// integer of the protocol, and the mode `exclusive` or `shared`; 0 if the lock is not the owner's by an attempt; `[-1, time]` if
-/// nobody holds it, the time being that of this server's monotonic clock in milliseconds.
+/// nobody holds it or only other readers do, the time being that of this server's monotonic clock in milliseconds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-    run_with_time(ctx, args, module, |at, _| at.0)
+    run_with(ctx, args, module, |at, _, _| no_lock(at.0))
 }
 
-/// As [`run`], with the time in the reply chosen by the caller.
-pub(crate) fn run_with_time(
+/// The reply `[-1, time]`.
+pub(crate) fn no_lock(time: u64) -> Reply {
+    Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(time)])
+}
+
+/// As [`run`], but the caller chooses the reply for a hold that is missing. Its last argument says whether other
+/// readers have the lock.
+pub(crate) fn run_with(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
-    time: fn(SteadyMillis, Now) -> u64,
+    missing: fn(SteadyMillis, Now, bool) -> Reply,
 ) -> Result<Reply, Error> {
     let key = required(&mut args)?;
     let owner = owner(required(&mut args)?.bytes())?;
@@ -42,13 +48,8 @@ pub(crate) fn run_with_time(
         token: options.token,
         of_share: of_share.as_ref().map(RequestIdBuf::as_request),
     };
-    let (decision, mode) = part.decide(Asker::of(owner), |node, found, _| {
-        let mode = if found.state.is_shared() {
-            "shared"
-        } else {
-            "exclusive"
-        };
-        (node.extend(found, &holder, ttl), mode)
+    let (decision, is_shared) = part.decide(Asker::of(owner), |node, found, _| {
+        (node.extend(found, &holder, ttl), found.state.is_shared())
     })?;
     let missed = match decision {
         Extended::Until(token, attempt, deadline) => {
@@ -57,14 +58,11 @@ pub(crate) fn run_with_time(
             return Ok(Reply::Array(vec![
                 reply::token(token),
                 Reply::Bulk(attempt.0.to_string().into_bytes()),
-                Reply::Word(mode),
+                Reply::Word(if is_shared { "shared" } else { "exclusive" }),
             ]));
         }
         Extended::NotYours => reply::done(Done::NotYours),
-        Extended::NoLock(at) => Reply::Array(vec![
-            reply::done(Done::NoLock),
-            Reply::unsigned(time(at, part.now)),
-        ]),
+        Extended::NoLock(at) => missing(at, part.now, is_shared),
     };
     part.module.engine.stats.stale_renewals += 1;
     Ok(missed)
