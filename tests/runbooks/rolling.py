@@ -13,6 +13,8 @@ TTL_S = 4
 MAX_TTL = f"lock.quorum-max-ttl {TTL_S * 1000}"
 HOLDERS = 10
 HEADING = "Restart by script"
+# The releases whose nodes do not count their waiters.
+WITHOUT_WAITERS = ("0.1.0", "0.1.1", "0.1.2", "0.1.3")
 
 
 class Restarts:
@@ -62,10 +64,10 @@ def restart_nodes(options, quorum, releases):
             restart = partial(restarts.restart, release=release)
             runbook.run(quorum, [HEADING], options.program, restart=restart)
             # A module that does not count a quorum's waiters must not pass for one that has none.
-            is_present = release == MODULE.parent
-            assert ("waiters ?" not in restarts.run("top", "--once")) == is_present
+            counts_waiters = release.name not in WITHOUT_WAITERS
+            assert ("waiters ?" not in restarts.run("top", "--once")) == counts_waiters
             for node in quorum.servers:
-                assert ("lock_node_waiters" in node.info("lock")) == is_present
+                assert ("lock_node_waiters" in node.info("lock")) == counts_waiters
         restarts.check_recovery()
         load.finish(quorum.servers[0])
     return [HEADING]
