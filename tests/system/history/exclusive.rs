@@ -476,6 +476,8 @@ on_every_server! {
             .without_follower()
             .config("slowlog-log-slower-than", "-1")
             .config("latency-tracking", "no")
+            // The module's slow log keeps deadlocks and expired leases, whose number depends on the timing.
+            .config("lock.slowlog-max-len", "0")
             .start();
         let used_memory = || {
             wait_until("the connections to end", || {
