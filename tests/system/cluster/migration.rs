@@ -105,7 +105,9 @@ on_every_server! {
         let replies = source.raw().pipeline(["MULTI", end_a, end_b, "DEBUG SLEEP 0.1", request, "EXEC"]).remove(5);
         assert_eq!(waiter.read().error_code(), Some("ASK"));
         assert_eq!(replies.items()[3].error_code(), Some("TRYAGAIN"), "{replies:?}");
-        assert_eq!(source.dbsize(), 0);
+        // `DBSIZE` also counts a key that has expired, until the server gets to it.
+        let keys = source.call("KEYS *");
+        assert!(keys.items().is_empty(), "{keys:?}");
     }
 
     fn everybody_who_depends_on_a_lock_hears_that_it_moved(flavour) {
