@@ -88,7 +88,12 @@ def crash(everybody):
     primary.wait_for("loading", "0")
     for reader in everybody:
         if reader is not primary:
-            reader.wait_for("master_replid", primary.info("master_replid"))
+            # The primary draws a new id when its first replica connects, so both are read anew.
+            wait_until(
+                "the replica has copied the primary",
+                lambda reader=reader: reader.info("master_replid") == primary.info("master_replid"),
+                interval=0.5,
+            )
             reader.wait_for("master_link_status", "up")
         assert reader.call("EXISTS data order order:17") == "3", "the crash has erased writes"
 
