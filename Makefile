@@ -188,9 +188,13 @@ test-replicas: servers ## Run the tests of one server with a replica beside each
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.
 # With I/O threads, loading a module takes seconds on a busy machine, so few of those run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
-test-configurations: servers ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
+.PHONY: mode-io-threads mode-tls mode-cluster
+test-configurations: mode-io-threads mode-tls mode-cluster ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
+mode-io-threads: servers
 	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2
+mode-tls: servers
 	scripts/test $(IN_MODES) $(call on,redis-7.0) --mode tls
+mode-cluster: servers
 	scripts/test $(IN_MODES) $(call on,valkey-9.1) --mode cluster --threads 24
 
 # This server allocates with libc, so that valgrind sees each allocation for itself.
