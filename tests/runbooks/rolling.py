@@ -6,7 +6,7 @@ from functools import partial
 from load import BUSY, Load, connect
 from support import redis_lock
 
-from testkit import MODULE, runbook
+from testkit import runbook
 
 # The runbook sleeps for twice this after each restart.
 TTL_S = 4
