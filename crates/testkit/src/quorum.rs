@@ -4,6 +4,8 @@ use std::ops::Deref;
 use std::process::Command;
 use std::thread;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::builder::ServerBuilder;
 use super::flavour::Flavour;
 use super::server::{Server, Stopped};
@@ -123,7 +125,7 @@ impl Server {
 /// Stops a process that a test has started.
 pub fn pause(pid: u32) -> Paused {
     let paused = Paused { pid };
-    paused.signal("-STOP");
+    paused.signal(Signal::STOP);
     wait_until("the process to stand still", || {
         let state = Command::new("ps")
             .args(["-o", "stat=", "-p", &pid.to_string()])
@@ -135,17 +137,14 @@ pub fn pause(pid: u32) -> Paused {
 }
 
 impl Paused {
-    fn signal(&self, signal: &str) {
-        let status = Command::new("kill")
-            .args([signal, &self.pid.to_string()])
-            .status()
-            .expect("a signal to send");
-        assert!(status.success(), "{signal}: {status}");
+    fn signal(&self, signal: Signal) {
+        let pid = Pid::from_raw(self.pid.cast_signed()).expect("the id of a process");
+        kill_process(pid, signal).expect("a signal to send");
     }
 }
 
 impl Drop for Paused {
     fn drop(&mut self) {
-        self.signal("-CONT");
+        self.signal(Signal::CONT);
     }
 }
