@@ -94,6 +94,8 @@ def fail(arguments):
 
 def main(ttl_ms, kind, fixed, *addresses):
     logging.basicConfig(format="%(asctime)s %(message)s")
+    # The working folder has the host's name, so each host gets its own lengths of holds.
+    random.seed(f"{os.path.basename(os.getcwd())} {os.environ.get('REDIS_LOCK_SEED', 1)}")
     threading.excepthook = fail
     signal.signal(signal.SIGUSR1, lambda *_: is_winding_down.set())
     faulthandler.register(signal.SIGUSR2)
