@@ -82,7 +82,8 @@ fn breaks_script(command: Incoming<'_>) -> bool {
         return is_valkey() && !has_lua_module();
     }
     // From Valkey 9.1 on, Lua is a module. Each call into it frees the one context that the running script uses too.
-    let calls_lua = is(b"SCRIPT", &[b"LOAD", b"DEBUG"])
+    let calls_lua = is(b"SCRIPT", &[b"LOAD"])
+        || is(b"SCRIPT", &[b"DEBUG"]) && !command.has(2, b"NO")
         || is(b"FUNCTION", &[b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"])
         || is(b"DEBUG", &[b"RELOAD", b"LOADAOF"])
         || is(b"MODULE", &[b"UNLOAD"]) && command.has(2, b"lua");

@@ -88,6 +88,7 @@ on_every_server! {
             ("SCRIPT FLUSH ASYNC".to_words(), true),
             (("SCRIPT", "LOAD", "return 1").to_words(), has_lua_module),
             ("SCRIPT EXISTS none".to_words(), false),
+            ("SCRIPT DEBUG no".to_words(), false),
             (("FUNCTION", "LOAD", library).to_words(), has_lua_module),
             ("FUNCTION LIST".to_words(), false),
             ("DEBUG RELOAD".to_words(), has_lua_module),
