@@ -8,8 +8,10 @@ use super::valgrind;
 /// How long a condition may take to come true, and a reply to arrive.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long to rest between two looks at a condition.
-const REST: Duration = Duration::from_millis(1);
+/// The rest between two looks at a condition is a hundredth of the wait so far, within these bounds.
+/// A thousand looks a second would keep a core busy for a few tests that only wait.
+const SHORTEST_REST: Duration = Duration::from_millis(1);
+const LONGEST_REST: Duration = Duration::from_millis(5);
 
 /// The general deadline, longer where the servers run slowly.
 pub fn deadline() -> Duration {
@@ -44,6 +46,6 @@ pub fn wait_at_most<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> 
             return None;
         }
         // Nobody unparks a test's thread, so this is a short rest; to wake early would be no harm.
-        thread::park_timeout(REST);
+        thread::park_timeout((start.elapsed() / 100).clamp(SHORTEST_REST, LONGEST_REST));
     }
 }
