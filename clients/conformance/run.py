@@ -152,7 +152,7 @@ def run_scenario(scenario, targets):
 def run_scenarios(report, runs, jobs):
     def submit(pool, load):
         for scenario, targets in runs:
-            if scenario.load is load:
+            if (Load.ALONE if targets[0].version.alone else scenario.load) is load:
                 name = f"{' '.join(map(str, targets))}  {scenario.name}"
                 pool.submit(report.check, name, run_scenario, scenario, targets)
 

@@ -30,6 +30,8 @@ class Version:
     env: dict[str, str]
     # Unless empty, the version runs just the scenarios with one of these words, on all its clients.
     only: list[str]
+    # Whether its scenarios need the whole machine, whatever load they declare.
+    alone: bool
 
     def __str__(self) -> str:
         return f"{self.package}@{self.name}"
@@ -113,6 +115,7 @@ def read_versions(path: Path) -> list[Version]:
             clients={client: traits[client] for client in row.get("clients", traits)},
             env=row.get("env", {}),
             only=row.get("only", []),
+            alone=row.get("alone", False),
         )
         for name, row in package["versions"].items()
     ]
