@@ -464,6 +464,22 @@ impl Grammar {
         if template == "MULTI" && is_redis && self.pauses {
             return true;
         }
+        // Inside another command, none of the following blocks its client.
+        let may_block = self.depth == 0;
+        // Redis 7.2.11 and 8.0.2 and Valkey 8.1.1 forget the timeout of a blocking pop that a pause
+        // has held back, so it waits for ever.
+        let name = template.split(' ').next();
+        if matches!(name, Some("BLPOP" | "BLMOVE" | "BZPOPMIN")) {
+            let forgets = ["redis-7.2", "redis-8.0", "valkey-8.1"]
+                .iter()
+                .any(|series| self.flavour.is(series));
+            return forgets && self.pauses && may_block;
+        }
+        // Redis 8.0.2 lets `CLIENT UNBLOCK` reach a client that waits for its flush. With `TIMEOUT`
+        // the server crashes. With `ERROR` the flush's `OK` answers the client's next blocked command.
+        if matches!(template, "FLUSHDB" | "FLUSHALL") {
+            return self.flavour.is("redis-8.0") && !self.pauses && may_block;
+        }
         // Redis 7.0 loses the answer of a client that the module unblocks in the same turn.
         let is_lost = self.flavour.is("redis-7.0") && template.ends_with("TIMEOUT");
         template.starts_with("CLIENT UNBLOCK") && (self.pauses || is_lost)
