@@ -4,6 +4,8 @@ package redislock
 
 import (
 	"context"
+	"encoding"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -43,4 +45,53 @@ func TestRenewalsPauseWhileTheMinimumHoldExceedsAnUnnamedLimit(t *testing.T) {
 			t.Error("the lock did not outlast its hold:", err)
 		}
 	})
+}
+
+// A resendingClient writes the first renewal so many times, as go-redis does when it retries. Later renewals fail.
+type resendingClient struct {
+	scriptedServer
+	writes   int
+	renewals atomic.Int64
+}
+
+func (c *resendingClient) execute(_ context.Context, commands []command) []result {
+	if renewal := commands[0]; renewal[0] == "LOCK.RENEW" {
+		switch c.renewals.Add(1) {
+		case 1:
+			for range c.writes {
+				if _, err := renewal[5].(encoding.BinaryMarshaler).MarshalBinary(); err != nil {
+					return []result{{err: err}}
+				}
+			}
+		case 2: // The longer extension.
+		default:
+			return []result{{err: errorReply("ERR refused")}}
+		}
+	}
+	return []result{{value: int64(1)}}
+}
+
+// The copy that got no reply may still arrive, and replace a longer lease.
+func TestAResentRenewalCapsLaterLeases(t *testing.T) {
+	for writes, want := range map[int]time.Duration{1: time.Minute, 2: 6 * time.Second} {
+		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := &Locks{session: newSession(&resendingClient{writes: writes}), calls: map[*call]struct{}{}}
+				lock, err := locks.Acquire(t.Context(), "k")
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, ttl := range []time.Duration{6 * time.Second, time.Minute} {
+					if err := lock.Extend(t.Context(), ttl); err != nil {
+						t.Fatal(err)
+					}
+				}
+				extended := time.Now()
+				<-lock.Context().Done()
+				if held := time.Since(extended); held != want {
+					t.Errorf("held for %v, want %v", held, want)
+				}
+			})
+		})
+	}
 }
