@@ -228,7 +228,7 @@ bench-smoke: servers ## Run every benchmark for one tiny round
 
 instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 
-.PHONY: checksums test-package test-arm64 test-oldest test-upgrade sbom lint-package
+.PHONY: checksums test-package test-arm64 test-oldest test-upgrade test-upgrade-quick sbom lint-package
 
 # TARGETS="aarch64-unknown-linux-gnu x86_64-unknown-linux-musl" packs for other machines than this one.
 package: ## Pack the module and the command into dist/, for distributions and as a tarball
@@ -273,13 +273,15 @@ $(RELEASES)/%/$(LIBRARY):
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
 BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4
+upgrade_from = REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$(1)/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full)
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
 test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(RELEASES)/0.1.3/$(LIBRARY)
 test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) 0.1.3 $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
 	scripts/test server cli -k first_release $(call on,full)
-	for release in $(BEFORE); do \
-	  REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$$release/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full) || exit; \
-	done
+	for release in $(BEFORE); do $(call upgrade_from,$$release) || exit; done
+
+test-upgrade-quick: servers $(RELEASES)/0.1.4/$(LIBRARY) ## The same for a primary and its replica, from the last release
+	$(call upgrade_from,0.1.4)
 
 # The files of a release. A copy of what cargo has built for today's Rust package saves compiling its dependencies again.
 $(RELEASES)/%-source:
