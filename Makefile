@@ -104,7 +104,7 @@ test-schedules: servers ## Run the packages' random schedules in their long form
 	python3 clients/conformance/run.py --long $(or $(PACKAGES),@newest go@race python@free-threaded) --only schedules. cancelled_at_any_moment
 
 .PHONY: test-long
-test-long: ## Run what CI leaves out: a fresh seed, the other servers, long fuzzing and a real host
+test-long: ## Run what CI leaves out: a fresh seed, other servers and releases, long fuzzing, packaging and a real host
 	.ci/run --long
 
 .PHONY: test-monitoring
