@@ -260,6 +260,7 @@ COMMIT_0.1.1 := ed93e7a
 COMMIT_0.1.2 := c3d81f5
 COMMIT_0.1.3 := 7cd4e72
 COMMIT_0.1.4 := 608234c
+COMMIT_0.1.5 := 77c9c2d
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -272,7 +273,7 @@ $(RELEASES)/%/$(LIBRARY):
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
-BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4
+BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5
 upgrade_from = REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$(1)/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full)
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
 test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(RELEASES)/0.1.3/$(LIBRARY)
