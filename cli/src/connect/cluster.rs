@@ -21,6 +21,36 @@ pub(crate) struct Member {
     pub(crate) shard: usize,
 }
 
+/// The command that reads the slot map. The documented ACL grants jobs `CLUSTER SLOTS`, and the other roles
+/// `CLUSTER SHARDS`.
+#[derive(Clone, Copy)]
+pub(super) enum SlotQuery {
+    Slots,
+    Shards,
+}
+
+/// Fails if the node's slot map is empty. A node that refuses the query passes.
+pub(super) fn ensure_slots(server: &mut Connection, query: SlotQuery) -> Result<()> {
+    let subcommand = match query {
+        SlotQuery::Slots => "SLOTS",
+        SlotQuery::Shards => "SHARDS",
+    };
+    let has_slots = |entry: &Value| match query {
+        SlotQuery::Slots => true,
+        SlotQuery::Shards => !list_field(entry, "slots").is_empty(),
+    };
+    match server.send(cmd("CLUSTER").arg(subcommand))? {
+        Value::Array(entries) if !entries.iter().any(has_slots) => Err(no_slots(&server.node)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn no_slots(node: &Node) -> Failure {
+    let message =
+        format!("{node} knows no slots: it was removed from its cluster, or has not joined one");
+    Failure::new(status::UNREACHABLE, message)
+}
+
 /// Lists all nodes. `CLUSTER SLOTS` would miss the locks on a node that is importing its first slot.
 pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     if server.mode != Mode::Cluster {

@@ -1,5 +1,6 @@
 //! Finds the server that the user means.
 
+use super::cluster::{self, SlotQuery};
 use super::node::{Address, Connection, Mode, Node};
 use crate::failure::{Failure, Result, status};
 use redis::{RedisConnectionInfo, TlsCertificates, cmd};
@@ -19,9 +20,18 @@ pub(crate) struct Target {
 impl Target {
     /// Connects to the server, to the primary that a Sentinel names, or to any node of a cluster.
     pub(crate) fn connect(&self) -> Result<Connection> {
-        self.first_to_succeed(|target, seed| match &target.service {
+        self.connect_with(SlotQuery::Shards)
+    }
+
+    /// Like [`Self::connect`], but needs only the ACL rights of a job.
+    pub(crate) fn connect_as_job(&self) -> Result<Connection> {
+        self.connect_with(SlotQuery::Slots)
+    }
+
+    fn connect_with(&self, query: SlotQuery) -> Result<Connection> {
+        self.first_to_succeed(move |target, seed| match &target.service {
             Some(service) => target.ask_sentinel(seed, service),
-            None => target.open_directly(seed),
+            None => target.open_directly(seed, query),
         })
     }
 
@@ -65,8 +75,8 @@ impl Target {
         self.first_to_succeed(Self::open_sentinel)
     }
 
-    fn open_directly(&self, seed: &Node) -> Result<Connection> {
-        let server = seed.open()?;
+    fn open_directly(&self, seed: &Node, query: SlotQuery) -> Result<Connection> {
+        let mut server = seed.open()?;
         match server.mode {
             Mode::Sentinel => Err(Failure::usage(format!(
                 "{seed} is a Sentinel: name its primary with --sentinel"
@@ -76,6 +86,11 @@ impl Target {
                 "several URLs name independent servers: give one at a time, \
                  or add --quorum to run, show or release if they are a quorum's coordinators",
             )),
+            // A removed node keeps running, and being idle it often replies first.
+            Mode::Cluster if self.seeds.len() > 1 => {
+                cluster::ensure_slots(&mut server, query)?;
+                Ok(server)
+            }
             _ => Ok(server),
         }
     }

@@ -78,6 +78,11 @@ impl Collector {
             return Ok(vec![node]);
         }
         let nodes = match cluster::members(&mut entry) {
+            // The connection is not kept, so the next refresh tries the other known nodes.
+            Ok(members) if !members.iter().any(|member| member.is_voter) => {
+                failures.push(cluster::no_slots(&entry.node));
+                return Ok(vec![entry.node]);
+            }
             Ok(members) => {
                 let members = members.into_iter().filter(|member| member.has_locks);
                 members.map(|member| member.node).collect()

@@ -84,7 +84,7 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {
         sleep(options.failover_timeout.max(RETRY_INTERVAL)).await;
-        let server = client::in_thread(target, Target::connect).await;
+        let server = client::in_thread(target, Target::connect_as_job).await;
         match server
             .ok()
             .and_then(|server| client::ensure_primary(&server).err())

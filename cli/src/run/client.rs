@@ -21,7 +21,7 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
             target.seeds.iter().map(Node::client).collect();
         return Ok(Locks::quorum(coordinators?));
     }
-    let mut server = target.connect()?;
+    let mut server = target.connect_as_job()?;
     ensure_primary(&server)?;
     if !options.local {
         warn_of_quorum(&mut server);
@@ -89,7 +89,7 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
         .arg(options.limit.map(|limit| ("LIMIT", limit)));
     let key = options.key.clone();
     let send = move |target: &Target| {
-        let mut server = target.connect()?;
+        let mut server = target.connect_as_job()?;
         if cluster::route(&mut server, &request)? != Value::Nil {
             return Ok(Probe::Granted);
         }
