@@ -2,6 +2,7 @@
 
 mod collector;
 mod lock;
+mod outage;
 pub(crate) mod quorum;
 mod scanner;
 pub(crate) mod slowlog;

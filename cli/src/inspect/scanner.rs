@@ -1,6 +1,7 @@
 //! Finds the locks of one server.
 
 use super::lock::{Lock, Watch, waiters_of, watches_of};
+use super::outage::OutageCheck;
 use super::quorum::{Part, SECTIONS};
 use super::slowlog::SlowLog;
 use super::snapshot::Snapshot;
@@ -48,6 +49,7 @@ pub(super) struct Scanner {
     /// The locks that were held when they were last looked at.
     held: BTreeSet<Key>,
     previous: Option<(Instant, BTreeMap<String, u64>)>,
+    outage_check: OutageCheck,
 }
 
 impl Scanner {
@@ -59,6 +61,7 @@ impl Scanner {
             is_complete: false,
             held: BTreeSet::new(),
             previous: None,
+            outage_check: OutageCheck::default(),
         }
     }
 
@@ -80,6 +83,10 @@ impl Scanner {
         if search.with_activity {
             known.extend(pass.read_activity()?);
             pass.snapshot.rates = self.rates(&pass.snapshot.figures);
+            let outage = self
+                .outage_check
+                .run(&mut pass.server, &pass.snapshot.rates)?;
+            pass.snapshot.outages.extend(outage);
         } else {
             pass.snapshot.part = Part::read(&mut pass.server)?;
         }

@@ -21,6 +21,8 @@ pub(crate) struct Snapshot {
     pub(crate) locks: Vec<Lock>,
     /// What the server would not tell.
     pub(crate) problems: Vec<String>,
+    /// For each server that refuses all acquires, its address and the cause.
+    pub(crate) outages: Vec<String>,
     /// The servers that replied.
     pub(crate) nodes: Vec<String>,
     pub(crate) slowlog: SlowLog,
@@ -62,6 +64,7 @@ impl Snapshot {
         }
         self.locks.extend(other.locks);
         self.problems.extend(other.problems);
+        self.outages.extend(other.outages);
         self.nodes.extend(other.nodes);
         self.slowlog.merge(other.slowlog);
         self

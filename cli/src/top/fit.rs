@@ -30,8 +30,24 @@ pub(super) fn column_widths(headings: &[&str], rows: &[Vec<String>], screen: u16
     columns.into_iter().map(narrow).collect()
 }
 
+/// Cuts owners at the end, since the packages' owners begin with host and process id and end in a random id.
+/// A final count, such as `+2` or `x2`, is kept.
+pub(super) fn shorten_cell(heading: &str, text: &str, width: u16) -> String {
+    if !matches!(heading, "HOLDERS" | "WAITERS") || text.width() <= width.into() {
+        return shorten(text, width);
+    }
+    let last_word = text.rsplit(' ').next().unwrap_or_default();
+    let is_count = last_word
+        .strip_prefix(['+', 'x'])
+        .is_some_and(|digits| digits.parse::<u32>().is_ok());
+    let count = if is_count { last_word } else { "" };
+    let room = usize::from(width).saturating_sub(count.len() + 1);
+    let start: String = fitting(text.chars(), room).into_iter().collect();
+    format!("{start}…{count}")
+}
+
 /// Leaves out the middle, since names mostly differ at their ends.
-pub(super) fn shorten(text: &str, width: u16) -> String {
+fn shorten(text: &str, width: u16) -> String {
     let width = usize::from(width);
     if text.width() <= width {
         return text.to_owned();
@@ -72,6 +88,17 @@ pub(super) fn wrap(text: &str, width: u16) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_owner_keeps_its_host_and_process() {
+        let owner = "web-3:4711:9f86d081884c7d65";
+        assert_eq!(shorten_cell("HOLDERS", owner, 12), "web-3:4711:…");
+        assert_eq!(
+            shorten_cell("HOLDERS", &format!("{owner}, +2"), 13),
+            "web-3:4711…+2"
+        );
+        assert_eq!(shorten_cell("KEY", "customer:order:17", 8), "cust…:17");
+    }
 
     #[test]
     fn what_is_left_out_is_marked() {

@@ -26,13 +26,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Options {
     /// The same as --url
     pub(crate) url: Option<String>,
-    /// Look for held locks among keys like this; contended and watched ones are always shown
+    /// Scan only keys that match this glob; contended and watched locks are always shown
     #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
     pattern: String,
-    /// How many keys of a node are looked at in one refresh: by default 1000, or all when printing once
+    /// Keys to scan per node and refresh: by default 1000, or all when printing once
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     limit: Option<u32>,
-    /// Show strings and hashes as well that other software uses as locks
+    /// Also show strings and hashes, which may be other libraries' locks
     #[arg(long)]
     foreign: bool,
     /// Milliseconds between two refreshes
@@ -74,6 +74,7 @@ pub(crate) fn run(target: Target, options: &Options) -> Result<u8> {
     } else {
         let snapshot = collector.collect()?;
         print([table::summary(&snapshot)])?;
+        print(&snapshot.outages)?;
         print(snapshot.problems.iter().chain(&snapshot.remark()))?;
         print(if options.slowlog {
             snapshot.slowlog.lines()

@@ -1,6 +1,6 @@
 //! The live screen: what it shows, and what the keys do.
 
-use super::fit::{column_widths, shorten, wrap};
+use super::fit::{column_widths, shorten_cell, wrap};
 use crate::failure::Result;
 use crate::inspect::quorum::Part;
 use crate::inspect::table::{HEADINGS, details, line, summary};
@@ -161,7 +161,8 @@ impl View {
     pub(super) fn draw(&mut self, frame: &mut Frame<'_>) {
         let width = frame.area().width;
         let what = self.snapshot.as_ref().map(summary).unwrap_or_default();
-        let title = wrap(&format!("{}  {what}", self.title), width);
+        let mut title = wrap(&format!("{}  {what}", self.title), width);
+        title.extend(self.outage().iter().flat_map(|outage| wrap(outage, width)));
         let rates = wrap(&self.rates(), width);
         let help = wrap(&self.help(), width);
         let height =
@@ -213,13 +214,23 @@ impl View {
             } else {
                 Style::new()
             };
-            let cells = row.iter().zip(&widths);
-            Row::new(cells.map(|(text, &width)| shorten(text, width))).style(style)
+            let cells = headings.iter().zip(row).zip(&widths);
+            Row::new(cells.map(|((heading, text), &width)| shorten_cell(heading, text, width)))
+                .style(style)
         });
         let table = Table::new(rows, widths.clone())
             .header(Row::new(headings).style(REVERSED))
             .row_highlight_style(REVERSED);
         frame.render_stateful_widget(table, area, &mut self.table);
+    }
+
+    /// Only the first outage is spelled out, since those of a large cluster would fill the screen.
+    fn outage(&self) -> Option<String> {
+        let (first, others) = self.snapshot.as_ref()?.outages.split_first()?;
+        Some(match others.len() {
+            0 => first.clone(),
+            count => format!("{first} (+{count} more)"),
+        })
     }
 
     /// What happens each second.

@@ -1,11 +1,11 @@
 //! `redis-lock run` on a server that cannot grant, for a moment or for good.
 
 use crate::support::{
-    Expect, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
-    wait_for_waiters,
+    Expect, Terminal, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at,
+    urls, wait_for_waiters,
 };
 use std::thread;
-use testkit::{Proxy, Quorum, Server, on_servers, wait_until};
+use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 
 on_servers! {
     [redis_8_8]
@@ -25,6 +25,44 @@ on_servers! {
                 });
             }
         });
+    }
+
+    fn top_shows_why_a_server_grants_no_locks(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        add_documented_user(&server, "viewer");
+        let json = || redis_lock(&server, "top --json").envs(login("viewer")).json(0);
+        let terminal = Terminal::start(&["redis-lock", "top", "--interval", "100", &cli::url(&server)]);
+        for (setting, cause) in [("min-replicas-to-write", "NOREPLICAS"), ("maxmemory", "OOM")] {
+            assert_eq!(json()["outages"], serde_json::json!([]));
+            server.call(("CONFIG", "SET", setting, 1));
+            terminal.wait_for_line(&[cause]);
+            assert!(has_line(&redis_lock(&server, "top --once").succeeds(), &["grants no locks", cause]));
+            assert!(json()["outages"][0].as_str().unwrap().contains(cause));
+            assert_eq!(json()["problems"], serde_json::json!([]));
+            server.call(("CONFIG", "SET", setting, 0));
+        }
+    }
+
+    fn a_removed_node_among_the_urls_is_skipped(flavour) needs(own_config) {
+        let node = || {
+            let server = Server::build(flavour).without_follower().config("cluster-enabled", "yes");
+            server.config("cluster-port", &testkit::free_port().to_string()).config("cluster-announce-ip", "127.0.0.1").start()
+        };
+        let [removed, member] = [node(), node()];
+        member.take_all_slots();
+        member.call("LOCK.ACQUIRE job:held alice 600000");
+        let both = urls([removed.port(), member.port()]);
+        for (role, arguments) in [("job", "run -n job:1 echo alice"), ("viewer", "list"), ("viewer", "show job:held")] {
+            add_documented_user(&removed, role);
+            add_documented_user(&member, role);
+            // The removed node replies first.
+            member.call("CLIENT PAUSE 300");
+            assert!(redis_lock_at(&both, arguments).envs(login(role)).succeeds().contains("alice"));
+        }
+        assert!(removed.call("ACL LOG").items().is_empty());
+        redis_lock(&removed, "list").fails(1, "knows no slots");
+        drop(member);
+        redis_lock_at(&both, "list").fails(69, "knows no slots");
     }
 
     fn a_silent_coordinator_does_not_skip_the_job(flavour) needs(own_config) {

@@ -1,0 +1,45 @@
+//! Detects a server that refuses all acquires.
+//!
+//! The server sends errors such as `NOREPLICAS` before the module sees the request, so `INFO lock` does not count them.
+
+use crate::connect::Connection;
+use crate::failure::Result;
+use crate::reply::{items, text};
+use redis::{Value, cmd};
+use std::collections::BTreeMap;
+
+/// The start of the line in which `LOCK.DOCTOR` reports an outage.
+const PREFIX: &str = "This server grants no locks now: ";
+
+/// A replica refuses acquires by design, which is no outage.
+const REPLICA: &str = "it is a replica";
+
+#[derive(Default)]
+pub(super) struct OutageCheck {
+    /// Set after `NOPERM`, so that each refresh does not add to the ACL log.
+    is_denied: bool,
+}
+
+impl OutageCheck {
+    /// Returns a line with the server's address and the cause of its outage, if it has one.
+    pub(super) fn run(
+        &mut self,
+        server: &mut Connection,
+        rates: &BTreeMap<String, f64>,
+    ) -> Result<Option<String>> {
+        // `LOCK.DOCTOR` reads the configuration files, so spare a server that is busy granting locks.
+        let is_granting = ["grants", "handovers", "votes"]
+            .iter()
+            .any(|name| rates.get(*name).is_some_and(|rate| *rate > 0.0));
+        if is_granting || self.is_denied {
+            return Ok(None);
+        }
+        let reply = server.send(&cmd("LOCK.DOCTOR"))?;
+        self.is_denied = matches!(&reply, Value::ServerError(error) if error.code() == "NOPERM");
+        Ok(items(&reply).iter().filter_map(text).find_map(|line| {
+            let cause = line.strip_prefix(PREFIX)?;
+            (!cause.starts_with(REPLICA))
+                .then(|| format!("{} grants no locks: {cause}", server.node))
+        }))
+    }
+}
