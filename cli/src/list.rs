@@ -9,10 +9,10 @@ use serde_json::json;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// List only keys like this
+    /// List only keys that match this glob
     #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
     pattern: String,
-    /// List strings and hashes as well that other software uses as locks
+    /// Also list strings and hashes, which may be other libraries' locks
     #[arg(long)]
     foreign: bool,
     /// Print JSON

@@ -52,7 +52,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'Th
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-least -d 'Keep the lock for this long even if the job ends sooner; raises a shorter lease' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-most -d 'Stop the job so that the lock is free after this time; lowers a longer lease' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l grace -d 'The time between TERM and KILL: by default a fifth of the lease, and 10s at most' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l failover-timeout -d 'For how long an outage is put up with, even with -n' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l failover-timeout -d 'How long to retry in an outage, even with -n' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -63,15 +63,15 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l cacert -d 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s n -l nonblock -d 'Fail at once if the lock is busy'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s s -l shared -d 'Share the lock with other jobs that share it'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s x -l exclusive -d 'Hold the lock alone, which is the default'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s o -l close -d 'As for flock. The job never inherits the connection'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s s -l shared -d 'Acquire a shared (read) lock'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s x -l exclusive -d 'Acquire an exclusive lock (the default)'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s o -l close -d 'Accepted for compatibility with flock. The job never inherits the connection'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l quorum -d 'Acquire the lock over a quorum; the URLs are those of coordinators'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l local -d 'Acquire the lock on this server alone, without a warning that it is part of a quorum'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l verbose -d 'Say when the lock is acquired, or busy'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l tls -d 'Connect with TLS, as rediss:// does'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l match -d 'List only keys like this' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l match -d 'List only keys that match this glob' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -81,7 +81,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l sentinel-
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l key -d 'The private key of the client certificate' -r -F
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l foreign -d 'List strings and hashes as well that other software uses as locks'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l foreign -d 'Also list strings and hashes, which may be other libraries\' locks'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l json -d 'Print JSON'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l tls -d 'Connect with TLS, as rediss:// does'
@@ -137,8 +137,8 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l cert -d 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l tls -d 'Connect with TLS, as rediss:// does'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Look for held locks among keys like this; contended and watched ones are always shown' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'How many keys of a node are looked at in one refresh: by default 1000, or all when printing once' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Scan only keys that match this glob; contended and watched locks are always shown' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'Keys to scan per node and refresh: by default 1000, or all when printing once' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l interval -d 'Milliseconds between two refreshes' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s h -l host -d 'The server\'s host, as for redis-cli' -r
@@ -149,7 +149,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l sentinel-u
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l key -d 'The private key of the client certificate' -r -F
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l foreign -d 'Show strings and hashes as well that other software uses as locks'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l foreign -d 'Also show strings and hashes, which may be other libraries\' locks'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l slowlog -d 'Show the slow log instead of the locks'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l once -d 'Print a table once'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l json -d 'Print JSON once'

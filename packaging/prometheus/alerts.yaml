@@ -62,7 +62,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reaches no majority of the nodes"
+          summary: "{{ $labels.instance }} cannot reach a majority of the quorum's nodes: see LOCK.QINFO"
 
       # Longer than a restart takes, with the minute that a node may have to wait.
       - alert: LockQuorumNoSpare
@@ -104,7 +104,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Over 1 % of the leases on {{ $labels.instance }} run out before the work is done"
+          summary: "Over 1 % of the leases on {{ $labels.instance }} expire before the work is done: renew them or raise the TTL"
 
       - alert: LockLateWrites
         expr: increase(redis_script_values{key="lock_stale_guards"}[10m]) > 0
@@ -116,13 +116,13 @@ groups:
         expr: increase(redis_script_values{key="lock_deadlocks"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Clients of {{ $labels.instance }} take the same locks in different order"
+          summary: "Clients of {{ $labels.instance }} get DEADLOCK: acquire locks in the same order everywhere"
 
       - alert: LockQueueFull
         expr: increase(redis_script_values{key="lock_queue_full"}[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses clients that want to wait for a lock"
+          summary: "{{ $labels.instance }} has too many waiters (QUEUEFULL): see LOCK.CONTENDED"
 
       - alert: LockHoldersGone
         expr: |
@@ -131,7 +131,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Over 10 % of those who wait on {{ $labels.instance }} wait for a lease to run out"
+          summary: "Over 10 % of the waiters on {{ $labels.instance }} get their lock by expiry, not by a release: see LOCK.SLOWLOG"
 
       # The next two leave out the locks in lock.long-held-keys.
       - alert: LockQueueStuck

@@ -35,7 +35,8 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
             return Failure::new(failure.status, NOT_TLS);
         }
         ConnectionAddr::Tcp(..) if was_closed => {
-            "the server closed the connection, as it does on a port for TLS, which needs rediss://"
+            "the server closed the connection, as it does on a port for TLS, which needs rediss://; \
+             a proxy may do the same for a command that it does not know"
         }
         _ => return failure,
     };

@@ -17,10 +17,10 @@ const DEFAULT_TTL: Duration = Duration::from_secs(30);
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Options {
-    /// The lock
+    /// The lock's key
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(super) key: String,
-    /// The job and its arguments, which pass through no shell
+    /// The job and its arguments, run without a shell
     #[arg(trailing_var_arg = true, required_unless_present = "script", value_name = "COMMAND",
           value_hint = ValueHint::CommandWithArguments)]
     job: Vec<OsString>,
@@ -38,13 +38,13 @@ pub(crate) struct Options {
     /// Fail if the lock is still busy after this time
     #[arg(short, long, alias = "timeout", value_name = "SECONDS", value_parser = seconds_by_default)]
     wait: Option<Duration>,
-    /// Share the lock with other jobs that share it
+    /// Acquire a shared (read) lock
     #[arg(short, long, group = "mode")]
     pub(super) shared: bool,
-    /// Hold the lock alone, which is the default
+    /// Acquire an exclusive lock (the default)
     #[arg(short = 'x', short_alias = 'e', long, group = "mode")]
     exclusive: bool,
-    /// As for flock. The job never inherits the connection
+    /// Accepted for compatibility with flock. The job never inherits the connection
     #[arg(short = 'o', long = "close")]
     _close: bool,
     /// Share the lock among this many jobs at most
@@ -66,7 +66,7 @@ pub(crate) struct Options {
     /// The time between TERM and KILL: by default a fifth of the lease, and 10s at most
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     grace: Option<Duration>,
-    /// For how long an outage is put up with, even with -n
+    /// How long to retry in an outage, even with -n
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = with_unit)]
     pub(super) failover_timeout: Duration,
     /// Acquire the lock over a quorum; the URLs are those of coordinators
