@@ -111,21 +111,19 @@ class Standing(NamedTuple):
 
 
 def standing(package: str, workload: str, metric: str, race: Race) -> Standing | None:
-    """The slices of a free lock alternate, so its ratio is taken within each round.
+    """The ratio is that of the two medians, which the plots show.
 
     >>> race = {OURS: {"rate": [2, 30, 4], "p99_ms": [3]}}
     >>> race |= {"fast": {"rate": [1, 10, 4], "p99_ms": [30]}, "fair": {"rate": [1], "p99_ms": [6]}}
     >>> loads = [("free-4", "rate"), ("network", "rate"), ("network", "p99_ms")]
     >>> [(one.rival, one.ratio, one.lead) for one in (standing("", *load, race) for load in loads)]
-    [('fast', 2.0, 2.0), ('fast', 1.0, 1.0), ('fair', 0.5, 2.0)]
+    [('fast', 1.0, 1.0), ('fast', 1.0, 1.0), ('fair', 0.5, 2.0)]
     """
     rival = best_rival(race, metric)
     ours, theirs = figure(race, OURS, metric), figure(race, rival, metric)
     if not (ours and theirs and ours.value and theirs.value):
         return None
-    in_rounds = paired(race, OURS, rival, metric) if workload in FREE else None
-    value = in_rounds.value if in_rounds else ours.value / theirs.value
-    return Standing(package, workload, metric, rival, ours, theirs, value)
+    return Standing(package, workload, metric, rival, ours, theirs, ours.value / theirs.value)
 
 
 def standings(results: Results, workloads: Iterable[str], metric: str) -> list[Standing]:

@@ -1,104 +1,65 @@
 """The few figures of the READMEs, in words and as a picture. Each is beside the best rival's."""
 
-from collections.abc import Iterable
-from typing import NamedTuple
+import statistics
 
 from clients.languages import OURS
 from clients.measure import free_workload
 from report import plot
-from report.figures import FREE, best_rival, races, standings, worst
-from report.provenance import BUSY, entries, processor
+from report.figures import FREE, Race, digits, figure, races, standing, standings, worst
+from report.provenance import BUSY, cores, entries, listed, processor
 from report.results import Results
+from report.tables import rival_of
 
-
-class Wording(NamedTuple):
-    text: str
-    faster: str
-    slower: str
-    shorter: str
-    longer: str
-    # Between the ends of a range, and between the items of a list.
-    to: str
-    comma: str
-
-
-ENGLISH = Wording(
-    "Our packages against each language's best other Redis lock, on {machine}:\n\n"
-    "- **Nobody else wants the lock**, as usual: {free}.\n"
-    "- **100 clients compete** over a network: {network}. Long waits (p99) are {network_p99}.\n"
-    "- **We lose when 8 local clients release at once**, because they take turns: {loopback}. "
-    "Long waits are {loopback_p99}.",
-    "{} faster",
-    "{} slower",
-    "at least {} shorter",
-    "up to {} times as long",
-    " to ",
-    ", ",
+ENGLISH = (
+    "Release {release} against each language's fastest other Redis lock, "
+    "with clients and server on one {machine} with {cores} cores:\n\n"
+    "- **A free lock**, the usual case, is about as fast: {free} times the rate (median).\n"
+    "- **100 clients competing** through a delaying proxy get {network} times the rate.\n"
+    "- **We lose when 8 local clients hold the lock for no time**, because they take turns: "
+    "{loopback} times the rate. At worst, our p99 wait is {p99} ms against {rival_p99}, "
+    "but our longest {longest} ms against {rival_longest}."
 )
-CHINESE = Wording(
-    "我们的客户端包与同语言中最好的其他 Redis 锁相比，测于 {machine}：\n\n"
-    "- **没有人争锁**，这是常态：{free}。\n"
-    "- **100 个客户端经网络争锁**：{network}。较长的等待（p99）{network_p99}。\n"
-    "- **8 个本机客户端加锁后立即释放时，我们落后**，因为它们要轮流持锁：{loopback}。"
-    "较长的等待{loopback_p99}。",
-    "快 {}",
-    "慢 {}",
-    "至少缩短 {}",
-    "最多是对方的 {} 倍",
-    " 到",
-    "、",
+CHINESE = (
+    "{release} 版与同语言中最快的其他 Redis 锁相比，"
+    "客户端和服务器同在一台 {cores} 核的 {machine} 上：\n\n"
+    "- **没有人争锁**是常态，此时速度相当：吞吐量是对方的 {free} 倍（中位数）。\n"
+    "- **100 个客户端经延迟代理争锁**：吞吐量是对方的 {network} 倍。\n"
+    "- **8 个本机客户端加锁后立即释放时，我们落后**，因为它们要轮流持锁："
+    "吞吐量是对方的 {loopback} 倍。最差情况下，p99 等待为 {p99} 毫秒（对方 {rival_p99}），"
+    "但最长等待为 {longest} 毫秒（对方 {rival_longest}）。"
 )
 
 PANELS = {
     free_workload(1): "one client, a free lock",
     "network": "100 compete over a network",
-    "loopback": "8 local clients release at once",
+    "loopback": "8 local clients, no hold time",
 }
+# Room for a rate and a rival's name.
+LABEL_WIDTH = 160
 
 
-def speed(ratio: float, wording: Wording) -> str:
-    """Our rate divided by the rival's, in words.
+def lines(results: Results, template: str) -> str:
+    def rates(workload: str) -> str:
+        ratios = [one.ratio for one in standings(results, [workload], "rate")]
+        return f"{min(ratios):.2f}-{max(ratios):.2f}" if ratios else "n/a"
 
-    >>> [speed(ratio, ENGLISH) for ratio in (0.89, 2.6)]
-    ['11% slower', '160% faster']
-    """
-    return (wording.slower if ratio < 1 else wording.faster).format(f"{abs(ratio - 1):.0%}")
-
-
-def wait(ratio: float, wording: Wording) -> str:
-    """The highest of our waits divided by the rival's, in words.
-
-    >>> [wait(ratio, ENGLISH) for ratio in (0.73, 34.8)]
-    ['at least 27% shorter', 'up to 34.8 times as long']
-    """
-    if ratio < 1:
-        return wording.shorter.format(f"{1 - ratio:.0%}")
-    return wording.longer.format(f"{ratio:.1f}")
-
-
-def lines(results: Results, wording: Wording) -> str:
-    def rates(workloads: Iterable[str]) -> str:
-        ratios = sorted(one.ratio for one in standings(results, workloads, "rate"))
-        if not ratios:
-            return "n/a"
-        ends = [ratios[0], ratios[-1]]
-        # The smaller difference comes first.
-        ends.sort(reverse=ratios[-1] < 1)
-        return wording.to.join(speed(ratio, wording) for ratio in ends)
-
-    def worst_p99(workload: str) -> str:
-        found = worst(standings(results, [workload], "p99_ms"))
-        return wait(found.ratio, wording) if found else "n/a"
-
+    free = [one.ratio for one in standings(results, FREE, "rate")]
+    slowest = worst(standings(results, ["loopback"], "p99_ms"))
+    race = races(results, "loopback")[slowest.package] if slowest else {}
+    rival = slowest.rival if slowest else ""
     measured = entries(results, ["free", "contention"])
-    machines = dict.fromkeys(processor(entry["machine"]) for entry in measured)
-    text = wording.text.format(
-        machine=wording.comma.join(machines),
-        free=rates(FREE),
-        network=rates(["network"]),
-        network_p99=worst_p99("network"),
-        loopback=rates(["loopback"]),
-        loopback_p99=worst_p99("loopback"),
+    machines = [entry["machine"] for entry in measured]
+    text = template.format(
+        release=listed(entry["release"] for entry in measured),
+        machine=listed(map(processor, machines)),
+        cores=listed(map(cores, machines)),
+        free=f"{statistics.median(free):.2f}" if free else "n/a",
+        network=rates("network"),
+        loopback=rates("loopback"),
+        p99=digits(figure(race, OURS, "p99_ms")),
+        rival_p99=digits(figure(race, rival, "p99_ms")),
+        longest=digits(figure(race, OURS, "longest_ms")),
+        rival_longest=digits(figure(race, rival, "longest_ms")),
     )
     return f"{text}\n\n{BUSY}" if any(entry["busy"] for entry in measured) else text
 
@@ -106,12 +67,10 @@ def lines(results: Results, wording: Wording) -> str:
 def picture(results: Results) -> str:
     panels = []
     for workload, title in PANELS.items():
-        pairs = {
-            package: {
-                OURS: race.get(OURS, {}),
-                "fastest other lock": race.get(best_rival(race, "rate"), {}),
-            }
-            for package, race in races(results, workload).items()
-        }
-        panels.append(plot.Panel(title, "rate", pairs))
+        pairs: dict[str, Race] = {}
+        for package, race in races(results, workload).items():
+            found = standing(package, workload, "rate", race)
+            rival = {**race[found.rival], "name": rival_of(found)} if found else {}
+            pairs[package] = {OURS: race.get(OURS, {}), "fastest other lock": rival}
+        panels.append(plot.Panel(title, "rate", pairs, LABEL_WIDTH))
     return plot.bars("Locks acquired and released in a second", panels, library_x=124)

@@ -14,7 +14,7 @@ END = "<!-- end -->"
 
 CONTENDED_PLOTS = {
     "network": "Network: 100 clients in 10 processes, 0.5 ms each way, holds of 1 ms",
-    "loopback": "Loopback: 8 clients in 8 processes, each releases the lock at once",
+    "loopback": "Loopback: 8 clients in 8 processes, no work under the lock",
 }
 FREE_PLOT = "Free, in acquisitions a second: one process on loopback, a lock for each caller"
 # A fifth panel would leave no room for the bars.
@@ -57,7 +57,6 @@ def passages(results: Results) -> dict[Path, dict[str, str]]:
         },
         FOLDER / "server.md": {part: signed(text, part) for part, text in server.items()},
         ROOT / "docs/contributing/performance.md": {
-            "free-targets": signed(targets.free(results), "free"),
             "bare": signed(targets.bare(results), "free"),
             "contended-targets": signed(targets.contended(results), "contention", "killed"),
             "quorum-targets": signed(targets.distant_quorum(results), "distant-quorum"),

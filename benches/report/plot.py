@@ -10,6 +10,10 @@ from report.figures import Figure, Race, digits, figure
 WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 244, 62
 HEADER, ROW, GROUP_GAP = 62, 16, 8
 BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
+LEGEND = (
+    "Bar: the median round, or for the longest wait the worst. Line: the range of the rounds. "
+    "Each language has its own scale."
+)
 
 
 class Panel(NamedTuple):
@@ -17,6 +21,8 @@ class Panel(NamedTuple):
     metric: str
     # By language.
     races: dict[str, Race]
+    # Room for the text behind the longest bar.
+    label_width: int = LABEL_WIDTH
 
 
 def text(x: float, y: float, content: str, bold: bool = False, colour: str = INK) -> str:
@@ -28,10 +34,15 @@ def box(x: float, y: float, width: float, height: float, colour: str) -> str:
     return f'<rect x="{x:.1f}" y="{y}" width="{width:.1f}" height="{height}" fill="{colour}"/>'
 
 
-def bar(x: float, y: int, found: Figure, scale: float, is_ours: bool) -> Iterator[str]:
+def bar(x: float, y: int, found: Figure, scale: float, is_ours: bool, name: str) -> Iterator[str]:
     yield box(x, y - 10, max(1, found.value * scale), 11, BLUE if is_ours else GREY)
     yield box(x + found.low * scale, y - 5, (found.high - found.low) * scale, 1, INK)
-    yield text(x + found.high * scale + 5, y, digits(found), is_ours)
+    yield text(x + found.high * scale + 5, y, f"{digits(found)} {name}".rstrip(), is_ours)
+
+
+def highest(race: Race, metric: str) -> float:
+    rounds = (value for own in race.values() for value in own.get(metric, ()))
+    return max(rounds, default=0) or 1
 
 
 def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
@@ -41,9 +52,7 @@ def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
     placed = []
     for index, panel in enumerate(panels):
         x = PANELS_X + index * width
-        entrants = (own for race in panel.races.values() for own in race.values())
-        rounds = (value for own in entrants for value in own.get(panel.metric, ()))
-        placed.append((panel, x, (width - LABEL_WIDTH) / (max(rounds, default=0) or 1)))
+        placed.append((panel, x))
         hint = "more is better" if panel.metric == "rate" else "less is better"
         parts += [text(x, 42, panel.title), text(x, 56, hint, colour=FAINT)]
     y = HEADER
@@ -52,13 +61,17 @@ def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
         for library in libraries:
             y += ROW
             parts.append(text(library_x, y, library, library.startswith(OURS)))
-            for panel, x, scale in placed:
+            for panel, x in placed:
                 race = panel.races[language]
                 if found := figure(race, library, panel.metric):
-                    parts += bar(x, y, found, scale, library.startswith(OURS))
+                    scale = (width - panel.label_width) / highest(race, panel.metric)
+                    name = race[library].get("name", "")
+                    parts += bar(x, y, found, scale, library.startswith(OURS), name)
                 elif "failed" in race.get(library, {}):
                     parts.append(text(x, y, "failed", colour=FAINT))
         y += GROUP_GAP
+    parts.append(text(10, y + ROW, LEGEND, colour=FAINT))
+    y += ROW + GROUP_GAP
     head = (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" '
         f'viewBox="0 0 {WIDTH} {y}" font-family="sans-serif" font-size="12" role="img">'

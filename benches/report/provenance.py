@@ -22,6 +22,19 @@ def processor(machine: str) -> str:
     return re.sub(r"\((R|TM)\)| (Processor|CPU)| @.*", "", machine.split(",", maxsplit=1)[0])
 
 
+def cores(machine: str) -> str:
+    """The number of cores of a machine.
+
+    >>> cores("AMD EPYC, 2 cores, 24 GB, Linux 7.3.0")
+    '2'
+    """
+    return machine.partition(" cores")[0].split()[-1]
+
+
+def listed(values: Iterable[str]) -> str:
+    return ", ".join(dict.fromkeys(values))
+
+
 def entries(results: Results, parts: Iterable[str]) -> list[dict[str, Any]]:
     return [entry for part in parts for entry in results.get(part, {}).values()]
 
@@ -29,12 +42,12 @@ def entries(results: Results, parts: Iterable[str]) -> list[dict[str, Any]]:
 def measured(results: Results, parts: Iterable[str]) -> str:
     """The line under a table. If it has figures of several machines, this says which are whose.
 
-    >>> a, b = ({"machine": f"{name}, 2 cores", "busy": False} for name in "AB")
+    >>> a, b = ({"machine": f"{name}, 2 cores", "busy": False, "release": "1"} for name in "AB")
     >>> results = {"free": {"Go": a, "Rust": b}, "killed": {"Go": a, "Rust": a}}
     >>> measured(results, ["killed"])
-    '*Measured on A.*'
+    '*Release 1, on A.*'
     >>> measured(results, ["free", "killed"])
-    '*Measured on A (`free` for Go, `killed`) and B (`free` for Rust).*'
+    '*Release 1, on A (`free` for Go, `killed`) and B (`free` for Rust).*'
     """
     shares: dict[str, list[str]] = {}
     for part in parts:
@@ -49,24 +62,22 @@ def measured(results: Results, parts: Iterable[str]) -> str:
     names = (
         f"{name} ({', '.join(own)})" if len(shares) > 1 else name for name, own in shares.items()
     )
-    line = f"*Measured on {' and '.join(names)}.*"
+    releases = listed(entry["release"] for entry in entries(results, parts))
+    line = f"*Release {releases}, on {' and '.join(names)}.*"
     return f"{line} {BUSY}" if any(entry["busy"] for entry in entries(results, parts)) else line
 
 
 def machines(results: Results, parts: Iterable[str]) -> str:
-    def listed(values: Iterable[str]) -> str:
-        return ", ".join(dict.fromkeys(values))
-
-    rows = []
+    """A row for each release and machine."""
+    groups: dict[tuple[str, str], list[tuple[str, dict[str, Any]]]] = {}
     for part in parts:
-        by_machine: dict[str, list[dict[str, Any]]] = {}
         for entry in entries(results, [part]):
-            by_machine.setdefault(entry["machine"], []).append(entry)
-        for machine, own in by_machine.items():
-            software = (name for entry in own for name in (entry["server"], *entry["software"]))
-            dates = (entry["date"] for entry in own)
-            rows.append([f"`{part}`", listed(dates), machine, listed(software)])
-    return table(["part", "date", "machine", "software"], rows)
+            groups.setdefault((entry["release"], entry["machine"]), []).append((part, entry))
+    rows = []
+    for (release, machine), own in groups.items():
+        software = (name for _, entry in own for name in (entry["server"], *entry["software"]))
+        rows.append([listed(f"`{part}`" for part, _ in own), release, machine, listed(software)])
+    return table(["parts", "release", "machine", "software"], rows)
 
 
 def accuracy(results: Results) -> str:

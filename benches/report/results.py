@@ -6,6 +6,7 @@ import platform
 import re
 import subprocess
 import time
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -47,6 +48,11 @@ def commit() -> str:
     return output("git", "rev-parse", "--short", "HEAD") + ("+" if changed else "")
 
 
+def release() -> str:
+    manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
+    return str(manifest["workspace"]["package"]["version"])
+
+
 def machine() -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     gigabytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
@@ -85,6 +91,7 @@ def conditions(part: str, subject: str) -> dict[str, object]:
     return {
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
         "commit": commit(),
+        "release": release(),
         "machine": machine(),
         "software": software(part, subject),
     }

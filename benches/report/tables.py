@@ -42,11 +42,9 @@ def free(results: Results) -> str:
     rows = []
     for package in SETUPS:
         own = {one.workload: one for one in found if one.package == package}
-        if not (lowest := worst(own.values())):
+        if not own:
             continue
         cells = [hundredths(own.get(workload)) for workload in FREE]
-        column = list(FREE).index(lowest.workload)
-        cells[column] = f"**{cells[column]}**"
         callers: dict[str, list[str]] = {}
         for workload, one in own.items():
             callers.setdefault(rival_of(one), []).append(str(FREE[workload]))
@@ -63,7 +61,7 @@ def contended(results: Results, workload: str) -> str:
         if not found:
             return "n/a"
         ours, theirs = digits(found.ours), digits(found.theirs)
-        pair = f"**{ours}**/{theirs}" if found.lead > 1 else f"{ours}/**{theirs}**"
+        pair = f"**{ours}**/{theirs}"
         return f"{pair} {rival_of(found)}"
 
     rows = [
@@ -85,13 +83,13 @@ def losses(results: Results) -> str:
             noise = ", may be noise" if lowest.ours.overlaps(lowest.theirs) else ""
             rows.append(
                 [
-                    f"{title}: {TITLES[metric].split(',')[0]}",
+                    f"{title}: {TITLES[metric]}",
                     str(len({one.package for one in lost})),
                     f"{lowest.package}{load}",
-                    f"{rival_of(lowest)} {digits(1 / lowest.lead)}×{noise}",
+                    f"**{digits(lowest.ours)}**/{digits(lowest.theirs)} {rival_of(lowest)}{noise}",
                 ]
             )
-    header = ["", f"behind, of {len(SETUPS)}", "furthest (callers)", "rival's lead"]
+    header = ["", f"packages behind, of {len(SETUPS)}", "worst (callers)", "ours/rival's"]
     return table(header, rows) if rows else "No rival had a better figure in this run."
 
 

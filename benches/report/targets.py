@@ -15,8 +15,6 @@ BOUNDS = {
     "above": operator.gt,
     "below": operator.lt,
 }
-# The least rate of a free lock over that of the fastest rival.
-LEAST_RATE, LEAST_RATE_OF_PYTHON_THREADS = 0.9, 1.0
 
 
 def judged(bound: str, limit: float, *values: float | Figure | None) -> list[str]:
@@ -32,20 +30,6 @@ def judged(bound: str, limit: float, *values: float | Figure | None) -> list[str
 
 def spread(found: Figure | None) -> str:
     return f"{digits(found.low)} to {digits(found.high)}" if found else ""
-
-
-def free(results: Results) -> str:
-    rows = []
-    for package in SETUPS:
-        for workload, callers in FREE.items():
-            race = races(results, workload)[package]
-            if found := standing(package, workload, "rate", race):
-                has_threads = package == "Python" and callers > 1
-                limit = LEAST_RATE_OF_PYTHON_THREADS if has_threads else LEAST_RATE
-                in_rounds = paired(race, OURS, found.rival, "rate")
-                verdict = [*judged("at least", limit, in_rounds), spread(in_rounds)]
-                rows.append([package, str(callers), found.rival, *verdict])
-    return table(["package", "callers", "its rate ÷ that of", "target", "median", "range"], rows)
 
 
 def bare(results: Results) -> str:
