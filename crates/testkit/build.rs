@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     servers.sort_by_key(|(name, _)| name.span().start);
 
     let mut table = String::new();
-    let mut every = test("by_path", "by_path().expect(\"REDIS_LOCK_SERVER\")", true);
+    let mut every = String::new();
     let mut groups: BTreeMap<String, String> = BTreeMap::new();
     for (name, entry) in servers {
         let name = name.get_ref();
@@ -40,6 +40,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     groups.insert("every".to_owned(), every);
+    let by_path = test("by_path", "by_path().expect(\"REDIS_LOCK_SERVER\")", true);
+    groups.insert("by_path".to_owned(), by_path);
 
     let mut rules = String::new();
     for (group, tests) in groups {

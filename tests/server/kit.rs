@@ -343,7 +343,7 @@ fn fill(server: &Server) {
 on_servers! {
     [redis_6_2]
 
-    fn the_server_that_is_too_old_runs_without_the_module(flavour) needs(cross_slot) {
+    fn the_server_that_is_too_old_runs_without_the_module(flavour) needs(cross_slot, unsupported_server) {
         let server = bare(flavour);
         assert_eq!(
             format!("redis-{}", server.info("server")["redis_version"]),
@@ -367,7 +367,8 @@ fn a_server_that_was_not_fetched_is_an_error() {
     let problem = find_server(Path::new("nowhere"), "redis-1.0").unwrap_err();
     assert_eq!(
         problem,
-        "no server at nowhere/redis-1.0/server: `make servers` fetches it"
+        "no server at nowhere/redis-1.0/server: run `make test`, which can use the system's server, \
+         or `make servers`, which needs micromamba"
     );
 }
 

@@ -10,6 +10,9 @@ use crate::paths::root;
 // `LISTED` has the name and the role of each server.
 include!(concat!(env!("OUT_DIR"), "/servers.rs"));
 
+const NO_SERVER_ADVICE: &str =
+    "run `make test`, which can use the system's server, or `make servers`, which needs micromamba";
+
 /// The name and the program of the server in `REDIS_LOCK_SERVER`.
 static BY_PATH: LazyLock<Option<(String, PathBuf)>> = LazyLock::new(|| {
     let program = PathBuf::from(env::var_os("REDIS_LOCK_SERVER")?);
@@ -67,7 +70,7 @@ impl Flavour {
             .filter(|flavour| by_path.is_none_or(|other| other.name != flavour.name))
             .chain(by_path)
             .collect();
-        assert!(!all.is_empty(), "no server: `make servers` fetches them");
+        assert!(!all.is_empty(), "no server: {NO_SERVER_ADVICE}");
         all
     }
 
@@ -158,7 +161,7 @@ pub fn find_server(servers: &Path, name: &str) -> Result<PathBuf, String> {
         Ok(binary)
     } else {
         Err(format!(
-            "no server at {}: `make servers` fetches it",
+            "no server at {}: {NO_SERVER_ADVICE}",
             binary.display()
         ))
     }

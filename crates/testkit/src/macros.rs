@@ -21,12 +21,16 @@ macro_rules! on_every_server {
     };
 }
 
-/// Like [`on_every_server`], for a feature that only some servers have. A list of series comes first:
+/// Like [`on_every_server`], for a test that CI need not repeat on every server. A list of series comes first:
 /// `[redis_8_8, valkey_9_1]`.
+///
+/// `make test` runs the test on whichever server the machine has, listed or not. A test for a feature that some servers
+/// lack must therefore also declare that feature as a need: see `FEATURES` in `scripts/test`.
 #[macro_export]
 macro_rules! on_servers {
     (@tests [$($series:ident),+]) => {
         $($crate::tests_on!($series);)+
+        $crate::tests_on!(by_path);
     };
     (@tests $servers:tt $module:ident $($inner:ident)*) => {
         mod $module {

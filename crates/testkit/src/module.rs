@@ -4,11 +4,35 @@ use std::env;
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::SystemTime;
+
+use crate::paths::scratch;
 
 /// The library to load: what `REDIS_LOCK_MODULE` names, or the one that cargo built in the same
 /// profile as the tests.
+///
+/// If its path needs quotes, this is a copy, because `CONFIG REWRITE` drops the quotes of `loadmodule`.
 pub fn module_path() -> PathBuf {
+    static COPY: OnceLock<PathBuf> = OnceLock::new();
+
+    let library = original();
+    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
+    if library.to_string_lossy().chars().all(is_plain) {
+        return library;
+    }
+    COPY.get_or_init(|| copy_with_coordinator(&library)).clone()
+}
+
+fn copy_with_coordinator(library: &Path) -> PathBuf {
+    let copy = scratch().join(library.file_name().expect("the name of the library"));
+    fs::copy(library, &copy).expect("a copy of the module");
+    fs::copy(coordinator_beside(library), coordinator_beside(&copy))
+        .expect("a copy of the coordinator");
+    copy
+}
+
+fn original() -> PathBuf {
     if let Some(path) = env::var_os("REDIS_LOCK_MODULE") {
         return fs::canonicalize(path).expect("the library that REDIS_LOCK_MODULE names");
     }
@@ -40,7 +64,11 @@ fn check(library: &Path) -> Result<(), String> {
 
 /// The library of the coordinator, which is beside the other.
 pub fn coordinator_path() -> PathBuf {
-    module_path().with_file_name(format!("{DLL_PREFIX}redis_quorum{DLL_SUFFIX}"))
+    coordinator_beside(&module_path())
+}
+
+fn coordinator_beside(library: &Path) -> PathBuf {
+    library.with_file_name(format!("{DLL_PREFIX}redis_quorum{DLL_SUFFIX}"))
 }
 
 /// When a file was written.

@@ -18,15 +18,14 @@ pub fn path(dir: &TempDir, name: &str) -> String {
     dir.path().join(name).display().to_string()
 }
 
-/// A new folder under `target/tmp` that outlives all tests of this process. Runs that overlap must not
-/// overwrite each other's files.
+/// A new folder that outlives all tests of this process. Runs that overlap must not overwrite each other's files.
+///
+/// `scripts/test` provides a parent outside the checkout, whose path may have spaces, and removes it afterwards.
 pub(super) fn scratch() -> PathBuf {
     let tests = env::current_exe().expect("the path of the tests");
-    let parent = tests
-        .ancestors()
-        .nth(3)
-        .expect("the target folder")
-        .join("tmp");
+    let target = tests.ancestors().nth(3).expect("the target folder");
+    let parent =
+        env::var_os("REDIS_LOCK_SCRATCH").map_or_else(|| target.join("tmp"), PathBuf::from);
     fs::create_dir_all(&parent).expect("a temporary directory");
     tempfile::tempdir_in(parent)
         .expect("a temporary directory")

@@ -149,7 +149,7 @@ on_every_server! {
 on_servers! {
     [redis_8_0, redis_8_8, redis_8_10]
 
-    fn vector_sets_can_be_guarded(flavour) {
+    fn vector_sets_can_be_guarded(flavour) needs(vector_sets) {
         let server = Server::start(flavour);
         let token = take(&server);
         assert_eq!(server.call("VADD {lock}items VALUES 2 1 2 first"), 1);

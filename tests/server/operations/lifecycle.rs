@@ -388,7 +388,7 @@ on_every_server! {
 on_servers! {
     [redis_6_2]
 
-    fn a_server_that_is_too_old_refuses_with_one_clear_line(flavour) {
+    fn a_server_that_is_too_old_refuses_with_one_clear_line(flavour) needs(unsupported_server) {
         let log = Server::build(flavour).start_refused();
         let [own] = own_lines(&log)[..] else {
             panic!("not just one line\n{log}");

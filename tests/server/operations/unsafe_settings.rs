@@ -86,7 +86,7 @@ on_every_server! {
 on_servers! {
     [redis_8_10]
 
-    fn a_start_from_a_backup_has_a_quiet_time_and_so_has_the_next(flavour) needs(own_config) {
+    fn a_start_from_a_backup_has_a_quiet_time_and_so_has_the_next(flavour) needs(own_config, preload_file) {
         let build = || Server::build(flavour).aof().without_follower().config("lock.max-ttl", "60000");
         let server = build().config("aof-use-rdb-preamble", "yes").start();
         server.call("LOCK.QUIET END");

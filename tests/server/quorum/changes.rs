@@ -155,7 +155,7 @@ on_servers! {
     /// Valkey lets nobody take the place of the system's resolver in a module.
     ///
     /// Report: redisson#1178.
-    fn a_name_that_moves_is_followed_and_one_that_fails_is_kept(flavour) needs(plaintext) {
+    fn a_name_that_moves_is_followed_and_one_that_fails_is_kept(flavour) needs(plaintext, fake_resolver) {
         let (old, new) = (node(flavour), node(flavour));
         let before = Relay::to(old.port());
         let port = before.address.port();
@@ -178,7 +178,7 @@ on_servers! {
     }
 
     /// A listener that accepts nobody answers no login. Once its queue is full, it drops all packets.
-    fn the_second_address_of_a_name_is_tried_if_the_first_is_silent(flavour) needs(plaintext) {
+    fn the_second_address_of_a_name_is_tried_if_the_first_is_silent(flavour) needs(plaintext, fake_resolver) {
         for drops_packets in [false, true] {
             let node = node(flavour);
             let silent = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), node.port())).unwrap();
@@ -195,7 +195,7 @@ on_servers! {
     }
 
     /// The thread that looks up a name keeps the library in memory.
-    fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext) {
+    fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext, fake_resolver) {
         let node = node(flavour);
         let host = Server::build(flavour).without_coordinator().start();
         let dir = tempfile::tempdir().unwrap();

@@ -597,7 +597,7 @@ on_servers! {
     /// them.
     ///
     /// Valkey lets nobody take the place of the system's functions in a module.
-    fn name_servers_that_do_not_answer_stop_nobody(flavour) {
+    fn name_servers_that_do_not_answer_stop_nobody(flavour) needs(fake_resolver) {
         let resolver = SilentResolver::new();
         let server = Server::build(flavour).resolver(&resolver).start();
         let nodes = "silent-a:1,silent-b:2,silent-c:3";

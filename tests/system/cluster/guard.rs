@@ -36,7 +36,7 @@ on_servers! {
     [valkey_9_0, valkey_9_1]
 
     /// The server would keep the client of the module's call as the link of the migration.
-    fn the_handshake_of_a_slot_migration_is_refused(flavour) {
+    fn the_handshake_of_a_slot_migration_is_refused(flavour) needs(migrateslots) {
         let (target, source) = two_nodes(flavour);
         let token = target.call("LOCK.ACQUIRE k o 600000").as_int();
         let id = source.call("CLUSTER MYID");

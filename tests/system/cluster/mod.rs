@@ -258,7 +258,7 @@ testkit::on_servers! {
 
     /// The event of Redis tells of the slot, and those of Valkey tell of the keys. Valkey would refuse if the module
     /// did not say that it can handle that.
-    fn a_slot_that_moves_at_once(flavour) {
+    fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
         a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
     }
 }

@@ -337,7 +337,7 @@ on_servers! {
 on_servers! {
     [valkey_9_1]
 
-    fn nothing_is_lost_if_the_sentinels_coordinate(flavour) needs(replicaof, plaintext) {
+    fn nothing_is_lost_if_the_sentinels_coordinate(flavour) needs(replicaof, plaintext, coordinated_failover) {
         fail_over_without_loss(flavour, |site| {
             site.sentinels.fail_over_coordinated(site.primary.port());
         });

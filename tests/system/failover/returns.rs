@@ -160,7 +160,7 @@ on_servers! {
     [valkey_8_1, valkey_9_0, valkey_9_1]
 
     /// The statistics count this kind of full sync as a partial one, too.
-    fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext) {
+    fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext, dual_channel) {
         comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
     }
 }
@@ -170,7 +170,7 @@ on_servers! {
     [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
 
     /// The test plays that replica, since a real one acknowledges offsets that are right only by chance.
-    fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext) {
+    fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext, filter_client_id) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
         let old = &servers.old;

@@ -154,7 +154,7 @@ fn slots_move_at_once(flavour: Flavour) {
 testkit::on_servers! {
     [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
 
-    fn at_once(flavour) {
+    fn at_once(flavour) needs(atomic_migration) {
         slots_move_at_once(flavour);
     }
 }

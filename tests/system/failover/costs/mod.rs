@@ -28,7 +28,7 @@ const SHORT: u64 = 15_000;
 enum On {
     Redis,
     Valkey,
-    /// Redis lacks the feature.
+    /// Only Valkey 9 and later have the feature.
     ValkeyOnly,
 }
 
@@ -133,10 +133,10 @@ fn table() -> Vec<(String, Vec<String>)> {
 }
 
 fn is_selected(row: &str, on: On, flavour: Flavour) -> bool {
-    let is_possible = on != On::ValkeyOnly || !flavour.is_redis();
+    let is_possible = on != On::ValkeyOnly || flavour.at_least("valkey-9");
     match env::var("REDIS_LOCK_EVENTS") {
         Ok(words) => is_possible && (words == "all" || row.contains(&words)),
-        Err(_) => (on == On::Redis) == flavour.is_redis(),
+        Err(_) => is_possible && (on == On::Redis) == flavour.is_redis(),
     }
 }
 
