@@ -18,23 +18,23 @@ on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 DAILY := run quorum build cli check check-python check-node check-go check-java check-rust test lint test-clients package clean
 # Prints the targets that are daily (1), or the others (0).
 list = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / && (index(" $(DAILY) ", " " $$1 " ") > 0) == $(1) \
-  { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+  { printf "  make %-27s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-help: ## List what can be made
-	@echo "Every day:"; $(call list,1)
-	@echo; echo "Now and then:"; $(call list,0)
+help: ## List the targets
+	@echo "Common targets:"; $(call list,1)
+	@echo; echo "Other targets:"; $(call list,0)
 
-run: ## Build the module, start a server with it and play a short tour on it
-	scripts/install-deps
+run: ## Build the module, start a server with it and show a short tour
+	scripts/install-deps --check-server --check-cli
 	$(MAKE) --no-print-directory build
 	scripts/tour $(TARGET)/release/$(LIBRARY)
 
-quorum: ## Build the module and show a lock over five servers, one of which is killed
-	scripts/install-deps
+quorum: ## Build the module and show a quorum lock that survives a crash
+	scripts/install-deps --check-server --check-cli
 	$(MAKE) --no-print-directory build
 	scripts/quorum $(TARGET)/release/$(LIBRARY)
 
-build: ## Build the module for use
+build: ## Build the optimized modules
 	cargo build --release --locked
 
 cli: ## Build the redis-lock command
@@ -44,15 +44,16 @@ cli: ## Build the redis-lock command
 
 top: cli
 
-check: servers ## Run the unit tests, and the quick tests on one server
-	scripts/test unit server $(call on,default)
+check: $(if $(STRICT),servers) ## Run the unit tests, and the quick tests on one server
+	scripts/install-deps --test
+	scripts/test unit server --fetch --complete $(call on,default)
 
 .PHONY: check-python check-node check-go check-java check-rust
 check-python: ## Run the Python package's linters and its own tests
-check-node: ## The same for Node.js
-check-go: ## The same for Go
-check-java: ## The same for Java
-check-rust: ## The same for Rust
+check-node: ## Run the Node.js package's linters and its own tests
+check-go: ## Run the Go package's linters and its own tests
+check-java: ## Run the Java package's linters and its own tests
+check-rust: ## Run the Rust package's linters and its own tests
 check-python check-node check-go check-java check-rust: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 check-python check-node check-go check-java check-rust: check-%:
 	scripts/install-deps --$*
@@ -61,11 +62,13 @@ check-python check-node check-go check-java check-rust: check-%:
 	scripts/lint $* $(if $(filter java,$*),pmd) --under clients/$*
 	python3 clients/conformance/run.py $*@newest --skip scenarios installs
 
-test: servers ## Run the tests on the oldest and the newest Redis and the newest Valkey
-	scripts/test unit server docs cli system $(call on,full unsupported)
+# The server is the default one of `make servers` if that has run, or else the system's. ON="full unsupported" names those of CI.
+test: $(if $(STRICT),servers) ## Run every test suite on one server
+	scripts/install-deps --test --check-cli
+	scripts/test unit server docs cli system --fetch --complete $(call on,default)
 
 .PHONY: test-servers
-test-servers: servers ## Run the quick tests on the other servers
+test-servers: servers ## Run the quick tests on the intermediate server versions
 	scripts/test server docs cli $(call on,quick)
 
 test-system: servers ## Run the slow tests on every server
@@ -80,7 +83,7 @@ test-clients: servers ## Run the client packages and the examples against real s
 	python3 tests/clients/run.py $(CLIENTS) $(if $(BUILT),--no-build)
 
 .PHONY: build-clients
-build-clients: servers ## Only build what make test-clients runs
+build-clients: servers ## Build the client packages and examples without testing them
 	scripts/install-deps --clients
 	python3 clients/conformance/run.py $(PACKAGES) --skip scenarios tests installs
 	python3 tests/clients/run.py $(CLIENTS) --build
@@ -98,13 +101,13 @@ test-clients-long: servers ## Run every scenario on every version of the Redis c
 
 .PHONY: test-schedules
 test-schedules: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-schedules: servers ## Run the packages' random schedules in their long form, with REDIS_LOCK_SEED
+test-schedules: servers ## Run the client packages' long random-schedule tests
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build
 	python3 clients/conformance/run.py --long $(or $(PACKAGES),@newest go@race python@free-threaded) --only schedules. cancelled_at_any_moment
 
 .PHONY: test-long
-test-long: ## Run what CI leaves out: a fresh seed, other servers and releases, long fuzzing, packaging and a real host
+test-long: ## Run the tests that are too slow for CI, with a fresh seed
 	.ci/run --long
 
 .PHONY: test-monitoring
@@ -113,7 +116,7 @@ test-monitoring: servers ## Check the alerts and the dashboard with a real Prome
 	$(if $(REDIS_LOCK_MODULE),,$(MAKE) --no-print-directory build)
 	python3 tests/monitoring/run.py
 
-lint: ## Check format, code and types in every language, and the licences, with warnings as errors
+lint: ## Run every formatter, linter and type checker, and check licences
 	scripts/install-deps --lint --fuzz
 	cargo fmt --all --check
 	scripts/lint
@@ -128,12 +131,12 @@ lint: ## Check format, code and types in every language, and the licences, with 
 	.tools/cargo-deny --locked check licenses bans sources
 
 # By itself, because the list of faults is fetched anew each time, which takes the internet.
-advisories: ## Look whether faults are known in what the module is built from
+advisories: ## Check dependencies for security advisories
 	scripts/install-deps --lint
 	.tools/cargo-deny --locked check advisories
 
 # STRICT=1 fails if a server of the list cannot be fetched.
-servers: ## Fetch the servers that the tests run against
+servers: ## Fetch the test servers (most need micromamba)
 	scripts/install-deps --test
 	scripts/fetch-servers $(if $(STRICT),--strict)
 
@@ -141,7 +144,7 @@ servers: ## Fetch the servers that the tests run against
 # valkey-9.1=1000000"), REDIS_LOCK_SEED repeats the choices of a run, and REDIS_LOCK_RESULTS names
 # a file that gets a line for each class of faults and each server.
 torture: export REDIS_LOCK_OPERATIONS ?= 100000
-torture: servers ## Run many clients against all servers while faults are made
+torture: servers ## Stress test with fault injection
 	scripts/test system -k faults:: $(call on,all) --release --threads 1 --nocapture
 
 # REDIS_LOCK_CONFIG="io-threads 4" is a setting for all servers; the other variables are those of `make torture`.
@@ -152,12 +155,12 @@ histories: servers ## Check long random histories of all servers, with lost repl
 # RUNS says how often each change is made, and REDIS_LOCK_SEED repeats the choices of a run.
 .PHONY: crossed
 crossed: export REDIS_LOCK_ROUNDS = $(or $(RUNS),10)
-crossed: servers ## Cross every way to hold a lock with every change of topology, over and over
+crossed: servers ## Test each lock type under each topology change
 	scripts/test system -k faults::crossed $(call on,all) --release --threads 2 --nocapture
 
 # RUNS says how often each failure is made. Each run spends most of its time waiting.
 test-failover: export REDIS_LOCK_FAILOVERS = $(or $(RUNS),50)
-test-failover: servers ## Make the failures that lose locks, over and over, on a Redis and a Valkey
+test-failover: servers ## Repeat the failover tests
 	scripts/test system -k failover::failures:: $(call on,redis-8.8 valkey-9.1) --threads 10
 	scripts/test system -k failover::proof::stays_quiet $(call on,redis-8.8 valkey-9.1) --threads 4
 	REDIS_LOCK_EVENTS=all scripts/test system -k failover::costs:: $(call on,redis-8.8 valkey-9.1) --threads 1
@@ -168,20 +171,20 @@ test-failover: servers ## Make the failures that lose locks, over and over, on a
 # `make torture`; there is a line for each target and each server.
 fuzz: export REDIS_LOCK_OPERATIONS ?= 1000000
 fuzz: REDIS_LOCK_FUZZ_SECONDS ?= 300
-fuzz: servers ## Fuzz for long: the parts that need no server, and all servers with random commands
+fuzz: servers ## Run the fuzzers, and send random commands to every server
 	scripts/install-deps --fuzz
 	scripts/fuzz -max_total_time=$(REDIS_LOCK_FUZZ_SECONDS)
 	scripts/test system -k random_commands:: $(call on,all) --release --threads 2 --nocapture
 
 # REDIS_LOCK_RESULTS names a file that gets a line for each tenth of the run on each server.
-soak: servers ## Run ten million operations on each server and see that memory is flat
+soak: servers ## Check for memory growth over ten million operations
 	cargo build --release --locked
 	python3 benches/run.py soak --server all
 
 # What runs in each mode. Faults, failovers and random commands set up their servers themselves.
 IN_MODES := server system -k '^(?!faults::|failover::|random_commands::)'
 
-test-replicas: servers ## Run the tests of one server with a replica beside each server
+test-replicas: servers ## Run the tests with a replica attached to each server
 	scripts/test docs $(IN_MODES) $(call on,redis-8.8) --mode replicas
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
@@ -189,7 +192,7 @@ test-replicas: servers ## Run the tests of one server with a replica beside each
 # With I/O threads, loading a module takes seconds on a busy machine, so few of those run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
 .PHONY: mode-io-threads mode-tls mode-cluster
-test-configurations: mode-io-threads mode-tls mode-cluster ## Run the tests of some servers with I/O threads, another module, TLS, as clusters
+test-configurations: mode-io-threads mode-tls mode-cluster ## Run the tests with I/O threads, another module, TLS and cluster mode
 mode-io-threads: servers
 	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2
 mode-tls: servers
@@ -204,18 +207,18 @@ valgrind: servers ## Run the tests of one server under valgrind
 	scripts/test server system $(call on,valkey-9.1.2) --mode valgrind --threads 2
 
 # UPDATE=1 writes the counts to benches/baselines/instructions.json instead of comparing them.
-instructions: servers ## Compare the instructions of the hot commands with those on file
+instructions: servers ## Check instruction counts against the baseline
 	scripts/install-deps --valgrind
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py instruction-counts $(if $(UPDATE),--update)
 
 # UPDATE=1 writes what is measured to benches/baselines/stalls.json.
-stalls: servers ## Measure for how long the module keeps a server from answering others
+stalls: servers ## Measure how long the module blocks the server
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py stalls $(if $(UPDATE),--update)
 
 # PARTS="contention free --language Java" measures only these and keeps the other figures.
-bench: servers ## Measure the module beside other locks and write docs/benchmarks
+bench: servers ## Benchmark against other locks and update docs/benchmarks
 	scripts/install-deps --valgrind --bench
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py $(PARTS)
@@ -231,18 +234,29 @@ instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspat
 .PHONY: checksums test-package test-arm64 test-oldest test-upgrade test-upgrade-quick sbom lint-package
 
 # TARGETS="aarch64-unknown-linux-gnu x86_64-unknown-linux-musl" packs for other machines than this one.
-package: ## Pack the module and the command into dist/, for distributions and as a tarball
+package: ## Build the deb, the rpm and the tarball in dist/
 	scripts/install-deps --package
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) scripts/package dist $(TARGETS)
 	$(MAKE) --no-print-directory checksums
 
-checksums: ## Write the checksums of what is in dist/
+checksums: ## Write dist/SHA256SUMS
 	cd dist && $(SHA256SUM) redis-lock* >SHA256SUMS
 
-test-package: ## Unpack and try what make package made for this machine
+test-package: ## Check the packages in dist/
 	scripts/install-deps --test-package
 	cd dist && $(SHA256SUM) --check SHA256SUMS
 	scripts/test-package dist
+
+# The packages hold debug builds, so they stay out of dist/.
+.PHONY: test-package-quick
+test-package-quick: ## Pack the binaries of make test, and check the packages
+	scripts/install-deps --test-package
+	cargo build --locked --workspace --lib --bins --tests
+	rm -rf $(TARGET)/packed && mkdir -p $(TARGET)/packed
+	install --strip $(TARGET)/debug/{libredis_lock.so,libredis_quorum.so,redis-lock} $(TARGET)/packed
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) REDIS_LOCK_PREBUILT=$(TARGET)/packed scripts/package $(TARGET)/packed
+	ls $(TARGET)/packed/*.{deb,rpm,tar.gz}
+	scripts/test-package $(TARGET)/packed --any-glibc
 
 test-arm64: ## Pack for ARM64, and run that under qemu-user in Debian's arm64 Redis
 	scripts/install-deps --test-arm64
@@ -264,7 +278,8 @@ COMMIT_0.1.5 := 77c9c2d
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
-RELEASES := $(abspath $(TARGET))/releases
+# RELEASES stays relative, because make cannot handle a space in the name of a target.
+RELEASES := $(TARGET)/releases
 $(RELEASES)/%/$(LIBRARY):
 	source=$$(mktemp -d) && git archive $(call commit,$*) | tar -xm -C "$$source" && \
 	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) && \
@@ -273,16 +288,17 @@ $(RELEASES)/%/$(LIBRARY):
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
+LAST := 0.1.5
 BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5
-upgrade_from = REDIS_LOCK_MODULE_BEFORE=$(RELEASES)/$(1)/$(LIBRARY) scripts/test server -k upgrades_and_roll_backs $(call on,full)
-test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(RELEASES)/$(FIRST)/$(LIBRARY)
-test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(RELEASES)/0.1.3/$(LIBRARY)
+upgrade_from = REDIS_LOCK_MODULE_BEFORE="$(abspath $(RELEASES))/$(1)/$(LIBRARY)" scripts/test server -k upgrades_and_roll_backs $(call on,full)
+test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(abspath $(RELEASES))/$(FIRST)/$(LIBRARY)
+test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(abspath $(RELEASES))/0.1.3/$(LIBRARY)
 test-upgrade: servers $(patsubst %,$(RELEASES)/%/$(LIBRARY),$(FIRST) 0.1.3 $(BEFORE)) ## Upgrade running servers from earlier releases, and roll back
 	scripts/test server cli -k first_release $(call on,full)
 	for release in $(BEFORE); do $(call upgrade_from,$$release) || exit; done
 
-test-upgrade-quick: servers $(RELEASES)/0.1.4/$(LIBRARY) ## The same for a primary and its replica, from the last release
-	$(call upgrade_from,0.1.4)
+test-upgrade-quick: servers $(RELEASES)/$(LAST)/$(LIBRARY) ## Upgrade a primary and its replica from the last release, and roll back
+	$(call upgrade_from,$(LAST))
 
 # The files of a release. A copy of what cargo has built for today's Rust package saves compiling its dependencies again.
 $(RELEASES)/%-source:
@@ -294,19 +310,19 @@ $(RELEASES)/%-source:
 # RELEASE=0.1.1 names the earlier one, and ONLY="tour. limits." some scenarios. Released packages run their own scenarios, all
 # of which have an underscore in their names. For 0.1.1, the default server stands in for the three that they ask for.
 .PHONY: test-clients-released test-clients-released-quick
-RELEASE ?= 0.1.4
+RELEASE ?= $(LAST)
 test-clients-released: RELEASED := $(RELEASES)/$(RELEASE)-source
-test-clients-released: OLD_MODULE ?= $(RELEASES)/$(RELEASE)/$(LIBRARY)
+test-clients-released: OLD_MODULE ?= $(abspath $(RELEASES))/$(RELEASE)/$(LIBRARY)
 test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) $(RELEASES)/$(RELEASE)-source ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
-	REDIS_LOCK_MODULE=$(OLD_MODULE) python3 clients/conformance/run.py $(PACKAGES) --skip tests installs $(if $(BUILT),build) \
+	REDIS_LOCK_MODULE="$(OLD_MODULE)" python3 clients/conformance/run.py $(PACKAGES) --skip tests installs $(if $(BUILT),build) \
 	  $(if $(filter 0.1.1 0.1.2,$(RELEASE)),--old-module) $(if $(ONLY),--only $(ONLY))
-	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn $(abspath .servers/default) $(RELEASED)/$$name; done
-	REDIS_LOCK_SERVERS=$(RELEASED) python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only $(or $(ONLY),_)
+	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn "$(abspath .servers/default)" $(RELEASED)/$$name; done
+	REDIS_LOCK_SERVERS="$(abspath $(RELEASED))" python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only $(or $(ONLY),_)
 
 # Between them, these scenarios send each of the packages' commands, take a grant from a message and follow the server's limit.
-test-clients-released-quick: ## The same on one client of each package, with a few scenarios
+test-clients-released-quick: ## Run a few scenarios of test-clients-released
 	$(MAKE) --no-print-directory test-clients-released \
 	  PACKAGES="python:threads@newest node:ioredis@newest go:go-redis@newest java:lettuce@newest rust:multiplexed@newest" \
 	  ONLY="tour. cases_on_a_server limits. every_call_works waiter_starts_without"
@@ -318,10 +334,10 @@ $(TARGET)/runbooks/redis: clients/python/requirements.txt
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 .PHONY: test-runbooks
 test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
-test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/0.1.4/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
+test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	cargo build --locked --workspace --lib --bins --tests
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
-	  $(RELEASES) $(abspath $(TARGET))/debug/redis-lock --on $(ON)
+	  "$(abspath $(RELEASES))" "$(abspath $(TARGET))/debug/redis-lock" --on $(ON)
 
 # These two need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps
@@ -341,8 +357,8 @@ gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a 
 # The last deb that made apt install a server, packed by its own script.
 $(RELEASES)/0.1.4.deb: | $(RELEASES)/0.1.4-source
 	scripts/install-deps --package
-	ln -sfn $(abspath .tools) $|/.tools
-	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) CARGO_TARGET_DIR=$|/target $|/scripts/package $|/dist
+	ln -sfn "$(abspath .tools)" $|/.tools
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) CARGO_TARGET_DIR=target $|/scripts/package $|/dist
 	mv $|/dist/*.deb $@
 
 # PACKAGE=FILE tests this deb instead of a new one, EARLIER=FILE is that of 0.1.4, and ONLY="TLS jobs" runs some cases.
@@ -355,7 +371,17 @@ test-host: $(EARLIER) $(if $(PACKAGE),,package) ## Follow the guide on Debian ho
 	  $(or $(PACKAGE),dist/redis-lock_$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)-1_$$(dpkg --print-architecture).deb) \
 	  $(EARLIER) $(if $(ONLY),-k $(ONLY))
 
-sbom: ## Write the parts list of the module and the command to dist/, in the format of CycloneDX
+# COMMIT=77c9c2d tries that commit instead of HEAD.
+.PHONY: test-bare test-scripts
+test-bare: ## Follow the README on a minimal Debian 13, as root
+	scripts/install-deps --bare
+	mkdir -p $(TARGET) && git archive --output $(TARGET)/bare-source.tar $(or $(COMMIT),HEAD)
+	$(AS_ROOT) python3 tests/newcomer/trial.py $(TARGET)/debian-13 $(TARGET)/bare-source.tar "$$(rustc --print sysroot)"
+
+test-scripts: ## Test the checks and advice of make run and make test on mocked systems
+	python3 tests/newcomer/test_scripts.py
+
+sbom: ## Generate a CycloneDX SBOM in dist/
 	[ -x .tools/bin/cargo-cyclonedx ] || \
 	  cargo install --quiet --locked --root .tools --version 0.5.10 cargo-cyclonedx
 	.tools/bin/cargo-cyclonedx cyclonedx --format json --spec-version 1.5 --override-filename sbom
@@ -363,7 +389,7 @@ sbom: ## Write the parts list of the module and the command to dist/, in the for
 	install -D -m 644 cli/sbom.json dist/redis-lock-cli.cdx.json
 	rm sbom.json */sbom.json */*/sbom.json
 
-lint-package: ## Check the files under packaging/ and .github/ with the tools that read them
+lint-package: ## Lint the files under packaging/ and .github/
 	scripts/install-deps --lint
 	.tools/actionlint
 	.tools/zizmor --offline --quiet .github
@@ -373,6 +399,6 @@ lint-package: ## Check the files under packaging/ and .github/ with the tools th
 	promtool check rules packaging/prometheus/alerts.yaml
 	promtool test rules packaging/prometheus/alerts_test.yaml
 
-clean: ## Remove what was built (the fetched servers stay)
+clean: ## Remove build output, but keep the fetched servers
 	cargo clean
 	rm -rf dist
