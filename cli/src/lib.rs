@@ -78,7 +78,10 @@ fn execute(command: Command, mut connection: connect::Options) -> Result<u8> {
     if let Command::Top(options) = &command {
         connection.urls.extend(options.url.clone());
     }
-    let target = connection.target()?;
+    let target = match &command {
+        Command::Failover(options) if options.before_stop => connection.stopping_server()?,
+        _ => connection.target()?,
+    };
     match command {
         Command::Run(options) => run::run(&target, &options),
         Command::List(options) => list::run(target, &options),

@@ -114,6 +114,26 @@ impl Options {
         })
     }
 
+    /// The target of `--before-stop`. No variable may choose it, since a host can run several servers.
+    pub(crate) fn stopping_server(mut self) -> Result<Target> {
+        let refusal = || {
+            Failure::usage(
+                "--before-stop needs exactly one --url, that of the server that is stopping, and no --sentinel",
+            )
+        };
+        if self.urls.is_empty() {
+            return Err(refusal());
+        }
+        if self.sentinel == variable("REDIS_LOCK_SENTINEL")? {
+            self.sentinel = None;
+        }
+        let target = self.target()?;
+        if target.seeds.len() != 1 || target.service.is_some() {
+            return Err(refusal());
+        }
+        Ok(target)
+    }
+
     /// An address on the command line replaces that in the environment as a whole.
     fn addresses(&self) -> Result<Addresses> {
         let mut addresses = Addresses::default();

@@ -12,6 +12,9 @@ pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 /// The replies to one `PING` are timed a moment apart, and those to two a second.
 const SAME_PING_MS: u64 = 300;
 
+/// A Sentinel sends `PING` every second. Its link to a replaced host can be dead long before a flag shows that.
+const LIVE_LINK_MS: u64 = 2_000;
+
 pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
     let subscribers = server.call(("PUBSUB", "NUMSUB", CHANNEL))?;
     Ok(number_field(&subscribers, CHANNEL) > Some(0))
@@ -60,8 +63,15 @@ impl Instance {
         self.number("last-ok-ping-reply") > self.number("last-ping-reply") + SAME_PING_MS
     }
 
-    fn is_down(&self) -> bool {
+    pub(crate) fn is_down(&self) -> bool {
         self.has_flag("s_down") || self.turns_away()
+    }
+
+    /// Whether the Sentinel has a working link to this server, and knows that it is a replica.
+    pub(crate) fn is_live_replica(&self) -> bool {
+        !self.has_flag("disconnected")
+            && self.number("last-ok-ping-reply") < LIVE_LINK_MS
+            && text_field(&self.0, "role-reported").as_deref() != Some("master")
     }
 }
 
@@ -86,6 +96,10 @@ impl View {
 
     pub(crate) fn down_after_ms(&self) -> u64 {
         self.primary.number("down-after-milliseconds")
+    }
+
+    pub(crate) fn is_failing_over(&self) -> bool {
+        self.primary.has_flag("failover_in_progress")
     }
 
     pub(crate) fn knows_replica(&self) -> bool {

@@ -1,220 +1,32 @@
 //! `redis-lock failover`: moves the primary on purpose, and carries the proof that ends the new
 //! primary's quiet time. The servers judge the proof; nothing here ends a quiet time without one.
 
+mod before_stop;
 mod checks;
 mod direct;
 mod gather;
 mod login;
+mod options;
+mod procedure;
 mod proof;
 mod saving;
 mod sentinel;
 mod shard;
 mod slots;
 
-use crate::connect::{Address, Target};
-use crate::deployment::discovery::{self, Group, Supervisor};
-use crate::deployment::rights::{self, CLUSTER_FAILOVER, FAILOVER, REPLICAOF};
-use crate::duration;
-use crate::failure::{Failure, Result, status};
-use checks::Checks;
-use clap::Args;
-use nix::sys::signal::{SigSet, Signal};
-use sentinel::{Method, Sentinel};
-use shard::{Shard, announce};
-use std::time::Duration;
+pub(crate) use options::Options;
 
-const SENTINEL_CHOOSES: &str = "Sentinel chooses the replica: use replica-priority, not --to";
-
-#[derive(Args)]
-pub(crate) struct Options {
-    /// The replica to promote, instead of the one that is furthest ahead
-    #[arg(long, value_name = "HOST:PORT")]
-    to: Option<Address>,
-    /// How long each step may take
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::seconds_by_default)]
-    timeout: Duration,
-    /// Go ahead even if no proof can end the quiet time of the new primary
-    #[arg(long)]
-    accept_quiet_time: bool,
-    /// Only check whether a failover would work, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not save the roles with CONFIG REWRITE, for servers whose configuration is generated
-    #[arg(long)]
-    no_rewrite: bool,
-}
-
-/// Who changes the roles, and whom they promote.
-enum Plan {
-    Plain(Address),
-    Cluster(Address),
-    Sentinel(Box<Sentinel>, Method),
-}
+use crate::connect::Target;
+use crate::failure::{Result, status};
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
-    check_options(target, options)?;
-    let mut checks = Checks::default();
-    let group = find(target, options, &mut checks)?;
-    let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
-    let mut shard = Shard::new(group.servers, options.timeout, &mut checks)?;
-    // A cluster saves the roles by itself.
-    let saves_roles = !is_cluster && !options.no_rewrite;
-
-    let (mut plan, candidates) = plan(group.supervisor, options, &mut shard, &mut checks)?;
-    login::check(&mut shard, &candidates, &mut checks)?;
-    if !options.accept_quiet_time {
-        proof::check(&mut shard, &candidates, is_cluster, &mut checks)?;
-    }
-    // Sentinel rewrites the files in any case.
-    if saves_roles || matches!(plan, Plan::Sentinel(..)) {
-        saving::check_start(&mut shard, &mut checks)?;
-    }
-    if saves_roles {
-        saving::check_right(&mut shard, options.dry_run, &mut checks)?;
-    }
-    // This comes last, since a reshard can begin at any time.
-    if let Plan::Cluster(new) = &plan {
-        slots::check(&mut shard, new, &mut checks);
-    }
-    checks.conclude()?;
-    if options.dry_run {
-        let names: Vec<String> = candidates.iter().map(Address::to_string).collect();
-        announce(format!(
-            "{} can take over from {}; nothing was changed",
-            names.join(" or "),
-            shard.old.node
-        ));
-        return Ok(status::OK);
-    }
-
-    // Stopping halfway would leave writes paused or roles unsaved, and every step has a timeout.
-    SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]).thread_block()?;
-    if saves_roles {
-        saving::rehearse(&mut shard)?;
-    }
-    let address = match &mut plan {
-        Plan::Sentinel(sentinel, method) => sentinel::promote(&mut shard, sentinel, *method)?,
-        Plan::Cluster(new) => direct::promote_in_cluster(&mut shard, new.clone())?,
-        Plan::Plain(new) => {
-            direct::promote(&mut shard, new.clone()).inspect_err(|_| shard.report_quiet_time())?
-        }
-    };
-    announce(format!(
-        "{address} is the primary, in place of {}",
-        shard.old.node
-    ));
-
-    // The roles have changed, so a step that fails no longer stops the later ones.
-    if matches!(plan, Plan::Plain(_)) {
-        shard.repoint_replicas(&address);
-    }
-    let proved = proof::carry(&mut shard, &address);
-    match &mut plan {
-        Plan::Sentinel(sentinel, _) => shard.note(sentinel.await_end(&address, options.timeout)),
-        Plan::Cluster(_) => gather::gather(&mut shard, &address),
-        Plan::Plain(_) => {}
-    }
-    if saves_roles {
-        saving::save_roles(&mut shard);
-    }
-    if shard.has_failed_steps {
-        shard.note(proved);
-        return Err(Failure::failed(
-            "the primary has moved, but the steps above are left to do",
-        ));
-    }
-    proved.map(|()| status::OK)
-}
-
-/// Finds the primary that is meant, with all its replicas.
-fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group> {
-    let Ok([entry]) = <[_; 1]>::try_from(discovery::entries(target)?) else {
-        return Err(Failure::usage(
-            "this Sentinel monitors several primaries: name one with --sentinel",
-        ));
-    };
-    let named = entry.node.clone();
-    let group = entry.group();
-    // A command line that is repeated by mistake must not move the primary again.
-    if let Some(primary) = group.servers.first().filter(|primary| !primary.is_entry) {
-        let fact = format!("{named} is a replica: its primary is {}", primary.node);
-        match options.to {
-            Some(_) => {}
-            None if options.dry_run => checks.warn(format!("{fact}, which a real run has to name")),
-            None => return Err(Failure::failed(fact)),
-        }
-    }
-    Ok(group)
-}
-
-/// Returns a plan, whose rights it checks, and the replicas that may be promoted by it.
-fn plan(
-    supervisor: Supervisor,
-    options: &Options,
-    shard: &mut Shard,
-    checks: &mut Checks,
-) -> Result<(Plan, Vec<Address>)> {
-    let is_cluster = matches!(supervisor, Supervisor::Cluster(_));
-    match supervisor {
-        Supervisor::Sentinels(_) if options.to.is_some() => {
-            return Err(Failure::usage(SENTINEL_CHOOSES));
-        }
-        Supervisor::Sentinels(watch) => {
-            let mut sentinel = Box::new(Sentinel::connect(watch)?);
-            let candidates = shard.candidates()?;
-            let method = sentinel::plan(shard, &mut sentinel, checks)?;
-            return Ok((Plan::Sentinel(sentinel, method), candidates));
-        }
-        Supervisor::Unknown {
-            failure,
-            is_watched: true,
-        } => {
-            return Err(Failure::usage(format!(
-                "Sentinels monitor this primary, and would undo the failover: use --sentinel. Asking them failed: \
-                 {failure}"
-            )));
-        }
-        Supervisor::Unknown { failure, .. } => {
-            checks.skip("whether Sentinels monitor the primary", failure);
-        }
-        Supervisor::Cluster(Err(failure)) => checks.skip("for replicas that are down", failure),
-        Supervisor::Cluster(Ok(_)) | Supervisor::Nobody => {}
-    }
-    let wanted = match &options.to {
-        Some(address) if is_cluster => Some(shard.announced(address)),
-        address => address.clone(),
-    };
-    let new = shard.choose(wanted.as_ref())?;
-    let mut lacks = Vec::new();
-    let plan = if is_cluster {
-        lacks.push(rights::lack(
-            &mut shard.server_at(&new),
-            &[CLUSTER_FAILOVER],
-        )?);
-        Plan::Cluster(new.clone())
+    options::check(target, options)?;
+    if options.before_stop {
+        before_stop::run(target, options)?;
+    } else if options.dry_run {
+        procedure::check(target, options)?.announce_dry_run();
     } else {
-        lacks.push(rights::lack(&mut shard.old, &[FAILOVER])?);
-        for other in shard
-            .replicas
-            .iter_mut()
-            .filter(|other| other.address != new)
-        {
-            lacks.push(rights::lack(&mut other.server, &[REPLICAOF])?);
-        }
-        Plan::Plain(new.clone())
-    };
-    for lack in lacks.into_iter().flatten() {
-        checks.refuse(lack);
+        procedure::carry_out(procedure::check(target, options)?)?;
     }
-    Ok((plan, vec![new]))
-}
-
-fn check_options(target: &Target, options: &Options) -> Result<()> {
-    let problem = match &target.service {
-        _ if options.timeout < Duration::from_secs(1) => "--timeout must be at least 1s",
-        Some(_) if options.to.is_some() => SENTINEL_CHOOSES,
-        None if target.seeds.len() > 1 => "give one URL: that of the primary to replace",
-        _ => return Ok(()),
-    };
-    Err(Failure::usage(problem))
+    Ok(status::OK)
 }

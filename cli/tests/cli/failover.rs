@@ -1,9 +1,9 @@
 //! `redis-lock failover`, and its refusals. The tests of the runbooks run it under load, in every layout.
 
-use crate::support::{Expect, add_documented_user, login, redis_lock};
+use crate::support::{Expect, add_documented_user, login, redis_lock, redis_lock_at};
 use std::fs;
 use std::process::Command;
-use testkit::{Flavour, Server, SetClock, address, on_servers, wait_until};
+use testkit::{Flavour, Server, SetClock, address, cli, on_servers, wait_until};
 
 /// A primary and two replicas, whose quiet time would outlast the test.
 fn protected(flavour: Flavour) -> [Server; 3] {
@@ -55,6 +55,38 @@ fn saved_primary(server: &Server) -> Option<u16> {
         .find_map(|line| line.strip_prefix("replicaof 127.0.0.1 ")?.parse().ok())
 }
 
+fn before_stop(server: &Server, options: &str) -> Command {
+    let arguments = format!(
+        "failover --before-stop --url {} {options}",
+        cli::url(server)
+    );
+    let mut command = redis_lock(server, &arguments);
+    command.envs(login("maintainer"));
+    command
+}
+
+#[test]
+fn the_stop_hook_needs_exactly_one_url() {
+    for (options, cause) in [
+        ("", "exactly one --url"),
+        ("-p 1", "exactly one --url"),
+        ("-u 127.0.0.1:1 -u 127.0.0.1:2", "exactly one --url"),
+        (
+            "-u redis://127.0.0.1:1,redis://127.0.0.1:2",
+            "exactly one --url",
+        ),
+        ("-u 127.0.0.1:1 --sentinel main", "no --sentinel"),
+        ("-u 127.0.0.1:1 --accept-quiet-time", "cannot be used with"),
+        ("-u 127.0.0.1:1 --to 127.0.0.1:2", "cannot be used with"),
+    ] {
+        redis_lock_at(
+            "redis://127.0.0.1:1",
+            &format!("failover --before-stop {options}"),
+        )
+        .fails(64, cause);
+    }
+}
+
 on_servers! {
     [redis_7_0, valkey_9_1]
 
@@ -66,6 +98,35 @@ on_servers! {
         assert!(new.call("LOCK.ACQUIRE a bob 600000").is_nil());
         assert!(new.call("LOCK.ACQUIRE b bob 600000").as_int() > token);
         assert_eq!([&old, &new, &other].map(saved_primary), [Some(new.port()), None, Some(new.port())]);
+    }
+
+    fn the_stop_hook_leaves_a_plain_primary_in_place(flavour) needs(replicaof, own_config) {
+        let servers = protected(flavour);
+        let before = state(&servers);
+        for options in ["", "--dry-run"] {
+            before_stop(&servers[0], options).fails(1, "clients would not follow");
+            before_stop(&servers[0], options).env("REDIS_LOCK_AUTH", "wrong").fails(1, "password");
+        }
+        servers[0].call("CONFIG SET min-replicas-to-write 0");
+        assert!(before_stop(&servers[0], "").succeeds().contains("nothing to do"));
+        assert_eq!(state(&servers), before);
+    }
+
+    fn the_stop_hook_acts_for_its_own_server_and_within_its_limit(flavour) needs(replicaof, own_config) {
+        let [primary, one, other] = protected(flavour);
+        let elsewhere = [("REDIS_LOCK_URL", cli::url(&primary)), ("REDIS_LOCK_SENTINEL", "main".to_owned())];
+        assert!(before_stop(&one, "").envs(elsewhere.clone()).succeeds().contains("can stop"));
+
+        primary.call("CONFIG SET repl-diskless-sync-delay 600");
+        other.call("REPLICAOF NO ONE");
+        other.call(format!("REPLICAOF 127.0.0.1 {}", primary.port()).as_str());
+        wait_until("a pending resync", || primary.info("replication").values().any(|line| line.contains("wait_bgsave")));
+        before_stop(&one, "--timeout 3s").fails(1, "timed out after 3s");
+        before_stop(&other, "").succeeds();
+
+        let mut after_crash = before_stop(&other, "");
+        drop(other);
+        after_crash.envs(elsewhere).fails(1, "refused");
     }
 
     fn without_a_proof_the_quiet_time_stays_and_the_roles_are_saved(flavour) needs(replicaof, own_config) {

@@ -1,0 +1,200 @@
+//! `redis-lock failover --before-stop`: delays a server's stop until its shard can do without it.
+//!
+//! The server stops whatever the outcome, so giving up leaves the shard as it would be without the hook.
+
+mod observer;
+mod poller;
+mod rules;
+
+use super::options::Options;
+use super::procedure::{self, Checked, interruptions};
+use super::shard::announce;
+use crate::connect::{Mode, Node, Target};
+use crate::deployment::Server;
+use crate::failure::{Failure, Result, report, status};
+use crate::reply::text_field;
+use observer::{Observer, id};
+use rules::{Layout, Obstacle, Progress, Role, Step, next_step};
+use std::time::{Duration, Instant};
+use std::{process, thread};
+
+const NEEDED: &str = "min-replicas-to-write";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A failover waits for the replicas to catch up, for the promotion, for the proof, and for the replicas to follow.
+const FAILOVER_STEPS: u32 = 4;
+/// Sentinel needs up to two seconds to promote a replica.
+const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(3);
+/// A step can pause writes, renewals included.
+const MAX_STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct Hook {
+    node: Node,
+    run_id: String,
+    observer: Observer,
+    /// With the timeout of one step.
+    options: Options,
+    /// The last moment at which a failover may begin.
+    latest_start: Instant,
+    /// Whether a step failed after the primary had moved.
+    has_failed_steps: bool,
+}
+
+pub(super) fn run(target: &Target, options: &Options) -> Result<()> {
+    exit_after(options.timeout);
+    prepare(target, options).map_err(|failure| match failure.status {
+        status::USAGE => failure,
+        _ => Failure::failed(failure).context("cannot prepare the stop"),
+    })
+}
+
+/// Enforces the limit wherever the main thread is blocked, even in a name lookup.
+fn exit_after(limit: Duration) {
+    thread::spawn(move || {
+        let _ = interruptions().thread_block();
+        thread::sleep(limit);
+        let limit = humantime::format_duration(limit);
+        report(format!("cannot prepare the stop: timed out after {limit}"));
+        process::exit(status::FAILED.into());
+    });
+}
+
+fn prepare(target: &Target, options: &Options) -> Result<()> {
+    let reserve = (options.timeout / 3).max(MIN_STEP_TIMEOUT * FAILOVER_STEPS);
+    let latest_start = Instant::now() + options.timeout.saturating_sub(reserve);
+
+    let node = target.seeds.first().cloned();
+    let node = node.ok_or_else(|| Failure::failed("no server"))?;
+    if node.open()?.mode == Mode::Sentinel {
+        return Err(Failure::usage(format!(
+            "{node} is a Sentinel: --before-stop needs the URL of the server that is stopping"
+        )));
+    }
+    let mut server = Server::new(node.clone());
+    let info = server.info()?;
+    if !info.has_module() {
+        announce(format!(
+            "nothing to do: {node} has not loaded the redis-lock module"
+        ));
+        return Ok(());
+    }
+    let settings = server.call_idempotent(("CONFIG", "GET", NEEDED))?;
+    let Some(needed @ 1..) = text_field(&settings, NEEDED).and_then(|text| text.parse().ok())
+    else {
+        announce(format!("nothing to do: {node} has {NEEDED} 0"));
+        return Ok(());
+    };
+
+    let mut hook = Hook {
+        observer: Observer::new(target, node.clone(), needed)?,
+        node,
+        run_id: id(&info).to_owned(),
+        options: Options {
+            timeout: (reserve / FAILOVER_STEPS).min(MAX_STEP_TIMEOUT),
+            ..options.clone()
+        },
+        latest_start,
+        has_failed_steps: false,
+    };
+    if options.dry_run {
+        hook.dry_run()
+    } else {
+        hook.follow_rules()
+    }
+}
+
+impl Hook {
+    fn dry_run(&mut self) -> Result<()> {
+        let obstacle = match self.observer.observe().layout {
+            Layout::Plain => Obstacle::ClientsWouldStay,
+            Layout::Sentinels(all) if all.is_empty() => Obstacle::NoSentinel,
+            _ if Instant::now() >= self.latest_start => Obstacle::NoTime,
+            _ => {
+                procedure::check(&self.observer.failover_target(), &self.options)?
+                    .announce_dry_run();
+                return Ok(());
+            }
+        };
+        Err(Failure::failed(obstacle))
+    }
+
+    fn follow_rules(&mut self) -> Result<()> {
+        let mut progress = Progress::default();
+        // A refusal counts only if the shard stays steady, since a replica may have left during the checks.
+        let mut checked: Option<Result<Checked>> = None;
+        let (mut obstacle, mut obstacle_since) = (None, Instant::now());
+        let (mut replicas, mut steady_since) = (0, Instant::now());
+        loop {
+            let shard = self.observer.observe();
+            let now = Instant::now();
+            if obstacle.is_some() || shard.linked_replicas() != replicas {
+                (replicas, steady_since) = (shard.linked_replicas(), now);
+                checked = None;
+            }
+            progress = Progress {
+                time_to_begin: self.latest_start.saturating_duration_since(now),
+                steady_for: now - steady_since,
+                has_served: progress.has_served || shard.is_serving(),
+                is_checked: checked.is_some(),
+            };
+            let previous = obstacle.take();
+            match next_step(&shard, &progress) {
+                Step::Stop if self.has_failed_steps => {
+                    return Err(Failure::failed(
+                        "the primary has moved, but a step above failed",
+                    ));
+                }
+                Step::Stop => {
+                    announce(format!(
+                        "{} can stop: the shard does not depend on it",
+                        self.node
+                    ));
+                    return Ok(());
+                }
+                Step::GiveUp(reason) => return Err(Failure::failed(reason)),
+                Step::Wait(reason) => {
+                    obstacle = Some(reason);
+                    if obstacle != previous {
+                        announce(format!("waiting: {reason}"));
+                        obstacle_since = now;
+                    } else if now - obstacle_since > reason.patience() {
+                        return Err(Failure::failed(reason));
+                    }
+                }
+                Step::AwaitTurn => {}
+                Step::Check => {
+                    checked = Some(procedure::check(
+                        &self.observer.failover_target(),
+                        &self.options,
+                    ));
+                }
+                Step::HandOver => {
+                    if let Some(checked) = checked.take() {
+                        self.hand_over(checked?)?;
+                    }
+                }
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Fails if the server is still the primary. Once it is a replica, its successor may need it even after an error.
+    fn hand_over(&mut self, mut checked: Checked) -> Result<()> {
+        if id(&checked.shard.old.info()?) != self.run_id {
+            return Err(Failure::failed(
+                "the primary is not the process that is stopping",
+            ));
+        }
+        checked.check_slots_again()?;
+        let outcome = procedure::carry_out(checked);
+        interruptions().thread_unblock()?;
+        match outcome {
+            Err(failure) if matches!(self.observer.observe().role, Role::Replica { .. }) => {
+                report(failure);
+                self.has_failed_steps = true;
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+}

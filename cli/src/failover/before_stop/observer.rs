@@ -1,0 +1,238 @@
+//! Watches the shard of the stopping server, and sums the replies up for the rules.
+//!
+//! A server can have several addresses, so servers are compared by `run_id`.
+
+use super::poller::Poller;
+use super::rules::{Layout, Primary, Replica, Report, Role, Sentinel};
+use crate::connect::{Address, Node, Target};
+use crate::deployment::discovery::{self, Group, Supervisor};
+use crate::deployment::sentinels::{Instance, View};
+use crate::deployment::{Info, is_same};
+use crate::failure::{Failure, Result, report, status};
+use crate::reply::info_lines;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Observer {
+    target: Target,
+    own: Node,
+    needed: usize,
+    known: usize,
+    supervisor: Supervisor,
+    servers: Poller<Info>,
+    sentinels: Poller<View>,
+    infos: BTreeMap<String, Info>,
+    views: BTreeMap<String, View>,
+}
+
+impl Observer {
+    pub(super) fn new(target: &Target, own: Node, needed: usize) -> Result<Self> {
+        let group = discover(target)?;
+        let mut servers = Poller::new(|server| {
+            let request = ("INFO", "server", "replication", "persistence", "lock");
+            server.call_idempotent(request).map(Info)
+        });
+        servers.add(own.clone());
+        for known in &group.servers {
+            servers.add(known.node.clone());
+        }
+        let (service, watchers) = match &group.supervisor {
+            Supervisor::Sentinels(watch) => (watch.service.clone(), watch.sentinels.as_slice()),
+            Supervisor::Unknown { failure, .. } => {
+                report(format!("WARNING: cannot ask the Sentinels: {failure}"));
+                Default::default()
+            }
+            Supervisor::Cluster(_) | Supervisor::Nobody => Default::default(),
+        };
+        let mut sentinels = Poller::new(move |sentinel| View::read(sentinel, &service));
+        for (node, view) in watchers {
+            if let Err(failure) = view {
+                report(format!("WARNING: cannot ask a Sentinel: {failure}"));
+            }
+            sentinels.add(node.clone());
+        }
+        Ok(Self {
+            target: target.clone(),
+            own,
+            needed,
+            known: group.servers.len().saturating_sub(1),
+            supervisor: group.supervisor,
+            servers,
+            sentinels,
+            infos: BTreeMap::new(),
+            views: BTreeMap::new(),
+        })
+    }
+
+    pub(super) fn observe(&mut self) -> Report {
+        loop {
+            let deadline = Instant::now() + REPLY_TIMEOUT;
+            self.servers.send();
+            self.sentinels.send();
+            self.infos = self.servers.receive(deadline);
+            self.views = self.sentinels.receive(deadline);
+            // After a timeout, the other replies are too old to act on.
+            if !self.add_new_addresses() && Instant::now() < deadline {
+                return self.report();
+            }
+        }
+    }
+
+    /// Where to ask for the failover. Another host's Sentinel leads it if possible: when a leader stops after
+    /// Valkey's vote, the others postpone every failover for twice their `failover-timeout`.
+    pub(super) fn failover_target(&self) -> Target {
+        let mut target = self.target.clone();
+        let sentinels = self.views.iter().filter_map(|(name, view)| {
+            let address: Address = name.parse().ok()?;
+            let beside_primary = Address {
+                port: address.port,
+                ..view.primary.address()
+            };
+            Some((is_same(&address, &beside_primary), address))
+        });
+        if let (Supervisor::Sentinels(watch), Some((_, leader))) =
+            (&self.supervisor, sentinels.min())
+        {
+            target.seeds = vec![self.own.at(&leader)];
+            target.service = Some(watch.service.clone());
+        }
+        target
+    }
+
+    fn add_new_addresses(&mut self) -> bool {
+        // A cluster has listed all its nodes, and their replication addresses may be closed to clients.
+        if matches!(self.supervisor, Supervisor::Cluster(Ok(_))) {
+            return false;
+        }
+        let linked = self
+            .infos
+            .values()
+            .flat_map(|info| info.replicas().chain(info.primary()));
+        let named = self.views.values().map(|view| view.primary.address());
+        let mut has_new = false;
+        for address in linked.chain(named) {
+            has_new |= self.servers.add(self.own.at(&address));
+        }
+        has_new
+    }
+
+    fn info_at(&self, address: &Address) -> Option<&Info> {
+        self.infos.get(&self.own.at(address).to_string())
+    }
+
+    fn report(&self) -> Report {
+        let own = self.infos.get(&self.own.to_string());
+        let mut others: BTreeMap<_, _> = self.infos.values().map(|info| (id(info), info)).collect();
+        others.retain(|other, _| Some(*other) != own.map(id));
+        let (primaries, replicas): (Vec<&Info>, Vec<&Info>) =
+            others.into_values().partition(|info| info.is_primary());
+        let followed = primaries
+            .iter()
+            .copied()
+            .max_by_key(|info| Some(history(info)) == own.map(history));
+        let primary = own.filter(|own| own.is_primary()).or(followed);
+        let replica = |info: &Info| self.replica(info, primary);
+
+        let role = own.map_or(Role::Silent, |own| {
+            let is_successor = |other: &&Info| other.field("master_replid2") == history(own);
+            if !own.is_primary() {
+                let earlier = replicas.iter().filter(|other| id(other) < id(own));
+                Role::Replica {
+                    state: replica(own),
+                    rank: earlier.filter(|other| replica(other).is_linked).count(),
+                }
+            } else if primaries.iter().any(is_successor) {
+                Role::Replaced
+            } else {
+                Role::Primary
+            }
+        });
+        let sentinels = self.views.values().map(|view| self.sentinel(view, primary));
+        Report {
+            role,
+            needed: self.needed,
+            known: self
+                .known
+                .max(primary.map_or(0, |info| info.replicas().count())),
+            primary: primary.map(read_primary),
+            replicas: replicas.into_iter().map(replica).collect(),
+            layout: match self.supervisor {
+                Supervisor::Nobody => Layout::Plain,
+                Supervisor::Cluster(_) => Layout::Cluster,
+                Supervisor::Sentinels(_) | Supervisor::Unknown { .. } => {
+                    Layout::Sentinels(sentinels.collect())
+                }
+            },
+        }
+    }
+
+    fn replica(&self, info: &Info, primary: Option<&Info>) -> Replica {
+        let upstream = info.primary().and_then(|address| self.info_at(&address));
+        Replica {
+            is_linked: info.is_linked()
+                && upstream.is_none_or(Info::is_primary)
+                && primary.is_none_or(|primary| history(primary) == history(info)),
+            is_candidate: info.field("slave_priority") != "0",
+            // INFO does not tell a first file from the rewrite of a complete one.
+            has_unfinished_file: info.field("aof_enabled") == "1"
+                && (info.field("aof_rewrite_in_progress") == "1"
+                    || info.field("aof_rewrite_scheduled") == "1"
+                    || info.field("aof_last_bgrewrite_status") == "err"),
+        }
+    }
+
+    fn sentinel(&self, view: &View, primary: Option<&Info>) -> Sentinel {
+        let named = self.info_at(&view.primary.address());
+        let up: Vec<&Instance> = view.replicas.iter().filter(|one| !one.is_down()).collect();
+        Sentinel {
+            names_primary: named.map(id) == primary.map(id),
+            is_failing_over: view.is_failing_over(),
+            replicas_up: up.len(),
+            replicas_live: up.iter().filter(|one| one.is_live_replica()).count(),
+        }
+    }
+}
+
+fn discover(target: &Target) -> Result<Group> {
+    let find = || -> Result<Group> {
+        let entry = discovery::entries(target)?.pop();
+        Ok(entry.ok_or_else(|| Failure::failed("no server"))?.group())
+    };
+    // Another server's failover or stop can close the connection on which the Sentinels are overheard.
+    let is_interrupted = |group: &Group| match &group.supervisor {
+        Supervisor::Unknown { failure, .. } => failure.status == status::UNREACHABLE,
+        Supervisor::Sentinels(watch) => watch.views().next().is_none(),
+        Supervisor::Cluster(_) | Supervisor::Nobody => false,
+    };
+    let complete = (0..2).find_map(|_| find().ok().filter(|group| !is_interrupted(group)));
+    complete.map_or_else(find, Ok)
+}
+
+pub(super) fn id(info: &Info) -> &str {
+    info.field("run_id")
+}
+
+fn history(info: &Info) -> &str {
+    info.field("master_replid")
+}
+
+fn read_primary(info: &Info) -> Primary {
+    let in_sync = info_lines(&info.0).filter(|(name, line)| {
+        let has = |part| line.split(',').any(|one| one == part);
+        // Backup tools replicate without a port.
+        name.starts_with("slave")
+            && has("state=online")
+            && (has("lag=0") || has("lag=1"))
+            && !has("port=0")
+    });
+    let clock_us: u64 = info.field("server_time_usec").parse().unwrap_or_default();
+    Primary {
+        connected: info.replicas().count(),
+        in_sync: in_sync.count(),
+        quiet: Duration::from_millis(info.quiet_ms().try_into().unwrap_or_default()),
+        is_failing_over: info.is_failing_over(),
+        clock_ms: clock_us / 1_000,
+    }
+}

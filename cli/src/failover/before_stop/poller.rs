@@ -1,0 +1,88 @@
+//! Asks many servers the same thing repeatedly, without letting a silent one delay the others' replies.
+
+use crate::connect::Node;
+use crate::deployment::Server;
+use crate::failover::procedure::interruptions;
+use crate::failure::Result;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::Instant;
+
+type Request<T> = dyn Fn(&mut Server) -> Result<T> + Send + Sync;
+
+pub(super) struct Poller<T> {
+    request: Arc<Request<T>>,
+    workers: BTreeMap<String, Worker<T>>,
+}
+
+/// A thread with a connection to one server, and at most one request in flight.
+struct Worker<T> {
+    requests: Sender<()>,
+    replies: Receiver<Result<T>>,
+    /// A server that has missed a deadline is not awaited again until it has replied.
+    is_late: bool,
+}
+
+impl<T: Send + 'static> Poller<T> {
+    pub(super) fn new(request: impl Fn(&mut Server) -> Result<T> + Send + Sync + 'static) -> Self {
+        Self {
+            request: Arc::new(request),
+            workers: BTreeMap::new(),
+        }
+    }
+
+    /// Returns whether the server is new.
+    pub(super) fn add(&mut self, node: Node) -> bool {
+        let name = node.to_string();
+        if self.workers.contains_key(&name) {
+            return false;
+        }
+        let (requests, incoming) = mpsc::channel();
+        let (outgoing, replies) = mpsc::channel();
+        let request = Arc::clone(&self.request);
+        thread::spawn(move || {
+            // Only the main thread knows whether a signal may end the program.
+            let _ = interruptions().thread_block();
+            let mut server = Server::new(node);
+            for () in incoming {
+                let _ = outgoing.send(request(&mut server));
+            }
+        });
+        self.workers.insert(
+            name,
+            Worker {
+                requests,
+                replies,
+                is_late: false,
+            },
+        );
+        true
+    }
+
+    pub(super) fn send(&mut self) {
+        for worker in self.workers.values_mut() {
+            if worker.is_late {
+                let Ok(outdated) = worker.replies.try_recv() else {
+                    continue;
+                };
+                worker.is_late = outdated.is_err();
+            }
+            let _ = worker.requests.send(());
+        }
+    }
+
+    /// The successful replies to the last `send`, by the servers' addresses.
+    pub(super) fn receive(&mut self, deadline: Instant) -> BTreeMap<String, T> {
+        let mut replies = BTreeMap::new();
+        for (name, worker) in self.workers.iter_mut().filter(|(_, one)| !one.is_late) {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            match worker.replies.recv_timeout(timeout) {
+                Ok(reply) => replies.extend(reply.map(|value| (name.clone(), value))),
+                Err(_) => worker.is_late = true,
+            }
+        }
+        replies
+    }
+}

@@ -1,0 +1,291 @@
+//! Decides the stop hook's next step from what the servers report. No I/O and no clock.
+//!
+//! The hooks of a shard can run at the same time, and do not talk to each other. They take turns by the primary's
+//! clock: each second belongs to one replica, which may leave only at its start, and a failover begins only in its
+//! middle. So each hook sees the effect of the previous one before it acts.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt::{self, Display};
+use std::ops::Range;
+use std::time::Duration;
+
+const REPLICA_TURN_MS: Range<u64> = 0..250;
+const PRIMARY_TURN_MS: Range<u64> = 450..700;
+
+/// The shard at one moment.
+pub(super) struct Report {
+    /// Of the server that is stopping.
+    pub(super) role: Role,
+    /// `min-replicas-to-write`.
+    pub(super) needed: usize,
+    /// All replicas of the shard, including those that are down.
+    pub(super) known: usize,
+    /// `None` if no primary replies.
+    pub(super) primary: Option<Primary>,
+    /// The other replicas that reply.
+    pub(super) replicas: Vec<Replica>,
+    pub(super) layout: Layout,
+}
+
+pub(super) enum Role {
+    Silent,
+    Primary,
+    /// Still a primary, but one of its replicas has been promoted.
+    Replaced,
+    /// `rank` is its position among the linked replicas, in an order on which all hooks agree.
+    Replica {
+        state: Replica,
+        rank: usize,
+    },
+}
+
+pub(super) struct Primary {
+    pub(super) connected: usize,
+    /// The connected replicas that are online, and have just acknowledged.
+    pub(super) in_sync: usize,
+    pub(super) quiet: Duration,
+    pub(super) is_failing_over: bool,
+    pub(super) clock_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Replica {
+    /// Whether it has a working link to the primary itself.
+    pub(super) is_linked: bool,
+    pub(super) is_candidate: bool,
+    pub(super) has_unfinished_file: bool,
+}
+
+pub(super) enum Layout {
+    Plain,
+    Cluster,
+    /// Those that reply.
+    Sentinels(Vec<Sentinel>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Sentinel {
+    pub(super) names_primary: bool,
+    pub(super) is_failing_over: bool,
+    /// The replicas that it does not consider down.
+    pub(super) replicas_up: usize,
+    /// Those among them that it has just heard from, and knows to be replicas.
+    pub(super) replicas_live: usize,
+}
+
+/// What the hook remembers between two reports.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The time left in which a failover may begin.
+    pub(super) time_to_begin: Duration,
+    /// How long the shard has had the same replicas and no obstacle.
+    pub(super) steady_for: Duration,
+    /// Whether the server has been the primary or a linked replica during this run.
+    pub(super) has_served: bool,
+    pub(super) is_checked: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Stop,
+    Wait(Obstacle),
+    AwaitTurn,
+    /// Run the checks of a failover.
+    Check,
+    HandOver,
+    GiveUp(Obstacle),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    NoReply,
+    NoPrimary,
+    NoSentinel,
+    NoTime,
+    ClientsWouldStay,
+    Replaced,
+    Failover,
+    Quiet,
+    LongQuiet,
+    FrozenReplica,
+    TooFewReplicas,
+    NoSpareReplica,
+    Syncing,
+    OwnFile,
+    SuccessorFile,
+    StaleSentinel,
+}
+
+impl Obstacle {
+    /// How long this obstacle may last before the hook gives up.
+    pub(super) fn patience(self) -> Duration {
+        match self {
+            // A failover closes connections, and has a moment without a primary.
+            Self::NoReply | Self::NoPrimary => Duration::from_secs(2),
+            // A new primary is quiet until its proof arrives, and a replica is silent during its final save.
+            Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel => Duration::from_secs(8),
+            _ => Duration::MAX,
+        }
+    }
+}
+
+impl Display for Obstacle {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::NoReply => "the server does not reply",
+            Self::NoPrimary => "the primary does not reply",
+            Self::NoSentinel => "no Sentinel can be asked",
+            Self::NoTime => "too little of --timeout is left for a failover",
+            Self::ClientsWouldStay => {
+                "without Sentinel or a cluster, clients would not follow a failover"
+            }
+            Self::Replaced => "another failover is replacing this primary",
+            Self::Failover => "a failover is under way, or the Sentinels disagree on the primary",
+            Self::Quiet => "the primary is in a quiet time",
+            Self::LongQuiet => "the primary's quiet time ends too late for a failover",
+            Self::FrozenReplica => "a connected replica does not reply, or refuses the login",
+            Self::TooFewReplicas => "too few other replicas are in sync for min-replicas-to-write",
+            Self::NoSpareReplica => {
+                "the shard has no spare replica, and refuses writes until this server is back"
+            }
+            Self::Syncing => "a replica is not in sync, or follows another replica",
+            Self::OwnFile => "the server's append-only file is unfinished",
+            Self::SuccessorFile => "a replica's append-only file is unfinished",
+            Self::StaleSentinel => "a Sentinel has no current view of the replicas",
+        })
+    }
+}
+
+impl Report {
+    pub(super) fn is_serving(&self) -> bool {
+        match self.role {
+            Role::Replica { state, .. } => state.is_linked,
+            Role::Primary => true,
+            Role::Silent | Role::Replaced => false,
+        }
+    }
+
+    pub(super) fn linked_replicas(&self) -> usize {
+        self.replicas.iter().filter(|one| one.is_linked).count()
+    }
+
+    fn sentinels(&self) -> &[Sentinel] {
+        match &self.layout {
+            Layout::Sentinels(sentinels) => sentinels,
+            Layout::Plain | Layout::Cluster => &[],
+        }
+    }
+
+    fn is_failing_over(&self) -> bool {
+        let has_primary = self.primary.is_some();
+        let is_busy = |one: &Sentinel| one.is_failing_over || (has_primary && !one.names_primary);
+        self.sentinels().iter().any(is_busy)
+            || self.primary.as_ref().is_some_and(|one| one.is_failing_over)
+    }
+}
+
+pub(super) fn next_step(report: &Report, progress: &Progress) -> Step {
+    match (&report.role, &report.primary) {
+        (Role::Primary, Some(primary)) => as_primary(report, primary, progress),
+        (Role::Replica { state, rank }, _) => as_replica(report, *state, *rank, progress),
+        // Each write that it still accepts will be lost.
+        (Role::Replaced, _) => Step::GiveUp(Obstacle::Replaced),
+        (Role::Silent | Role::Primary, _) => Step::Wait(Obstacle::NoReply),
+    }
+}
+
+fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
+    let is_replacing = |one: &Sentinel| one.names_primary && one.is_failing_over;
+    // The replicas get a whole round of turns first, so that no stopping server is promoted.
+    let round = Duration::from_secs(primary.connected as u64);
+    if matches!(report.layout, Layout::Plain) {
+        Step::GiveUp(Obstacle::ClientsWouldStay)
+    } else if report.sentinels().iter().any(is_replacing) {
+        Step::GiveUp(Obstacle::Replaced)
+    } else if report.known < report.needed {
+        Step::GiveUp(Obstacle::TooFewReplicas)
+    } else if progress.time_to_begin.is_zero() {
+        Step::GiveUp(Obstacle::NoTime)
+    } else if let Some(obstacle) = obstacle_to_failover(report, primary, progress) {
+        Step::Wait(obstacle)
+    } else if progress.steady_for < round {
+        Step::AwaitTurn
+    } else if !progress.is_checked {
+        Step::Check
+    } else if PRIMARY_TURN_MS.contains(&(primary.clock_ms % 1_000)) {
+        Step::HandOver
+    } else {
+        Step::AwaitTurn
+    }
+}
+
+fn obstacle_to_failover(
+    report: &Report,
+    primary: &Primary,
+    progress: &Progress,
+) -> Option<Obstacle> {
+    // Sentinel may choose any of these.
+    let candidates = || report.replicas.iter().filter(|one| one.is_candidate);
+    let is_stale = |one: &Sentinel| one.replicas_live < one.replicas_up.max(candidates().count());
+    // The successor has to meet `min-replicas-to-write` without this server, if the shard is large enough.
+    let wanted = report.known.min(report.needed + 1);
+    Some(if primary.quiet > progress.time_to_begin {
+        Obstacle::LongQuiet
+    } else if !primary.quiet.is_zero() {
+        Obstacle::Quiet
+    } else if matches!(&report.layout, Layout::Sentinels(all) if all.is_empty()) {
+        Obstacle::NoSentinel
+    } else if report.is_failing_over() {
+        Obstacle::Failover
+    } else if report.replicas.len() < primary.connected {
+        Obstacle::FrozenReplica
+    } else if primary.in_sync < primary.connected || candidates().any(|one| !one.is_linked) {
+        Obstacle::Syncing
+    } else if primary.in_sync.min(report.linked_replicas()) < wanted {
+        Obstacle::TooFewReplicas
+    } else if candidates().any(|one| one.has_unfinished_file) {
+        Obstacle::SuccessorFile
+    } else if report.sentinels().iter().any(is_stale) {
+        Obstacle::StaleSentinel
+    } else {
+        return None;
+    })
+}
+
+fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -> Step {
+    // This server may be the successor.
+    if report.is_failing_over() {
+        return Step::Wait(Obstacle::Failover);
+    }
+    // Redis ignores TERM while it writes its first file.
+    if own.has_unfinished_file {
+        return Step::Wait(Obstacle::OwnFile);
+    }
+    if !progress.has_served {
+        return Step::Stop;
+    }
+    let Some(primary) = &report.primary else {
+        return Step::Wait(Obstacle::NoPrimary);
+    };
+    if report.known <= report.needed {
+        return Step::GiveUp(Obstacle::NoSpareReplica);
+    }
+    // The primary goes on counting a replica that has frozen or is saving, so each has to reply too.
+    let linked = report.linked_replicas();
+    let others = primary.in_sync.saturating_sub(own.is_linked.into());
+    if others.min(linked) < report.needed {
+        return Step::Wait(if report.replicas.len() + 1 < primary.connected {
+            Obstacle::FrozenReplica
+        } else {
+            Obstacle::TooFewReplicas
+        });
+    }
+    let (second, ms) = (primary.clock_ms / 1_000, primary.clock_ms % 1_000);
+    if second % (linked as u64 + 1) == rank as u64 && REPLICA_TURN_MS.contains(&ms) {
+        Step::Stop
+    } else {
+        Step::AwaitTurn
+    }
+}

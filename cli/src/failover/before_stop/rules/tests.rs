@@ -1,0 +1,207 @@
+use super::Obstacle::*;
+use super::Step::*;
+use super::{Layout, Primary, Progress, Replica, Report, Role, Sentinel, Step, next_step};
+use std::time::Duration;
+
+const REPLICA: Replica = Replica {
+    is_linked: true,
+    is_candidate: true,
+    has_unfinished_file: false,
+};
+
+struct Case {
+    report: Report,
+    progress: Progress,
+}
+
+/// A situation, how it differs from a healthy shard, and the right step.
+type Row = (&'static str, fn(&mut Case), Step);
+
+impl Case {
+    /// A healthy primary under Sentinel, whose turn it is.
+    fn of_primary(replicas: usize) -> Self {
+        let sentinel = Sentinel {
+            names_primary: true,
+            is_failing_over: false,
+            replicas_up: replicas,
+            replicas_live: replicas,
+        };
+        Self {
+            report: Report {
+                role: Role::Primary,
+                needed: replicas.div_ceil(2),
+                known: replicas,
+                primary: Some(Primary {
+                    connected: replicas,
+                    in_sync: replicas,
+                    quiet: Duration::ZERO,
+                    is_failing_over: false,
+                    clock_ms: 500,
+                }),
+                replicas: vec![REPLICA; replicas],
+                layout: Layout::Sentinels(vec![sentinel; 3]),
+            },
+            progress: Progress {
+                time_to_begin: seconds(30),
+                steady_for: seconds(4),
+                has_served: true,
+                is_checked: true,
+            },
+        }
+    }
+
+    fn of_replica(replicas: usize, rank: usize) -> Self {
+        let mut case = Self::of_primary(replicas);
+        let state = case.report.replicas.pop().unwrap();
+        case.report.role = Role::Replica { state, rank };
+        case.primary().clock_ms = 0;
+        case
+    }
+
+    fn primary(&mut self) -> &mut Primary {
+        self.report.primary.as_mut().unwrap()
+    }
+
+    fn own(&mut self) -> &mut Replica {
+        let Role::Replica { state, .. } = &mut self.report.role else {
+            panic!("not a replica")
+        };
+        state
+    }
+
+    fn sentinel(&mut self) -> &mut Sentinel {
+        let Layout::Sentinels(sentinels) = &mut self.report.layout else {
+            panic!("no Sentinels")
+        };
+        &mut sentinels[1]
+    }
+
+    fn freeze_replica(&mut self) {
+        self.report.replicas.pop();
+    }
+
+    fn lose_replica(&mut self) {
+        self.report.replicas.pop();
+        self.primary().connected -= 1;
+        self.primary().in_sync -= 1;
+    }
+
+    fn step(&self) -> Step {
+        next_step(&self.report, &self.progress)
+    }
+}
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn check(healthy: fn() -> Case, rows: &[Row]) {
+    for (name, change, expected) in rows {
+        let mut case = healthy();
+        change(&mut case);
+        assert_eq!(case.step(), *expected, "{name}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_primary_hands_over_only_when_that_is_safe() {
+    check(|| Case::of_primary(2), &[
+        ("healthy", |_| {}, HandOver),
+        ("in a cluster", |case| case.report.layout = Layout::Cluster, HandOver),
+        ("plain replicas", |case| case.report.layout = Layout::Plain, GiveUp(ClientsWouldStay)),
+        ("no Sentinel replies", |case| case.report.layout = Layout::Sentinels(vec![]), Wait(NoSentinel)),
+        ("silent", |case| case.report.role = Role::Silent, Wait(NoReply)),
+        ("unchecked", |case| case.progress.is_checked = false, Check),
+        ("replicas go first", |case| case.progress.steady_for = seconds(1), AwaitTurn),
+        ("too late", |case| case.progress.time_to_begin = seconds(0), GiveUp(NoTime)),
+        ("briefly quiet", |case| case.primary().quiet = seconds(20), Wait(Quiet)),
+        ("just promoted", |case| case.primary().quiet = seconds(65), Wait(LongQuiet)),
+        ("replaced", |case| case.report.role = Role::Replaced, GiveUp(Replaced)),
+        ("being replaced", |case| case.sentinel().is_failing_over = true, GiveUp(Replaced)),
+        ("in FAILOVER", |case| case.primary().is_failing_over = true, Wait(Failover)),
+        ("a Sentinel names another", |case| case.sentinel().names_primary = false, Wait(Failover)),
+        ("a Sentinel has a dead link", |case| case.sentinel().replicas_live = 1, Wait(StaleSentinel)),
+        ("a dead entry has no flag yet", |case| case.sentinel().replicas_up = 3, Wait(StaleSentinel)),
+        ("a Sentinel misses a replica", |case| {
+            case.sentinel().replicas_up = 1;
+            case.sentinel().replicas_live = 1;
+        }, Wait(StaleSentinel)),
+        ("a third replica is gone for good", |case| case.report.known = 3, HandOver),
+        ("a replica is away", Case::lose_replica, Wait(TooFewReplicas)),
+        ("a replica is frozen", Case::freeze_replica, Wait(FrozenReplica)),
+        ("a replica lags", |case| case.primary().in_sync = 1, Wait(Syncing)),
+        ("a replica is loading", |case| case.report.replicas[0].is_linked = false, Wait(Syncing)),
+        ("an unfinished file", |case| case.report.replicas[0].has_unfinished_file = true, Wait(SuccessorFile)),
+        ("the same with priority 0", |case| {
+            case.report.replicas[0].has_unfinished_file = true;
+            case.report.replicas[0].is_candidate = false;
+        }, HandOver),
+        ("one known replica", |case| *case = Case::of_primary(1), HandOver),
+        ("no known replica", |case| case.report.known = 0, GiveUp(TooFewReplicas)),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_replica_waits_until_it_can_be_spared() {
+    check(|| Case::of_replica(2, 0), &[
+        ("healthy", |_| {}, Stop),
+        ("no time for a failover", |case| case.progress.time_to_begin = seconds(0), Stop),
+        ("the other is away", Case::lose_replica, Wait(TooFewReplicas)),
+        ("the other lags", |case| case.primary().in_sync = 1, Wait(TooFewReplicas)),
+        ("the other is loading", |case| case.report.replicas[0].is_linked = false, Wait(TooFewReplicas)),
+        ("the other is frozen", Case::freeze_replica, Wait(FrozenReplica)),
+        ("a Sentinel fails over", |case| case.sentinel().is_failing_over = true, Wait(Failover)),
+        ("a Sentinel names another", |case| case.sentinel().names_primary = false, Wait(Failover)),
+        ("the primary is in FAILOVER", |case| case.primary().is_failing_over = true, Wait(Failover)),
+        ("an unfinished file", |case| case.own().has_unfinished_file = true, Wait(OwnFile)),
+        ("the primary has gone", |case| case.report.primary = None, Wait(NoPrimary)),
+        ("never linked", |case| {
+            case.lose_replica();
+            case.own().is_linked = false;
+            case.progress.has_served = false;
+        }, Stop),
+        ("just demoted, and alone", |case| {
+            case.lose_replica();
+            case.own().is_linked = false;
+        }, Wait(TooFewReplicas)),
+        ("the only replica", |case| *case = Case::of_replica(1, 0), GiveUp(NoSpareReplica)),
+    ]);
+}
+
+#[test]
+fn five_servers_can_spare_two() {
+    for (mut case, step) in [
+        (Case::of_primary(4), HandOver),
+        (Case::of_replica(4, 0), Stop),
+    ] {
+        case.lose_replica();
+        assert_eq!(case.step(), step);
+        case.lose_replica();
+        assert_eq!(case.step(), Wait(TooFewReplicas));
+    }
+}
+
+#[test]
+fn each_server_gets_a_turn_that_is_apart_from_the_others() {
+    for replicas in 2..=4 {
+        let mut cases: Vec<_> = (0..replicas)
+            .map(|rank| Case::of_replica(replicas, rank))
+            .collect();
+        cases.push(Case::of_primary(replicas));
+        let mut turns = Vec::new();
+        for ms in 0..=1_000 * replicas as u64 {
+            for (server, case) in cases.iter_mut().enumerate() {
+                case.primary().clock_ms = ms;
+                if case.step() != AwaitTurn {
+                    turns.push((server, ms));
+                }
+            }
+        }
+        assert!((0..=replicas).all(|server| turns.iter().any(|turn| turn.0 == server)));
+        for ((first, earlier), (second, later)) in turns.iter().zip(&turns[1..]) {
+            assert!(first == second || later - earlier >= 200);
+        }
+    }
+}
