@@ -1,4 +1,4 @@
-"""Executes docs/upgrade.md and its variants under load: an upgrade, two restarts, a rollback."""
+"""Executes docs/runbooks.md and its variants under load: an upgrade, two restarts, a rollback."""
 
 import contextlib
 import time
@@ -16,7 +16,7 @@ PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 
 # The last release whose failovers have no proof, and the last of all.
 WITHOUT_PROOFS = "0.1.1"
-LAST = "0.1.4"
+LAST = "0.1.5"
 
 
 def rounds(deployment, before):

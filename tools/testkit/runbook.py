@@ -12,7 +12,7 @@ from .paths import ROOT
 # A function that the reader supplies prints this, its name and its arguments, and awaits a line.
 CALL = "supplied:"
 
-PAGES = ["upgrade.md", "runbooks.md", "cluster.md", "compatibility.md", "quorum-operations.md"]
+PAGES = ["runbooks.md", "cluster.md", "compatibility.md", "quorum-operations.md"]
 
 
 def blocks() -> dict[str, str]:
