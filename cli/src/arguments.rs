@@ -5,7 +5,7 @@ use clap::{ArgAction, Args, Parser, Subcommand};
 
 const ENVIRONMENT: &str =
     "Without an address, the server is REDIS_LOCK_URL, or redis://127.0.0.1:6379.
-The password is REDIS_LOCK_AUTH, or stands in that variable's URL; never on the command line.
+The password is REDIS_LOCK_AUTH, or part of REDIS_LOCK_URL. It is refused on the command line.
 Unless REDIS_LOCK_URL is set, REDIS_URL, REDISCLI_AUTH and VALKEYCLI_AUTH count too.";
 
 /// Runs jobs under a lock, and operates the locks of a Redis or Valkey server
@@ -39,7 +39,7 @@ pub(crate) enum Command {
     Show(show::Options),
     /// Release a lock whose holder is gone
     Release(release::Options),
-    /// Say what is wrong with the servers for locks
+    /// Check the servers' configuration
     Doctor(doctor::Options),
     /// Succeed only if this node of a quorum votes
     Ready,
