@@ -26,6 +26,7 @@
 
 mod guide;
 mod links;
+mod troubleshooting;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -35,7 +36,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use testkit::cli::{self, runs_once};
-use testkit::commands::COMMANDS;
 use testkit::{
     Flavour, Raw, Reply, Server, Words, address, is_deprecated, module_path, on_every_server, root,
 };
@@ -88,6 +88,7 @@ const RUNBOOKS: &[&str] = &[
     "docs/cluster.md",
     "docs/compatibility.md",
     "docs/jobs.md",
+    "docs/operations.md",
     "docs/quorum-operations.md",
     "docs/runbooks.md",
     "docs/setup.md",
@@ -490,15 +491,10 @@ fn help(server: &Server) -> Vec<(String, String)> {
         .items()
         .iter()
         .map(|line| line.as_text().split_once(": ").unwrap());
-    let own = lines
+    lines
         .filter(|(syntax, _)| !syntax.starts_with("LOCK.DEBUG"))
-        .map(|(syntax, summary)| (syntax.to_owned(), summary.to_owned()));
-    let others = COMMANDS.iter().filter(|command| command.module() != "lock");
-    let others = others.map(|command| {
-        let syntax = format!("{} {}", command.name, command.syntax);
-        (syntax, command.summary.to_owned())
-    });
-    own.chain(others).collect()
+        .map(|(syntax, summary)| (syntax.to_owned(), summary.to_owned()))
+        .collect()
 }
 
 /// The name of a command, which is its first word.

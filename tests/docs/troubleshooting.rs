@@ -1,0 +1,102 @@
+//! Provokes each server error that the troubleshooting page quotes.
+//!
+//! `clients/python/tests/test_troubleshooting.py` does the same for the errors of the packages.
+
+use testkit::{Flavour, Reply, Server, free_port, on_every_server, wait_until};
+
+use crate::Page;
+
+/// Each command fails, after the command before it has prepared the server.
+const MISTAKES: [(&str, &str); 10] = [
+    ("PING", "LOCK.ACQUIRE k alice"),
+    ("PING", "LOCK.ACQUIRE k alice 30s"),
+    ("PING", "LOCK.ACQUIRE k alice 600001"),
+    ("PING", "LOCK.QACQUIRE k alice 1000"),
+    ("PING", "LOCK.ACQUIRE k alice 1000"),
+    ("LOCK.QUIET END", "LOCK.ACQUIRE list alice 1000"),
+    (
+        "LOCK.ACQUIRE k alice 600000",
+        "LOCK.ACQUIRE k alice 1000 BLOCK 1000",
+    ),
+    (
+        "LOCK.ACQUIRE k bob 1000 QUEUE 60000 REQID 1",
+        "LOCK.ACQUIRE k carol 1000 BLOCK 1000",
+    ),
+    ("CONFIG SET maxmemory 1", "LOCK.ACQUIRE free alice 1000"),
+    (
+        "CONFIG SET maxmemory 0 min-replicas-to-write 1",
+        "LOCK.ACQUIRE free alice 1000",
+    ),
+];
+
+fn errors_without_the_module(flavour: Flavour) -> Vec<Reply> {
+    let server = Server::build(flavour)
+        .without_module()
+        .config("enable-module-command", "no")
+        .start();
+    server.raw().pipeline([
+        "LOCK.ACQUIRE k alice 1000",
+        "LOCK.QACQUIRE k alice 1000",
+        "MODULE LOAD lock.so",
+    ])
+}
+
+fn errors_of_one_server(flavour: Flavour) -> Vec<Reply> {
+    let server = Server::build(flavour)
+        .without_follower()
+        .config("lock.max-ttl", "600000")
+        .config("lock.max-waiters", "1")
+        .start();
+    let mut client = server.raw();
+    client.call("RPUSH list a");
+    let mut errors = Vec::new();
+    for (preparation, mistake) in MISTAKES {
+        assert_eq!(client.call(preparation).error_code(), None, "{preparation}");
+        errors.push(client.call(mistake));
+    }
+    client.call(format!(
+        "CONFIG SET min-replicas-to-write 0 quorum.nodes 127.0.0.1:{}",
+        free_port()
+    ));
+    errors.push(client.call("LOCK.QACQUIRE k alice 1000"));
+    client.call("ACL SETUSER default -lock.acquire");
+    errors.push(client.call("LOCK.ACQUIRE free alice 1000"));
+    errors
+}
+
+fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
+    let primary = Server::build(flavour)
+        .without_follower()
+        .config("lock.max-ttl", "600000")
+        .config("min-replicas-to-write", "1")
+        .config("min-replicas-max-lag", "2")
+        .config("enable-debug-command", "yes")
+        .start();
+    let replica = Server::build(flavour).replica_of(&primary).start();
+    let read_only = replica.call("LOCK.ACQUIRE k alice 1000");
+    wait_until("a grant", || {
+        primary.call("LOCK.QUIET END");
+        matches!(primary.call("LOCK.ACQUIRE k alice 600000"), Reply::Int(_))
+    });
+    // After a stall the primary needs its replica's confirmation, which a frozen replica cannot give.
+    let _frozen = replica.pause();
+    // One pipeline, so that the renewal runs before the server recounts its replicas and sends its own NOREPLICAS.
+    let mut replies = primary
+        .raw()
+        .pipeline(["DEBUG SLEEP 3", "LOCK.RENEW k alice 600000"]);
+    vec![read_only, replies.pop().unwrap()]
+}
+
+on_every_server! {
+    fn a_server_sends_each_error_that_the_page_quotes(flavour) needs(replicaof, own_config) {
+        let replies = [errors_without_the_module, errors_of_one_server, errors_with_a_replica].map(|provoke| provoke(flavour)).concat();
+        let page = Page::read("docs/troubleshooting.md").text;
+        let section = page.split("\n## ").find(|section| section.starts_with("Errors from the server")).unwrap();
+        let quotes: Vec<_> = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
+        assert_eq!(quotes.len(), replies.len());
+        for quote in quotes {
+            let is_quoted = |reply: &Reply| matches!(reply, Reply::Error(text) if quote.split("...").all(|part| text.contains(part)));
+            assert!(replies.iter().any(is_quoted), "{quote:?} is not among {replies:#?}");
+        }
+    }
+}
