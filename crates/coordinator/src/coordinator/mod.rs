@@ -6,6 +6,7 @@
 //! * `job.rs`: what a client wants, and what becomes of it.
 //! * `running.rs`: a round that is under way.
 //! * `overdue.rs`: answers that are awaited beyond the node timeout.
+//! * `resend.rs`, `backlog.rs`: messages that a node missed while it was away.
 //! * `retry.rs`: when a request has another round.
 //! * `polls.rs`: the rounds of waiting requests that no node has called.
 //! * `poll_table.rs`: the polls that slow nodes hold up.
@@ -13,10 +14,12 @@
 //! * `watch.rs`: which nodes vote, and what their clocks say.
 //! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
 
+mod backlog;
 mod job;
 mod overdue;
 mod poll_table;
 mod polls;
+mod resend;
 mod retry;
 mod running;
 mod survey;
@@ -28,6 +31,7 @@ pub(crate) use watch::Note;
 
 use super::link::{Outbound, Sent};
 use super::requests::{command_of, may_repeat};
+use backlog::Backlog;
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
 use poll_table::Polls;
@@ -75,6 +79,8 @@ enum What {
     Status(SteadyMicros),
     /// A request no longer waits. The answer to that does not matter.
     Leave,
+    /// A message from the node's [`Backlog`].
+    Resent,
 }
 
 /// See the [module](self).
@@ -104,6 +110,8 @@ pub(super) struct Coordinator {
     /// Requests that wait for a lock, by the token that they proposed first.
     waiting: HashMap<Token, Number>,
     polls: Polls,
+    /// The messages that each node has missed.
+    backlogs: Vec<Backlog>,
     /// Requests that came before the nodes told their time.
     early: Vec<Number>,
     /// Requests whose next round is for the coordinator of the present settings.
@@ -186,6 +194,11 @@ impl Coordinator {
     ) -> Option<Self> {
         let addresses: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         let health = Health::new(addresses.clone(), former.map(|former| &former.health))?;
+        let backlogs = addresses
+            .iter()
+            .map(|address| former?.backlog_for(address))
+            .map(Option::unwrap_or_default)
+            .collect();
         Some(Self {
             nodes: health.nodes(),
             addresses,
@@ -204,10 +217,12 @@ impl Coordinator {
             probes: vec![Probe::DUE; nodes.len()],
             hears_calls: false,
             is_retired: false,
-            last_round: 0,
+            // The inherited backlogs are keyed by round.
+            last_round: former.map_or(0, |former| former.last_round),
             requests: HashMap::new(),
             waiting: HashMap::new(),
             polls: Polls::new(nodes.len()),
+            backlogs,
             early: Vec::new(),
             moved: Vec::new(),
             rounds: HashMap::new(),
@@ -361,7 +376,7 @@ impl Coordinator {
                 self.round_answered(tag, vote, sent, now);
             }
             What::Info | What::Status(_) => self.surveyed(tag, sent, now),
-            What::Probe(_) | What::Leave => {}
+            What::Probe(_) | What::Leave | What::Resent => {}
         }
     }
 

@@ -12,6 +12,7 @@ impl Coordinator {
     /// Notes what a connection says of a message that [`take_outgoing`](Self::take_outgoing) returned.
     pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
         self.note_pace(tag, &report, now);
+        self.track_cleanup(tag, &report, now);
         self.resume_polls(tag, &report, now);
         if let What::Probe(asked) | What::Status(asked) = tag.what {
             self.status_reported(tag, &report, asked, now);
@@ -153,7 +154,7 @@ fn may_await(tag: Tag) -> bool {
     match tag.what {
         What::Round(message) => is_vote(message),
         What::Info | What::Status(_) => true,
-        What::BeforeVote(_) | What::Probe(_) | What::Leave => false,
+        What::BeforeVote(_) | What::Probe(_) | What::Leave | What::Resent => false,
     }
 }
 

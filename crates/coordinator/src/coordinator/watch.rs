@@ -110,6 +110,9 @@ impl Coordinator {
         {
             pace.heard(None, now);
         }
+        if !matches!(status, Status::Fails(_)) {
+            self.resend(node);
+        }
         for change in self.health.heard(node, status) {
             self.notes.push(if change.is_fault {
                 Note::Warning(change.text)

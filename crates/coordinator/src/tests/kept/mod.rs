@@ -2,11 +2,13 @@
 //!
 //! While a majority answers in time and restarts keep to the runbook, no lock that is renewed may be lost.
 //!
+//! * `outage.rs`: free locks are granted after a node returns.
 //! * `server.rs`: a node with its event loop and its disk.
 //! * `world.rs`: the clients, the coordinators and the connections.
 
 #[path = "../../../../quorum/src/tests/key.rs"]
 mod key;
+mod outage;
 mod server;
 mod world;
 
@@ -18,6 +20,10 @@ const SEEDS: u64 = 12;
 
 /// Replaces [`SEEDS`], for a longer run.
 const MORE_SEEDS: &str = "REDIS_LOCK_KEPT_SEEDS";
+
+fn seeds() -> u64 {
+    std::env::var(MORE_SEEDS).map_or(SEEDS, |seeds| seeds.parse().expect("a number"))
+}
 
 /// Restarts each node in turn. Meanwhile locks change hands, so the node comes back with old holds and without new ones.
 fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
@@ -54,8 +60,7 @@ fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
 
 #[test]
 fn restarts_by_the_runbook_cost_no_lock() {
-    let seeds = std::env::var(MORE_SEEDS).map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
-    for seed in 0..seeds {
+    for seed in 0..seeds() {
         assert_eq!(rolling_restart(seed, true), Ok(()), "seed {seed}");
     }
 }

@@ -37,8 +37,10 @@ pub(super) struct Server {
     /// With this, a renewal gets 0 if only other readers have the lock.
     pub(super) hides_missing_shares: bool,
     pub(super) is_down: bool,
+    pub(super) is_frozen: bool,
     /// How many votes it was asked for.
     pub(super) votes: u64,
+    pub(super) unvotes: usize,
     pub(super) node: Node,
     /// What each coordinator has sent.
     pub(super) inputs: BTreeMap<usize, VecDeque<Command>>,
@@ -53,16 +55,28 @@ impl Server {
     /// Forgets all that is not on the disk.
     pub(super) fn stop(&mut self) {
         self.is_down = true;
+        self.is_frozen = false;
         self.node = Node::default();
+        self.disconnect();
+    }
+
+    pub(super) fn disconnect(&mut self) {
         self.inputs.clear();
         self.outputs.clear();
+    }
+
+    pub(super) fn unread_unvotes(&self) -> usize {
+        let unread = self.inputs.values().flatten();
+        unread
+            .filter(|command| command.words[1] == "UNVOTE")
+            .count()
     }
 
     /// Runs the event loop until it has to wait. Returns what goes out now.
     pub(super) fn run(&mut self, id: usize, now: Now) -> Vec<Output> {
         let ms = now.steady.as_millis().0;
         let mut outputs = Vec::new();
-        while !self.is_down && self.busy_until <= ms {
+        while !self.is_down && !self.is_frozen && self.busy_until <= ms {
             outputs.append(&mut self.outputs);
             self.node.run_timers(now, usize::MAX);
             let mut has_written = false;
@@ -170,6 +184,8 @@ impl Server {
                 write(node.relock(&found, &ballot(), token(5), Window { at, within }, fence))
             }
             "UNVOTE" => {
+                // An `UNVOTE` without an attempt only leaves a queue.
+                self.unvotes += usize::from(attempt != Attempt::NONE);
                 let ended = node.unvote(&found, owner, attempt, waiter.as_ref());
                 if let Some((_, remainder)) = &ended {
                     key.end(initial, remainder);

@@ -2,7 +2,7 @@
 //! milliseconds.
 
 use super::server::{Command, Output, Server};
-use crate::coordinator::{Coordinator, Finished, Job, Number, Tag, Task};
+use crate::coordinator::{Coordinator, Finished, Job, Note, Number, Tag, Task};
 use crate::link::{Report, Sent};
 use lock::engine::Timeout;
 use lock::fence::Token;
@@ -65,9 +65,32 @@ impl Link {
     }
 }
 
+fn new_coordinator(
+    nodes: usize,
+    seed: u64,
+    former: Option<&Coordinator>,
+) -> (Coordinator, Vec<Link>) {
+    let settings = Settings {
+        node_timeout_ms: TIMEOUT,
+        retry_delay_ms: 50,
+        retry_jitter_ms: 100,
+        ..Settings::default()
+    };
+    let address = |node: usize| Address {
+        host: node.to_string(),
+        port: 1,
+    };
+    let addresses: Vec<Address> = (0..nodes).map(address).collect();
+    let mut coordinator = Coordinator::new(&settings, &addresses, former).expect("nodes");
+    coordinator.seed(seed);
+    coordinator.hears_calls = true;
+    (coordinator, (0..nodes).map(|_| Link::default()).collect())
+}
+
 pub(super) struct World {
     pub(super) servers: Vec<Server>,
     pub(super) loses_calls: bool,
+    pub(super) error_while_down: &'static str,
     coordinators: Vec<(Coordinator, Vec<Link>)>,
     clients: Vec<Client>,
     /// The client of each request that is under way.
@@ -81,26 +104,11 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(nodes: usize, ttl: u64, seed: u64) -> Self {
-        let settings = Settings {
-            node_timeout_ms: TIMEOUT,
-            retry_delay_ms: 50,
-            retry_jitter_ms: 100,
-            ..Settings::default()
-        };
-        let address = |node: usize| Address {
-            host: node.to_string(),
-            port: 1,
-        };
-        let addresses: Vec<Address> = (0..nodes).map(address).collect();
-        let coordinator = |index: usize| {
-            let mut coordinator = Coordinator::new(&settings, &addresses, None).expect("nodes");
-            coordinator.seed(seed * 10 + index as u64);
-            coordinator.hears_calls = true;
-            (coordinator, (0..nodes).map(|_| Link::default()).collect())
-        };
+        let coordinator = |index: usize| new_coordinator(nodes, seed * 10 + index as u64, None);
         Self {
             servers: (0..nodes).map(|_| Server::default()).collect(),
             loses_calls: false,
+            error_while_down: "refused",
             coordinators: (0..COORDINATORS).map(coordinator).collect(),
             clients: Vec::new(),
             requests: BTreeMap::new(),
@@ -120,6 +128,19 @@ impl World {
     pub(super) fn waiters(&self) -> Vec<usize> {
         let servers = self.servers.iter();
         servers.map(|server| server.node.waiters()).collect()
+    }
+
+    /// The number of `UNVOTE`s that each node has executed.
+    pub(super) fn unvotes(&self) -> Vec<usize> {
+        self.servers.iter().map(|server| server.unvotes).collect()
+    }
+
+    pub(super) fn count_log_lines(&mut self, part: &str) -> usize {
+        self.coordinators
+            .iter_mut()
+            .flat_map(|(coordinator, _)| coordinator.take_notes())
+            .filter(|(Note::Notice(line) | Note::Warning(line))| line.contains(part))
+            .count()
     }
 
     pub(super) fn join(&mut self, client: Client) {
@@ -152,6 +173,40 @@ impl World {
 
     pub(super) fn stop(&mut self, node: usize) {
         self.servers[node].stop();
+        self.disconnect(node);
+    }
+
+    /// Resumes a frozen node whose connections were closed. It still executes the first `count` commands of each.
+    pub(super) fn thaw_after_disconnect(&mut self, node: usize, count: usize) {
+        let now = self.clocks();
+        let server = &mut self.servers[node];
+        server.is_frozen = false;
+        for input in server.inputs.values_mut() {
+            input.truncate(count);
+        }
+        server.run(node, now);
+        self.disconnect(node);
+    }
+
+    pub(super) fn restart_coordinators(&mut self) {
+        self.replace_coordinators(false);
+    }
+
+    /// Replaces the coordinators as `CONFIG SET` does.
+    pub(super) fn reconfigure_coordinators(&mut self) {
+        self.replace_coordinators(true);
+    }
+
+    fn replace_coordinators(&mut self, inherits: bool) {
+        assert!(self.requests.is_empty());
+        self.servers.iter_mut().for_each(Server::disconnect);
+        for (seed, slot) in (self.now..).zip(&mut self.coordinators) {
+            *slot = new_coordinator(self.servers.len(), seed, inherits.then_some(&slot.0));
+        }
+    }
+
+    fn disconnect(&mut self, node: usize) {
+        self.servers[node].disconnect();
         let (now, steady) = (self.now, self.clocks().steady);
         for (coordinator, links) in &mut self.coordinators {
             while let Some((tag, report)) = links[node].answered(Sent::Unknown("reset".into()), now)
@@ -273,7 +328,7 @@ impl World {
                 if server.is_down {
                     coordinator.reported(
                         tag,
-                        Report::Final(Sent::Failed("refused".into())),
+                        Report::Final(Sent::Failed(self.error_while_down.into())),
                         steady,
                     );
                     continue;
