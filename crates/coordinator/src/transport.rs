@@ -4,10 +4,12 @@ use mio::net::TcpStream;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use socket2::SockRef;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The paths of the files of TLS, in PEM format. Each may be empty.
 #[derive(Clone, Debug)]
@@ -91,6 +93,12 @@ impl Transport {
             Self::Plain(socket) => socket,
             Self::Tls(stream) => &stream.sock,
         }
+    }
+
+    /// Makes closing reset the connection, so that the kernel stops retransmitting undelivered requests.
+    pub(super) fn reset_on_close(&self) {
+        // If this fails, the connection is closed normally.
+        let _ = SockRef::from(self.socket()).set_linger(Some(Duration::ZERO));
     }
 
     /// The descriptor to watch.

@@ -278,7 +278,12 @@ impl<T: Copy> Link<T> {
             State::Open(open) => {
                 open.report_overdue(now, &mut self.reports);
                 match (open.is_stalled(now), open.is_logged_in()) {
-                    (true, true) => self.broke(&ErrorKind::TimedOut.into(), now),
+                    (true, true) => {
+                        // TCP would deliver old votes long after a cut has healed, when the node may have forgotten
+                        // that their attempts ended.
+                        open.socket.transport.reset_on_close();
+                        self.broke(&ErrorKind::TimedOut.into(), now);
+                    }
                     (true, false) => self.leave_silent(TIMED_OUT, now),
                     (false, _) => {}
                 }

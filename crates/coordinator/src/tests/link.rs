@@ -382,6 +382,9 @@ fn a_node_that_stands_still_is_connected_to_again_some_time() {
     assert!(play.link.fd().is_some());
     play.pass(1);
     assert!(play.link.fd().is_none());
+    // A normal close would leave undelivered votes in the kernel.
+    let error = play.turn_until("reset", |_| node.take_error().expect("a socket"));
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     play.send(2, true);
     let mut node = play.logged_in();
     play.expect(&mut node, &ping(2));
