@@ -170,12 +170,12 @@ impl Clients {
             tls_cert, tls_key, ..
         } = &self.settings;
         if self.settings.tls && tls_cert.is_empty() != tls_key.is_empty() {
-            let text = "no certificate is shown to the nodes until both quorum.tls-cert-file and \
+            let text = "no client certificate is sent to the nodes until both quorum.tls-cert-file and \
                         quorum.tls-key-file are set";
             log(ctx, vec![Note::Warning(text.to_owned())]);
         }
         if self.settings.password.is_empty() && !self.settings.user.is_empty() {
-            let text = "quorum.user has no quorum.password: a node on which it is no nopass user is asked as its \
+            let text = "quorum.user has no quorum.password: unless it is a nopass user, nodes are accessed as their \
                         default user";
             log(ctx, vec![Note::Warning(text.to_owned())]);
         }

@@ -11,15 +11,15 @@ pub(crate) enum Error {
     NoQuorum(String),
     #[error("ERR quorum.nodes is not set")]
     NoNodes,
-    #[error("ERR a quorum can't be asked in a transaction or a script")]
+    #[error("ERR quorum commands can't run in a transaction or a script")]
     WithoutConnection,
-    #[error("ERR LIMIT can't be kept over a quorum: two majorities can each see room")]
+    #[error("ERR LIMIT is not supported on a quorum")]
     Limit,
     #[error(
-        "ERR ttl is too short for a quorum: the clocks of its nodes may differ by as much; give it in milliseconds"
+        "ERR ttl is too short for a quorum: it must exceed the allowance for clock drift; ttl is in milliseconds"
     )]
     TtlTooShort,
-    #[error("QUEUEFULL as many clients wait as {0} allows")]
+    #[error("QUEUEFULL too many waiters ({0} reached)")]
     Full(&'static str),
 }
 

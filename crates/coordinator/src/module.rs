@@ -25,11 +25,13 @@ impl Module for Clients {
 
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
         if !ctx.listen::<Self>(Topic::Settings) || !ctx.listen::<Self>(Topic::EventLoop) {
-            return Err("the server does not tell what this module has to hear".to_owned());
+            return Err(
+                "can't subscribe to the server's configuration and event loop events".to_owned(),
+            );
         }
         // The lock module has deprecated names for them.
         if !ctx.share_settings::<Self>() {
-            return Err("the server refuses to share the settings".to_owned());
+            return Err("can't export the settings to the lock module".to_owned());
         }
         self.note_max_clients(ctx);
         Ok(())

@@ -184,7 +184,7 @@ pub(super) fn status_of(sent: Sent, asked: SteadyMicros, answered: SteadyMicros)
     };
     match sent {
         Sent::Answered(value) => votes(&value)
-            .unwrap_or_else(|| Status::Fails("not an answer to LOCK.NODE STATUS".to_owned())),
+            .unwrap_or_else(|| Status::Fails("unexpected reply to LOCK.NODE STATUS".to_owned())),
         Sent::Failed(error) if knows_only_votes(&error) => Status::Answers,
         Sent::Failed(reason) | Sent::Unknown(reason) => Status::Fails(reason),
     }
@@ -213,7 +213,7 @@ pub(super) fn info_command(job: &Job) -> Cmd {
 pub(super) fn info_of(sent: Sent) -> Result<LockInfo, String> {
     match sent {
         Sent::Answered(value) => {
-            lock_info(&value).ok_or_else(|| "not an answer to LOCK.INFO".to_owned())
+            lock_info(&value).ok_or_else(|| "unexpected reply to LOCK.INFO".to_owned())
         }
         Sent::Failed(reason) | Sent::Unknown(reason) => Err(reason),
     }

@@ -26,7 +26,7 @@ pub fn describe(counts: Counts, failures: &[NodeFailure]) -> String {
     let mut text =
         format!("{agreed} of {all} nodes agreed, {refused} refused, {majority} are needed");
     if agreed >= majority {
-        text.push_str(", in less time than the ttl");
+        text.push_str(", but the ttl ran out first");
     }
     let mut separator = ": ";
     for (index, failure) in failures.iter().enumerate() {
@@ -105,7 +105,7 @@ mod tests {
         );
         assert_eq!(
             described(3, &[]),
-            "3 of 5 nodes agreed, 1 refused, 3 are needed, in less time than the ttl"
+            "3 of 5 nodes agreed, 1 refused, 3 are needed, but the ttl ran out first"
         );
     }
 

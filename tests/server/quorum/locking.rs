@@ -88,7 +88,7 @@ on_every_server! {
             let mut client = node.raw();
             client.send(("LOCK.QACQUIRE", "k", "b", LONG, "BLOCK", 0));
             wait_asking(node, 1);
-            let full = format!("QUEUEFULL as many clients wait as {limit} allows");
+            let full = format!("QUEUEFULL too many waiters ({limit} reached)");
             let refused = node.call("LOCK.QACQUIRE k c 100000 BLOCK 0");
             assert_eq!(refused, Reply::Error(full));
             // Who does not wait for a lock is not refused.
@@ -187,7 +187,7 @@ on_every_server! {
         let quorum = Quorum::start(flavour, 3);
         let node = &quorum[0];
         for (command, error) in [
-            ("LOCK.QACQUIRE k o 100000 LIMIT 2", "ERR LIMIT can't be kept over a quorum"),
+            ("LOCK.QACQUIRE k o 100000 LIMIT 2", "ERR LIMIT is not supported on a quorum"),
             ("LOCK.QACQUIRE k o 2", "ERR ttl is too short for a quorum"),
             ("LOCK.QRENEW k o 2", "ERR ttl is too short for a quorum"),
         ] {
@@ -197,7 +197,7 @@ on_every_server! {
         for command in
             ["LOCK.QACQUIRE k o 100000", "LOCK.QRENEW k o 100000", "LOCK.QRELEASE k o", "LOCK.QINFO k"]
         {
-            let error = "ERR a quorum can't be asked in a transaction or a script";
+            let error = "ERR quorum commands can't run in a transaction or a script";
             let replies = node.raw().pipeline(["MULTI", command, "EXEC"]);
             assert_eq!(replies[2].items()[0], Reply::Error(error.to_owned()), "{command}");
             let words: Vec<String> =

@@ -14,7 +14,8 @@ pub(crate) struct QuorumAcquire;
 impl Command<Clients> for QuorumAcquire {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QACQUIRE",
-        summary: c"Acquires a lock over a quorum of independent servers, or tries until it can; times are in milliseconds",
+        summary:
+            c"Acquires a lock on a quorum, optionally waiting for it; times are in milliseconds",
         complexity: c"O(N) where N is the number of nodes",
         arity: -4,
         flags: c"write blocking",

@@ -6,13 +6,13 @@ use crate::error::Error;
 use arguments::required;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Shows who holds a lock over a quorum of servers, and what each of them says.
+/// Shows a lock's owners on a quorum, and each node's view of it.
 pub(crate) struct QuorumInfo;
 
 impl Command<Clients> for QuorumInfo {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QINFO",
-        summary: c"Shows who holds a lock over a quorum of servers, and what each of them says",
+        summary: c"Shows a lock's owners on a quorum, and each node's view of it",
         complexity: c"O(N) where N is the number of nodes",
         arity: 2,
         flags: c"readonly blocking",

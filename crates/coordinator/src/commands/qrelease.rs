@@ -12,7 +12,7 @@ pub(crate) struct QuorumRelease;
 impl Command<Clients> for QuorumRelease {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QRELEASE",
-        summary: c"Ends the hold that an owner has over a quorum of servers",
+        summary: c"Releases a lock on a quorum",
         complexity: c"O(N) where N is the number of nodes",
         arity: -3,
         flags: c"write blocking",

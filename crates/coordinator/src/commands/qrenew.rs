@@ -13,7 +13,7 @@ pub(crate) struct QuorumRenew;
 impl Command<Clients> for QuorumRenew {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QRENEW",
-        summary: c"Replaces what is left of an owner's lease over a quorum of servers; ttl is in milliseconds",
+        summary: c"Renews a lock on a quorum; ttl is in milliseconds",
         complexity: c"O(N) where N is the number of nodes",
         arity: -4,
         flags: c"write blocking",

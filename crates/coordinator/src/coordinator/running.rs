@@ -11,7 +11,7 @@ use quorum::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, St
 use std::rc::Rc;
 
 /// What the client is told about a node that did not answer before the ttl was over, or whose answer does not fit.
-const NO_REASON: &str = "gave no answer that could count";
+const NO_REASON: &str = "sent no valid reply in time";
 
 /// A round or a survey, by a number that is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

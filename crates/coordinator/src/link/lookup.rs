@@ -58,7 +58,7 @@ impl Lookup {
     pub(super) fn take(&mut self) -> Option<Result<Route, String>> {
         let found = self.thread.take_if(|thread| thread.is_finished())?.join();
         // The panic hook has reported a panic.
-        Some(found.unwrap_or_else(|_| Err("its address could not be looked up".to_owned())))
+        Some(found.unwrap_or_else(|_| Err("DNS lookup failed".to_owned())))
     }
 }
 

@@ -270,10 +270,10 @@ impl<T: Copy> Link<T> {
             // Nobody can stop the thread. Later requests wait for the same look-up.
             State::Resolving(_, until) if *until <= now => {
                 *until = SteadyMicros(now.0.saturating_add(self.login.timeout));
-                self.fail_waiting("its address could not be looked up in time", now);
+                self.fail_waiting("DNS lookup timed out", now);
             }
             State::Connecting(_, until) if *until <= now => {
-                self.leave_silent("could not be connected to in time", now);
+                self.leave_silent("connection timed out", now);
             }
             State::Open(open) => {
                 open.report_overdue(now, &mut self.reports);

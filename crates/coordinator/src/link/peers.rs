@@ -21,7 +21,7 @@ impl Peers {
             .any(|peer| *peer == address)
         {
             return Err(format!(
-                "{address} is another entry of quorum.nodes too, and would vote twice"
+                "{address} appears twice in quorum.nodes, and would vote twice"
             ));
         }
         let peer = Rc::new(address);
