@@ -41,7 +41,7 @@ const COUNT: (&str, &str, &str) = ("count", "integer", "COUNT");
 pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.ACQUIRE",
-        summary: "Acquires a lock for an owner if nobody holds it, or waits for it; times are in milliseconds",
+        summary: "Acquires a lock, optionally waiting for it; times are in milliseconds",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
                  [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
@@ -54,7 +54,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.RACQUIRE",
-        summary: "Acquires a lock, or adds one hold if the owner has it already; times are in milliseconds",
+        summary: "Acquires a lock, or re-enters it if the owner already holds it; times are in milliseconds",
         complexity: "O(1)",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [WATCHDOG] [REQID id] \
                  [TOKEN token]",
@@ -69,7 +69,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.RELEASE",
-        summary: "Ends one hold of an owner; the lock is free after the last one",
+        summary: "Releases a lock; a re-entered lock needs one release per acquire",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "key owner [TOKEN token] [REQID id]",
         args: &[KEY, OWNER, TOKEN, REQID],
@@ -81,7 +81,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.RENEW",
-        summary: "Replaces what is left of an owner's lease; ttl is in milliseconds",
+        summary: "Renews a lock by resetting its TTL; ttl is in milliseconds",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "key owner ttl [TOKEN token] [WATCHDOG]",
         args: &[KEY, OWNER, TTL, TOKEN, WATCHDOG],
@@ -93,7 +93,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.MACQUIRE",
-        summary: "Acquires several locks for an owner, all of them or none, or waits for them; times are in milliseconds",
+        summary: "Acquires several locks, all or none, optionally waiting for them; times are in milliseconds",
         complexity: "O(N) where N is the number of keys",
         syntax: "numkeys key [key ...] owner ttl [BLOCK timeout] [WATCHDOG]",
         args: &[NUMKEYS, KEYS, OWNER, TTL, BLOCK, WATCHDOG],
@@ -105,7 +105,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.MRELEASE",
-        summary: "Ends one hold of an owner of each of several locks",
+        summary: "Releases several locks",
         complexity: "O(N) where N is the number of keys",
         syntax: "numkeys key [key ...] owner",
         args: &[NUMKEYS, KEYS, OWNER],
@@ -117,7 +117,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.MRENEW",
-        summary: "Replaces what is left of an owner's leases of several locks; ttl is in milliseconds",
+        summary: "Renews several locks by resetting their TTLs; ttl is in milliseconds",
         complexity: "O(N) where N is the number of keys",
         syntax: "numkeys key [key ...] owner ttl",
         args: &[NUMKEYS, KEYS, OWNER, TTL],
@@ -129,7 +129,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.GUARD",
-        summary: "Runs a command if a token holds the lock, and refuses it otherwise",
+        summary: "Runs a command only if the lock is still held with the given token",
         complexity: "That of the command",
         syntax: "key token command [arg [arg ...]]",
         args: &[
@@ -146,7 +146,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QACQUIRE",
-        summary: "Acquires a lock over a quorum of independent servers, or tries until it can; times are in milliseconds",
+        summary: "Acquires a lock on a quorum, optionally waiting for it; times are in milliseconds",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key owner ttl [BLOCK timeout] [SHARED]",
         args: &[KEY, OWNER, TTL, BLOCK, SHARED],
@@ -158,7 +158,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QRENEW",
-        summary: "Replaces what is left of an owner's lease over a quorum of servers; ttl is in milliseconds",
+        summary: "Renews a lock on a quorum; ttl is in milliseconds",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key owner ttl [TOKEN token]",
         args: &[KEY, OWNER, TTL, TOKEN],
@@ -170,7 +170,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QRELEASE",
-        summary: "Ends the hold that an owner has over a quorum of servers",
+        summary: "Releases a lock on a quorum",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key owner [TOKEN token]",
         args: &[KEY, OWNER, TOKEN],
@@ -182,7 +182,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QINFO",
-        summary: "Shows who holds a lock over a quorum of servers, and what each of them says",
+        summary: "Shows a lock's owners on a quorum, and each node's view of it",
         complexity: "O(N) where N is the number of nodes",
         syntax: "key",
         args: &[KEY],
@@ -194,7 +194,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.NODE",
-        summary: "Carries out a message of a quorum's coordinator",
+        summary: "Internal command that a quorum's coordinator sends to its nodes",
         complexity: "O(1), or O(log N) for a share, N being the number of holders",
         syntax: "message key owner [arg [arg ...]]",
         args: &[MESSAGE, KEY, OWNER, ("arg", "string", "...")],
@@ -206,7 +206,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QUIET",
-        summary: "Lets a server grant locks at once that was started or promoted",
+        summary: "Ends the pause in granting locks after a restart or failover; unsafe without a proof",
         complexity: "O(1)",
         syntax: "END [PROOF proof] | PROOF",
         args: &[("action", "oneof", "")],
@@ -218,7 +218,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.INFO",
-        summary: "Shows who holds a lock, how often, for how long, and under which token",
+        summary: "Shows a lock's owners, hold count, TTL and token",
         complexity: "O(N) where N is the number of holders shown",
         syntax: "key [COUNT count] [TOKEN token]",
         args: &[KEY, COUNT, TOKEN],
@@ -230,7 +230,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.QUEUE",
-        summary: "Shows who waits for a lock, in the order in which they will be granted",
+        summary: "Lists a lock's waiters in queue order",
         complexity: "O(N) where N is the number of waiters shown",
         syntax: "key [COUNT count]",
         args: &[KEY, COUNT],
@@ -242,7 +242,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.CONTENDED",
-        summary: "Shows the locks of this database that somebody waits for, longest queue first",
+        summary: "Lists this database's locks that have waiters, longest queue first",
         complexity: "O(N) where N is the number of locks shown",
         syntax: "[COUNT count]",
         args: &[COUNT],
@@ -254,7 +254,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.WATCHED",
-        summary: "Shows the holds of this database whose leases the server renews, by key",
+        summary: "Lists this database's locks that WATCHDOG renews",
         complexity: "O(log N + M) where N is the number of watched holds and M of those shown",
         syntax: "[COUNT count]",
         args: &[COUNT],
@@ -278,7 +278,7 @@ pub const COMMANDS: &[Described] = &[
     },
     Described {
         name: "LOCK.DOCTOR",
-        summary: "Says what is wrong with this server for locks, and what to set",
+        summary: "Reports this server's problems with locks, and how to fix them",
         complexity: "O(1)",
         syntax: "[SETTINGS]",
         args: &[("settings", "pure-token", "SETTINGS")],
