@@ -338,6 +338,14 @@ test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRAR
 	cargo build --locked --workspace --lib --bins --tests
 	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
 	  "$(abspath $(RELEASES))" "$(abspath $(TARGET))/debug/redis-lock" --on $(ON)
+	$(STOP_HOOK) --quick --on $(ON)
+
+.PHONY: test-stop-hook
+STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(abspath $(TARGET))/debug/redis-lock"
+test-stop-hook: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
+test-stop-hook: servers ## Compare stops with and without the stop hook
+	cargo build --locked --workspace --lib --bins --tests
+	$(STOP_HOOK) --on $(ON)
 
 # These two need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps
