@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from load import Load, connect
 from support import DATA, deployed, has_data, is_primary, redis_lock, store_data
 
-from testkit import runbook, wait_until
+from testkit import ReplyError, runbook, wait_until
 from testkit.cluster import node_id
 from testkit.deployments import PASSWORD, Sharded
 
@@ -174,6 +174,45 @@ def open_slots(options, flavour):
 
         with resharding(source, target):
             assert examine(options, cluster)[1] == []
+
+
+def slot_open_on_replica(options, flavour):
+    """Only Valkey replicates CLUSTER SETSLOT, and does so before the primary applies it."""
+    if "valkey" not in flavour:
+        return
+    with deployed(Sharded, flavour, is_secured=True, first_slot=SLOT + 1, replicas=1) as cluster:
+        (target, replica), source = cluster.servers, cluster.processes[-1]
+        for node in cluster.processes[-2:]:
+            node.call("LOCK.QUIET", "END")
+        store_data(source)
+        importing = ("CLUSTER", "SETSLOT", SLOT, "IMPORTING", node_id(source))
+
+        def is_open(node):
+            return f"[{SLOT}-".encode() in node.call("CLUSTER", "NODES")
+
+        # This replica has not yet received the command that closes the slot.
+        target.call(*importing)
+        target.call("CONFIG", "SET", "min-replicas-to-write", 0)
+        target.call("ACL", "SETUSER", "replica", "off")
+        target.call("CLIENT", "KILL", "TYPE", "replica")
+        target.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+        assert (is_open(target), is_open(replica)) == (False, True)
+        assert examine(options, cluster)[1] == []
+        target.call("ACL", "SETUSER", "replica", "on")
+        cluster.wait_for_replicas()
+        target.call("CONFIG", "SET", "min-replicas-to-write", 1)
+
+        replica.freeze()
+        with contextlib.suppress(ReplyError):
+            target.call(*importing, "TIMEOUT", 100)
+        replica.thaw()
+        wait_until("the replica has opened the slot", lambda: is_open(replica))
+        assert not is_open(target)
+        status, (problem,), _, _ = examine(options, cluster)
+        assert status == 1
+        follow_advice(cluster, problem)
+        assert has_data(target)
+        assert examine(options, cluster)[1] == []
 
 
 @contextlib.contextmanager

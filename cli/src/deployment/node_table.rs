@@ -113,6 +113,11 @@ impl NodeTable {
         lines.find(|line| matches(line))
     }
 
+    /// The node itself, unless it is a replica. Only primaries accept `CLUSTER SETSLOT`.
+    fn primary_of<'t>(&'t self, node: &'t Line) -> &'t Line {
+        self.find(|line| line.id == node.primary).unwrap_or(node)
+    }
+
     /// The commands that close one of this node's open slots. After each of them, only one node serves each lock.
     pub(crate) fn remedy(&self, slot: &OpenSlot) -> String {
         let number = slot.number;
@@ -120,11 +125,11 @@ impl NodeTable {
         let named = slot.target.as_ref().unwrap_or(&self.own.id);
         // A replica may have taken over from the node that was named.
         let target = self.find(|line| line.id == *named);
-        let target = target.map(|node| self.find(|line| line.id == node.primary).unwrap_or(node));
+        let target = target.map(|node| self.primary_of(node));
         let steps = match source.zip(target) {
             Some((source, target)) if source.id == target.id => format!(
                 "Its keys have moved, so send CLUSTER SETSLOT {number} STABLE to {}.",
-                self.own.name()
+                self.primary_of(&self.own).name()
             ),
             Some((source, target)) => {
                 let (from, to) = (source.name(), target.name());

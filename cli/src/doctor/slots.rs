@@ -2,8 +2,8 @@
 
 use super::member::Member;
 use crate::connect::in_parallel;
-use crate::deployment::Info;
 use crate::deployment::node_table::{NodeTable, OpenSlot};
+use crate::deployment::{Info, wait_for};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(3);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
-/// The slots that one primary has kept open.
+/// The slots that one node has kept open.
 struct Kept {
     table: NodeTable,
     slots: Vec<OpenSlot>,
@@ -26,7 +26,7 @@ pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
     let moving = moving.flat_map(|kept| &kept.slots);
     let moving: BTreeSet<u16> = moving.map(|slot| slot.number).collect();
     let mut named = BTreeSet::new();
-    for (members, kept) in shards.into_iter().zip(kept) {
+    for (members, kept) in shards.iter_mut().zip(kept) {
         let Some(((primary, replicas), kept)) = members.split_first_mut().zip(kept) else {
             continue;
         };
@@ -52,24 +52,79 @@ pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
             }
         }
     }
+    for (primary, replicas) in shards
+        .into_iter()
+        .filter_map(|members| members.split_first_mut())
+    {
+        for replica in replicas {
+            judge_replica(primary, replica, &mut named);
+        }
+    }
 }
 
-fn watch(primary: &mut Member) -> Option<Kept> {
-    let mut table = look(primary)?;
+/// Valkey applies `CLUSTER SETSLOT` on the replicas first, so an interrupted move can leave a slot open only there.
+fn judge_replica(primary: &mut Member, replica: &mut Member, named: &mut BTreeSet<u16>) {
+    let Some(table) = open_only_on_replica(primary, replica, named) else {
+        return;
+    };
+    for slot in &table.own.open_slots {
+        named.insert(slot.number);
+        replica.report.problems.push(format!(
+            "The slot {} stays open on this replica, as after an interrupted reshard. {}",
+            slot.number,
+            table.remedy(slot)
+        ));
+    }
+}
+
+/// The replica's table, with the open slots that are not yet `named`, and that replication will not close.
+fn open_only_on_replica(
+    primary: &mut Member,
+    replica: &mut Member,
+    named: &BTreeSet<u16>,
+) -> Option<NodeTable> {
+    if replica.field("valkey_version").is_empty() {
+        return None;
+    }
+    let open = look(replica)?.own.open_slots;
+    if open.iter().all(|slot| named.contains(&slot.number)) {
+        return None;
+    }
+    let kept = watch(replica)?.slots;
+    let on_primary = look(primary)?.own.open_slots;
+    // If the primary has closed a slot, that command lies before this offset.
+    let offset = primary.server.info().ok()?.offset();
+    let caught_up = wait_for("the replica to catch up", PATIENCE, || {
+        let info = replica.server.info()?;
+        Ok((info.is_linked() && info.offset() >= offset).then_some(()))
+    });
+    if let Err(failure) = caught_up {
+        replica.report.skip("look for open slots", failure);
+        return None;
+    }
+    let mut table = look(replica)?;
+    table.own.open_slots.retain(|slot| {
+        kept.contains(slot) && !on_primary.contains(slot) && !named.contains(&slot.number)
+    });
+    Some(table)
+}
+
+fn watch(member: &mut Member) -> Option<Kept> {
+    let mut table = look(member)?;
     let mut slots = table.own.open_slots.clone();
     if slots.is_empty() {
         return None;
     }
-    let (moves_before, end) = (count_moves(primary), Instant::now() + PATIENCE);
+    let (moves_before, end) = (count_moves(member), Instant::now() + PATIENCE);
     while !slots.is_empty() && Instant::now() < end {
         thread::sleep(BETWEEN_LOOKS);
-        table = look(primary)?;
+        table = look(member)?;
         slots.retain(|slot| table.own.open_slots.contains(slot));
     }
     Some(Kept {
         table,
         slots,
-        has_moved_keys: count_moves(primary) != moves_before,
+        has_moved_keys: count_moves(member) != moves_before,
     })
 }
 
@@ -88,8 +143,8 @@ fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
 }
 
 /// How often this node has sent or received keys by `MIGRATE`.
-fn count_moves(primary: &mut Member) -> Option<u64> {
-    let info = Info(primary.server.call(("INFO", "commandstats")).ok()?);
+fn count_moves(member: &mut Member) -> Option<u64> {
+    let info = Info(member.server.call(("INFO", "commandstats")).ok()?);
     let successes = |command| {
         let count = |name| {
             let mut parts = info.field(command).split(',');
