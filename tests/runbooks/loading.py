@@ -15,7 +15,13 @@ ROLES = ("application", "job", "operator", "maintainer", "coordinator")
 ODD_USERS = {
     "most": "~lock.* &lock.quorum:* +@all -@blocking -lock.node +lock.qinfo",
     "selective": "+ping (+LOCK.ACQUIRE +get ~a:* +lock.release) (~b:* +set)",
+    "emptied": "+ping (+lock.info)",
 }
+ODD_LINES = """user quoted on nopass "+lock.info" +ping
+\t"USER" single on nopass '+lock.info' +"lock.renew" +ping\r"""
+ODD_SETTINGS = """  LOCK.Max-Waiters 7
+\t"lock.max-keys" 7
+'quorum.retry-jitter' 7\r"""
 
 
 def follow(server, *words):
@@ -71,6 +77,14 @@ def other_rights(server):
     return rights
 
 
+def respell(server):
+    """Writes the module's lines in the other ways that the server accepts."""
+    file = server.home / "server.conf"
+    text = file.read_bytes().replace(b"loadmodule ", b"  LoadModule\t", 1)
+    file.write_bytes(b'aclfile ""\n' + text.replace(b"loadmodule ", b"'loadmodule' "))
+    server.add_line(ODD_SETTINGS)
+
+
 def remove(_, flavour):
     for place in ("configuration", "aclfile", "configuration by hand", "aclfile by hand"):
         with temporary(
@@ -81,10 +95,12 @@ def remove(_, flavour):
                 users["category"] = "~* +@lock +get"
             lines = "".join(f"user {name} on >{name} {rules}\n" for name, rules in users.items())
             if "configuration" in place:
-                server.add_line(lines + 'user quoted on nopass "+lock.info" +ping')
+                server.add_line(lines + ODD_LINES)
             else:
                 (server.home / "the users").write_text(lines)
-                server.add_line(f' ACLFILE\t"{server.home}/the users"')
+                server.add_line(f' "ACLFILE"\t"{server.home}/the users"\r')
+            if "by hand" in place:
+                respell(server)
             restart(server)
             store_data(server)
             server.call("CONFIG", "SET", "lock.max-ttl", 60000, "quorum.retry-delay", 70)
