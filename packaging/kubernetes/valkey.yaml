@@ -23,7 +23,10 @@ extraVolumes:
   - {name: modules, emptyDir: {}}
 extraVolumeMounts: *modules
 
-# With a volume that has only a snapshot, first send CONFIG SET appendonly yes to the old server, or this one starts empty.
+# On a volume that has only a snapshot, this server starts empty. First switch the append-only file on
+# in the old server: see step 2 of docs/setup.md.
+# To disable the default user, keep its rights: "user default off ~* &* +@all". Most servers need them
+# to load the append-only file. Never let two servers share a volume.
 valkeyConfig: |
   loadmodule /modules/libredis_lock.so
   appendonly yes

@@ -3,6 +3,10 @@
 /// Begins a line that is no problem, or none that can still be fixed.
 pub(super) const NOTE: &str = "Note: ";
 
+/// The module cannot tell whether the append-only file is safe on this host. That block checks it.
+pub(super) const SWITCH_ON: &str = "Switch appendonly on with the first block of step 2 in the manual's setup.md: \
+                                    without its checks, a restart can erase data.";
+
 /// What is looked at.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
@@ -128,9 +132,7 @@ fn persistence(facts: &Facts) -> Option<String> {
             facts.quiet_time_remedy()
         ));
     }
-    let is_off = facts.append_only == AppendOnly::Off;
     let wanted = [
-        ("appendonly yes", is_off),
         ("appendfsync always", !settings.syncs_always),
         (
             "no-appendfsync-on-rewrite no",
@@ -141,17 +143,18 @@ fn persistence(facts: &Facts) -> Option<String> {
         .into_iter()
         .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
         .collect();
-    let order = if is_off {
-        " Change the configuration file only when INFO persistence shows that the append-only file is written: \
-         a restart with appendonly yes before that erases all data."
-    } else {
-        ""
-    };
-    (!missing.is_empty()).then(|| {
+    let mut steps = Vec::new();
+    if facts.append_only == AppendOnly::Off {
+        steps.push(SWITCH_ON.to_owned());
+    }
+    if !missing.is_empty() {
+        steps.push(facts.remedy(&missing));
+    }
+    (!steps.is_empty()).then(|| {
         format!(
-            "A crash forgets the last locks, and {TWO_HOLDERS}. {}{order} Or set lock.max-ttl, which costs a pause \
+            "A crash forgets the last locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
              after each start instead of a disk sync for each write.",
-            facts.remedy(&missing)
+            steps.join(" ")
         )
     })
 }
@@ -322,7 +325,7 @@ mod tests {
             (|facts| facts.may_evict = true, "noeviction. A full server"),
             (
                 |facts| (facts.replicas, facts.has_quiet_time) = (0, false),
-                "CONFIG SET appendonly yes appendfsync always. Change",
+                "can erase data. Send CONFIG SET appendfsync always.",
             ),
             (
                 |facts| {

@@ -32,9 +32,10 @@ pub(crate) fn missing_commands(ctx: Context<'_>) -> Option<String> {
         .collect();
     (!missing.is_empty()).then(|| {
         format!(
-            "The module stores and replicates locks by commands that are disabled or renamed: {}. So a restart or \
-             a failover can free a held lock, or bring back a released one. Remove their rename-command lines for \
-             the next start, and deny the commands by ACL rules instead.",
+            "The module stores and replicates locks by commands that are disabled or renamed: {}. A restart or \
+             a failover can free a held lock, or bring back a released one. Remove their rename-command lines as \
+             \"A renamed command\" in the manual's operations.md says. Deny the commands by ACL rules instead, but \
+             not to the default user.",
             missing.join(", ")
         )
     })

@@ -2,7 +2,7 @@
 //!
 //! Most of it is a note, because the files may be generated anew before then, and the command line may have changed.
 
-use super::advice::{AppendOnly, NOTE};
+use super::advice::{AppendOnly, NOTE, SWITCH_ON};
 use super::startup::{Directive, Origin, Startup};
 use std::path::Path;
 
@@ -38,11 +38,10 @@ pub(super) fn unsaved(
     }
     let starts_with_file = startup.value("appendonly").map(str::to_lowercase);
     if append_only == AppendOnly::Off && starts_with_file.as_deref() == Some("yes") {
-        return Some(
+        return Some(format!(
             "The next start would lose data: the configuration has appendonly yes, but the server writes no \
-             append-only file. Send CONFIG SET appendonly yes, or remove that line."
-                .to_owned(),
-        );
+             append-only file. Remove that line. {SWITCH_ON}"
+        ));
     }
     // It is too early to save that one.
     if append_only == AppendOnly::Beginning {

@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 
+from host_shell import HostShell
 from support import deployed, has_data, is_plain, is_primary, redis_lock, store_data
 
 from testkit import ReplyError, wait_until
@@ -30,6 +31,9 @@ def follow(options, deployment, address):
         has_acted = False
         for node in report["nodes"]:
             process, text = processes[node["node"]], " ".join(node["problems"] + node["warnings"])
+            if "first block of step 2" in text:
+                HostShell(options.program, process).switch_file_on()
+                has_acted = True
             for command in re.findall(r"Send ((?:CONFIG|SENTINEL) SET .*?)[.,](?: |$)", text):
                 process.call(*command.split())
                 has_acted = True

@@ -7,7 +7,7 @@ import shlex
 import subprocess
 import threading
 
-from support import deployed, has_data, is_primary, redis_lock, store_data
+from support import SUDO, deployed, has_data, is_primary, redis_lock, store_data
 
 from testkit import ROOT, ReplyError, Server, free_port, guide, temporary, wait_until
 from testkit.access import documented_rules
@@ -22,13 +22,14 @@ INCLUDED_TIMEOUT = "timeout 300\n"
 INCLUDED_USER = "user shop on >shop ~* +@all\n"
 
 PAGES = "".join((ROOT / "docs" / page).read_text() for page in ("setup.md", "jobs.md"))
+# The stop hook needs systemd, so tests/host runs that step.
+PAGES = re.sub(r"^## 6\. Enable the stop hook.*?^Next:", "", PAGES, flags=re.M | re.S)
 BLOCKS = re.findall(r"^```bash\n(.*?)^```", PAGES, re.M | re.S)
 
 # The commands of a host, whose server has another port and no service.
 HOST = """
 redis-cli() { command redis-cli -p "$PORT" "$@"; }
 redis-lock() { "$PROGRAM" -p "$PORT" "$@"; }
-sudo() { "$@"; }
 """
 
 
@@ -90,7 +91,7 @@ class Reader:
         return self.block("read -rs REDISCLI_AUTH") + self.block("read -rs REDIS_LOCK_SENTINEL")
 
     def prologue(self):
-        return HOST + self.logins()
+        return SUDO + HOST + self.logins()
 
     def on_host(self, server, *words, typed="", replace=("", "")):
         """Runs the block with these words in a shell on the host of this server."""
@@ -135,7 +136,7 @@ class TlsReader(Reader):
 
     def prologue(self):
         tls = self.block("rediss://").replace("6379", str(self.port))
-        return 'sudo() { "$@"; }; hostname() { echo localhost; }\n' + self.logins() + tls
+        return SUDO + 'hostname() { echo localhost; }\n' + self.logins() + tls
 
 
 @contextlib.contextmanager

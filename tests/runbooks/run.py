@@ -13,6 +13,7 @@ from pathlib import Path
 
 import addresses
 import advice
+import data_safety
 import discovery
 import first_installation
 import loading
@@ -66,6 +67,15 @@ def cases():
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),
         (first_installation.install_with_tls, oldest),
+        (resharding.slot_open_on_replica, valkey),
+        (data_safety.whole_life, oldest),
+        (data_safety.whole_life, valkey),
+        *((data_safety.verdicts_match_restarts, server) for server in (oldest, redis, valkey)),
+        (data_safety.repair_default_user, oldest),
+        (data_safety.default_user_that_is_on, oldest),
+        (data_safety.repair_shared_folder, redis),
+        (data_safety.repair_renamed_command, valkey),
+        (data_safety.other_refusals, redis),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),
         (loading.remove, oldest),

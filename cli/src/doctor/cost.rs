@@ -1,4 +1,4 @@
-//! What a crash would cost: the doctor's last lines.
+//! What a crash would cost.
 
 use super::member::Member;
 use crate::deployment::discovery::Link;

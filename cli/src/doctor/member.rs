@@ -1,5 +1,6 @@
 //! Reads everything that the doctor needs from one server.
 
+use super::append_only;
 use super::report::{HEALTHY, NextStart, Report};
 use crate::connect::Node;
 use crate::deployment::discovery::{Known, Link};
@@ -13,6 +14,10 @@ const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 
 /// Older modules do not mark this line as a note.
 const OLD_VALKEY: &str = "This version of Valkey";
+
+/// Older modules advise this without the set-up's checks.
+const UNCHECKED_ADVICE: &str = "Send CONFIG SET appendonly yes";
+const CHECKED_ADVICE: &str = "Run the first block of step 2 in the manual's setup.md. Only if it succeeds, set appendonly yes";
 
 /// What `LOCK.DOCTOR SETTINGS` has, for a server whose module is too old for that, or only a coordinator.
 const SETTINGS: [&str; 6] = [
@@ -95,6 +100,9 @@ impl Member {
             }
             Err(failure) => member.report.error = Some(failure.to_string()),
         }
+        if let Some(info) = member.info.as_ref().filter(|info| append_only::is_on(info)) {
+            append_only::examine(&mut member.server, info, &mut member.report);
+        }
         member
     }
 
@@ -146,7 +154,8 @@ impl Member {
             } else if line.starts_with(OLD_VALKEY) {
                 self.report.warnings.push(line);
             } else if line != HEALTHY && !line.starts_with(IS_REPLICA) {
-                self.report.problems.push(line);
+                let problem = line.replace(UNCHECKED_ADVICE, CHECKED_ADVICE);
+                self.report.problems.push(problem);
             }
         }
         Ok(())
@@ -196,6 +205,10 @@ impl Member {
         self.info.is_some()
             && self.field("maxmemory") != "0"
             && self.field("maxmemory_policy") != "noeviction"
+    }
+
+    pub(super) fn restart_loses_data(&self) -> bool {
+        self.report.next_start == Some(NextStart::LosesData)
     }
 
     pub(super) fn lacks_append_only_file(&self) -> bool {

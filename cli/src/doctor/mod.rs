@@ -1,6 +1,7 @@
 //! `redis-lock doctor`: finds a deployment from one address, asks each server's `LOCK.DOCTOR`, compares the servers,
 //! and says what a crash would cost.
 
+mod append_only;
 mod cluster;
 mod compare;
 mod cost;
@@ -31,6 +32,9 @@ pub(crate) struct Options {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    /// Only check that the append-only file is safe for the server with this configuration file
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    before_aof: Option<String>,
 }
 
 #[derive(Default)]
@@ -49,22 +53,30 @@ impl Findings {
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
+    if let Some(config_file) = &options.before_aof {
+        let report = append_only::examine_before(target.connect()?.node, config_file)?;
+        let problems = report.problem_count();
+        print(report.lines().into_iter().chain([total(problems)]))?;
+        return Ok(exit_status(problems));
+    }
     let mut findings = Findings::default();
     for entry in discovery::entries(target)? {
         examine(entry, &mut findings)?;
     }
     let Findings { reports, costs } = findings;
     let cost = Cost::worst(costs);
-    let is_healthy = reports.iter().all(Report::is_healthy) && cost.two_holders != Some(true);
+    let problems: usize = reports.iter().map(Report::problem_count).sum();
+    // A possible second holder counts by itself only if no listed problem explains it.
+    let problems = problems.max(usize::from(cost.two_holders == Some(true)));
     let starts = || reports.iter().filter_map(|report| report.next_start);
     let would_start = verdict(
-        starts().any(|start| start == NextStart::Fails),
+        starts().any(|start| matches!(start, NextStart::Fails | NextStart::LosesData)),
         starts().all(|start| start == NextStart::Works),
     )
     .map(|fails| !fails);
     if options.json {
         print_json(&json!({
-            "healthy": is_healthy,
+            "healthy": problems == 0,
             "nodes": reports,
             "starts_after_rewrite": would_start,
             "crash": cost,
@@ -72,13 +84,27 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     } else {
         let start = (would_start == Some(true)).then(|| WOULD_START.to_owned());
         let lines = reports.iter().flat_map(Report::lines);
-        print(lines.chain(start).chain(cost.summary))?;
+        print(
+            lines
+                .chain(start)
+                .chain(cost.summary)
+                .chain([total(problems)]),
+        )?;
     }
-    Ok(if is_healthy {
+    Ok(exit_status(problems))
+}
+
+fn total(problems: usize) -> String {
+    let noun = if problems == 1 { "problem" } else { "problems" };
+    format!("{problems} {noun} found.")
+}
+
+fn exit_status(problems: usize) -> u8 {
+    if problems == 0 {
         status::OK
     } else {
         status::FAILED
-    })
+    }
 }
 
 fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {

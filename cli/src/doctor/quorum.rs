@@ -34,6 +34,9 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     let why = "This node refuses leases that the other nodes allow.";
     compare::raise(&mut nodes, MAX_TTL, 0, why);
     let mut has_fault = nodes.iter().any(Member::may_evict);
+    has_fault |= nodes
+        .iter()
+        .any(|node| node.restart_loses_data() && node.is_durable() == Some(true));
     for node in &mut nodes {
         has_fault |= !check_node(node, coordinator);
     }

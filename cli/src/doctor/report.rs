@@ -12,6 +12,8 @@ pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 pub(super) enum NextStart {
     Works,
     Fails,
+    /// Its append-only file would not bring all data back.
+    LosesData,
     Unknown,
 }
 
@@ -69,12 +71,12 @@ impl Report {
         }
     }
 
-    pub(super) fn is_healthy(&self) -> bool {
-        self.problems.is_empty() && self.error.is_none()
+    pub(super) fn problem_count(&self) -> usize {
+        self.problems.len() + usize::from(self.error.is_some())
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        let healthy = (self.is_healthy() && self.was_examined).then(|| HEALTHY.to_owned());
+        let healthy = (self.problem_count() == 0 && self.was_examined).then(|| HEALTHY.to_owned());
         let warnings = self.warnings.iter().map(|line| format!("WARNING: {line}"));
         let findings = self.problems.iter().cloned().chain(healthy).chain(warnings);
         findings

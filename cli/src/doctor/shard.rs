@@ -47,6 +47,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
             known => known.map(|_| true),
         };
         has_fault |= is_safe == Some(false);
+        // A server that trusts its file starts without a quiet time.
+        has_fault |= only.restart_loses_data() && only.is_durable() == Some(true);
         is_complete &= is_safe.is_some();
         restart_pause(only)
     } else {

@@ -139,6 +139,37 @@ fn log_in(mut server: Raw, password: &str) -> Raw {
     server
 }
 
+/// Also checks the file's name, by which a server finds the data on the volumes of earlier releases.
+fn assert_keeps_a_transaction(
+    image: &mut Image,
+    mut server: Raw,
+    command: impl Fn(&Image) -> Command,
+) {
+    server.pipeline(["MULTI", "SET a 1", "SET b 2", "EXEC"]);
+    assert!(fs::exists(path(&image.dir, "appendonlydir/appendonly.aof.manifest")).unwrap());
+    let mut server = image.start(command(image));
+    // A server without a password refuses this, and needs no login.
+    server.call(("AUTH", OPERATOR));
+    wait_until("the data to load", || server.call("PING") == "PONG");
+    assert_eq!(server.call("EXISTS a b"), 2);
+}
+
+#[test]
+fn each_server_keeps_a_volume_of_its_own() {
+    for (file, words) in [
+        ("docker/lock.conf", "\ndir /data\n"),
+        ("quorum.conf", "\ndir /var/lib/redis\n"),
+        ("docker/compose.yaml", "locks:/data"),
+        ("docker/quorum.yaml", "node1:/data"),
+        ("docker/quorum.yaml", "node2:/data"),
+        ("docker/quorum.yaml", "node3:/data"),
+        ("kubernetes/quorum.yaml", "volumeClaimTemplates:"),
+        ("kubernetes/valkey.yaml", "deploymentStrategy: Recreate"),
+    ] {
+        assert_eq!(packaged(file).matches(words).count(), 1, "{file}: {words}");
+    }
+}
+
 #[test]
 fn the_manifests_set_what_these_tests_do() {
     for file in ["docker/quorum.yaml", "kubernetes/quorum.yaml"] {
@@ -198,6 +229,8 @@ on_servers! {
             let report = redis_lock_at(&urls([image.port]), "doctor --json").json(0);
             assert_eq!(report["crash"]["no_grants_ms"], 0, "{report}");
             assert_eq!(report["starts_after_rewrite"], true, "{report}");
+            assert!(!report.to_string().contains("append-only"), "{report}");
+            assert_keeps_a_transaction(&mut image, server, |image| image.run("redis-server own.conf"));
         }
     }
 
@@ -214,6 +247,8 @@ on_servers! {
             command.env("REDIS_LOCK_AUTH", OPERATOR).output().unwrap().status.success()
         };
         wait_until("the doctor to be content", doctor);
+        let node = log_in(Raw::connect(ports[0]).unwrap(), OPERATOR);
+        assert_keeps_a_transaction(&mut hosts[0], node, |host| host.as_node(ports));
     }
 
     fn three_hosts_from_one_file_keep_a_lock_through_a_rolling_update(flavour) needs(own_config) {
@@ -337,6 +372,8 @@ on_servers! {
         without_file(&mut image).pipeline(["SET data 1", "SAVE"]);
         image.stop();
         image.run("").fails(64, "--appendonly no");
+        fs::create_dir_all(path(&image.dir, "appendonlydir")).unwrap();
+        image.run("").fails(64, "step 2");
         let mut server = without_file(&mut image);
         server.call("CONFIG SET appendonly yes");
         wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));

@@ -1,0 +1,78 @@
+//! Finds servers that overwrite each other's append-only file, or would.
+
+use super::host::{self, Process};
+use super::{CHECK_FOLDER, Risk, is_on};
+use crate::connect::Node;
+use crate::deployment::{Info, Server};
+use crate::failure::{Failure, Result};
+use crate::reply::text_field;
+use std::fs;
+use std::path::Path;
+
+const DEFAULT_NAME: &str = "appendonlydir/appendonly.aof";
+const NEEDS_ROOT: &str = "run this command as root on the server's host";
+const REMEDY: &str =
+    "Each server needs its own appenddirname, but changing only that setting can start it empty.";
+
+fn serious(fault: Option<String>) -> Vec<Risk> {
+    let risk = fault.map(|fault| Risk::Serious(format!("{fault} {REMEDY}")));
+    risk.into_iter().collect()
+}
+
+/// For a server whose file is on. It sends no command, and so needs no ACL rights.
+pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
+    let process = Process::of(node, info).ok_or_else(|| Failure::failed(NEEDS_ROOT))?;
+    let own = process
+        .append_only_file()
+        .ok_or_else(|| Failure::failed("the server has not opened it yet"))?;
+    let writer = process.neighbours().into_iter().find(|other| {
+        let file = other.append_only_file();
+        file.is_some_and(|file| file.name == own.name)
+    });
+    let name = own.name.display();
+    Ok(serious(match writer {
+        Some(Process { id }) => Some(format!(
+            "Another server (process {id}) writes the same append-only file, {name}."
+        )),
+        None if own.is_deleted => Some(format!(
+            "Its append-only file, {name}, was deleted or replaced, perhaps by another server."
+        )),
+        None => None,
+    }))
+}
+
+/// For the set-up, where the file may be on or off.
+pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>> {
+    if !host::is_local(&server.node) {
+        return Err(Failure::failed(NEEDS_ROOT));
+    }
+    let settings = server.call(("CONFIG", "GET", "dir", "append*name"))?;
+    let [dir, folder, file] = ["dir", "appenddirname", "appendfilename"]
+        .map(|name| text_field(&settings, name).unwrap_or_default());
+    let unreadable = |error| Failure::failed(format!("{dir}: {error}: {NEEDS_ROOT}"));
+    fs::read_dir(&dir).map_err(unreadable)?;
+    if is_on(info) {
+        // In a container, even root may not inspect another user's process.
+        return Ok(check_in_use(&server.node, info).unwrap_or_else(|failure| {
+            vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {failure}."))]
+        }));
+    }
+
+    let manifest = format!("{dir}/{folder}/{file}.manifest");
+    if fs::exists(&manifest).map_err(unreadable)? {
+        return Ok(serious(Some(format!(
+            "{manifest} exists already, and may be another server's."
+        ))));
+    }
+    let name = Path::new(&folder).join(file);
+    let process = Process::of(&server.node, info);
+    let mut neighbours = process.iter().flat_map(Process::neighbours);
+    // A neighbour without a file probably has the default name for it.
+    let rival = neighbours.find(|other| match other.append_only_file() {
+        Some(file) => file.name == name,
+        None => name == Path::new(DEFAULT_NAME),
+    });
+    Ok(serious(rival.map(|Process { id }| {
+        format!("Another server (process {id}) also keeps its files in {dir}.")
+    })))
+}

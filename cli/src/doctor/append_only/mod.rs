@@ -1,0 +1,98 @@
+//! Checks that a server gets its data back from its append-only file (AOF).
+//!
+//! These checks are in the command because they must work before the module is loaded, and before the restart that
+//! upgrades it.
+
+mod folder;
+mod host;
+mod replay;
+mod saved_user;
+
+use super::report::{NextStart, Report};
+use crate::connect::Node;
+use crate::deployment::{Info, Server};
+use crate::failure::{Failure, Result};
+
+const MANUAL: &str = "See \"When a restart would lose data\" in the manual's operations.md.";
+const CHECK_REPLAY: &str = "check whether it can replay its append-only file";
+const CHECK_FOLDER: &str = "check whether another server shares its append-only file";
+
+/// A way to lose data, with its remedy.
+enum Risk {
+    /// Ordinary use loses data.
+    Serious(String),
+    /// The loss depends on something that the doctor cannot see.
+    Possible(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    /// The AOF is in use, and a healthy deployment must not fail on a suspicion.
+    Routine,
+    /// The operator is about to switch the AOF on, and then to add users.
+    SetUp,
+}
+
+/// Examines a server whose AOF is on. A check that cannot be made is a warning.
+pub(super) fn examine(server: &mut Server, info: &Info, report: &mut Report) {
+    let replay = replay::check(server, info, Occasion::Routine);
+    let folder = folder::check_in_use(&server.node, info);
+    for (check, outcome) in [(CHECK_REPLAY, replay), (CHECK_FOLDER, folder)] {
+        match outcome {
+            Ok(risks) => record(risks, info, report),
+            Err(failure) => report.skip(check, failure),
+        }
+    }
+}
+
+/// Examines one server before its AOF is switched on. A check that cannot be made is a problem.
+pub(super) fn examine_before(node: Node, config_file: &str) -> Result<Report> {
+    let mut report = Report::new(&node);
+    let mut server = Server::new(node);
+    let info = Info(server.call(("INFO", "server", "persistence"))?);
+    let actual = info.field("config_file");
+    if actual.is_empty() {
+        let message = "this server has no configuration file in which to save the setting";
+        return Err(Failure::failed(message).context(&server.node));
+    }
+    if actual != config_file {
+        let message = format!(
+            "this server's configuration file is {actual}, not '{config_file}'. Give redis-cli and redis-lock the \
+             same server and login"
+        );
+        return Err(Failure::failed(message).context(&server.node));
+    }
+    let replay = replay::check(&mut server, &info, Occasion::SetUp);
+    let folder = folder::check_before(&mut server, &info);
+    for (check, outcome) in [(CHECK_REPLAY, replay), (CHECK_FOLDER, folder)] {
+        match outcome {
+            Ok(risks) => record(risks, &info, &mut report),
+            Err(failure) => {
+                let cause = report.without_own_name(failure);
+                report.problems.push(format!("Cannot {check}: {cause}"));
+            }
+        }
+    }
+    Ok(report)
+}
+
+pub(super) fn is_on(info: &Info) -> bool {
+    info.field("aof_enabled") == "1"
+}
+
+fn record(risks: Vec<Risk>, info: &Info, report: &mut Report) {
+    let caution = if is_on(info) {
+        "Do not restart this server: it can lose data."
+    } else {
+        "Do not switch the append-only file on yet."
+    };
+    for risk in risks {
+        match risk {
+            Risk::Serious(text) => {
+                report.problems.push(format!("{caution} {text} {MANUAL}"));
+                report.next_start = Some(NextStart::LosesData);
+            }
+            Risk::Possible(text) => report.warnings.push(format!("{text} {MANUAL}")),
+        }
+    }
+}

@@ -1,0 +1,297 @@
+"""Follows the set-up and its remedies where an append-only file can lose the user's data."""
+
+import contextlib
+import itertools
+
+from host_shell import HostShell
+from upgrade import LAST
+
+from testkit import MODULE, guide, temporary, wait_until
+from testkit.client import Client
+from testkit.deployments import DURABLE, Installed, user_line
+
+OBJECTION = "Do not restart this server"
+DATABASES = (0, 1, 9)
+WRITES = (
+    "redis.call('SET', KEYS[1], 'paid', 'EX', 9999) return redis.call('RPUSH', 'orders', KEYS[1])"
+)
+READS = {
+    b"string": "GET {}",
+    b"list": "LRANGE {} 0 -1",
+    b"hash": "HGETALL {}",
+    b"zset": "ZRANGE {} 0 -1 WITHSCORES",
+    b"stream": "XRANGE {} - +",
+}
+BATCHES = itertools.count()
+
+
+class WithAdmin(Installed):
+    def connect(self):
+        client = Client(self.port)
+        client.call("AUTH admin admin")
+        return client
+
+
+@contextlib.contextmanager
+def host(options, flavour, *lines, modules=(MODULE,)):
+    admin = "user admin on >admin ~* &* +@all"
+    with temporary(WithAdmin, admin, 'save ""', *lines, flavour=flavour, modules=modules) as server:
+        yield HostShell(options.program, server, "admin")
+
+
+def write(shell):
+    """Adds new data to each database by a transaction, a script and a function."""
+    name = f"batch{next(BATCHES)}"
+    library = f"#!lua name={name}\nredis.register_function('{name}', function(KEYS) {WRITES} end)"
+    with contextlib.closing(shell.server.connect()) as client:
+        client.call(["FUNCTION", "LOAD", library])
+        for database in DATABASES:
+            client.call(f"SELECT {database}")
+            client.call(["EVAL", WRITES, "1", f"script:{name}"])
+            client.call(f"FCALL {name} 1 function:{name}")
+            client.call("MULTI")
+            client.call(f"HSET carts {name} books")
+            client.call(f"ZADD scores 1 {name}")
+            client.call(f"XADD events * name {name}")
+            client.call("SELECT 1")
+            client.call(f"RPUSH audit {name}")
+            client.call("EXEC")
+    return contents(shell)
+
+
+def contents(shell):
+    """Every function, and every key with its value and expiry."""
+    with contextlib.closing(shell.server.connect()) as client:
+        found = {"functions": sorted(map(str, client.call("FUNCTION LIST WITHCODE")))}
+        for database in DATABASES:
+            client.call(f"SELECT {database}")
+            for key in map(bytes.decode, client.call("KEYS *")):
+                value = client.call(READS[client.call(f"TYPE {key}")].format(key))
+                found[database, key] = value, client.call(f"PEXPIRETIME {key}")
+    return found
+
+
+def assert_refused(shell, words, prologue=""):
+    """The set-up's block names the cause, and changes nothing."""
+
+    def state():
+        return shell.config.read_text(), shell.server.info("persistence")["aof_enabled"]
+
+    before = state()
+    status, output = shell.run(prologue + guide.block("setup.md", "--before-aof"))
+    assert status != 0, output
+    assert words in output, output
+    assert state() == before
+
+
+def doctor(shell, expected_status):
+    status, output = shell.run("redis-lock doctor")
+    assert status == expected_status, output
+    assert (OBJECTION in output) == bool(status), output
+    assert output.endswith("1 problem found.\n" if status else "0 problems found.\n"), output
+    return output
+
+
+def assert_survives_restart(shell):
+    data = write(shell)
+    shell.service("restart")
+    assert contents(shell) == data
+
+
+def give_rights(shell):
+    shell.follow("operations.md", "ACL SETUSER default")
+
+
+def switch_file_off(shell):
+    shell.follow("operations.md", "CONFIG SET appendonly no")
+
+
+def move_to_own_folder(shell, name):
+    shell.follow("operations.md", "appenddirname", replace=("orders", name))
+
+
+def separate(*shells):
+    """Applies the remedy for a shared folder, while applications write between its steps."""
+    for shell in shells:
+        switch_file_off(shell)
+    for shell in shells:
+        wait_until(
+            "the snapshot is written",
+            lambda shell=shell: shell.server.info("persistence")["rdb_bgsave_in_progress"] == "0",
+        )
+    for number, shell in enumerate(shells):
+        data = write(shell)
+        move_to_own_folder(shell, str(number))
+        assert contents(shell) == data
+        shell.switch_file_on()
+
+
+def whole_life(options, flavour):
+    """Set-up, a restart, the upgrade and removal, on two hardened servers in one folder."""
+    lines = ("user default off", 'rename-command FLUSHALL ""')
+    with (
+        host(options, flavour, *lines, "dbfilename dump-0.rdb", modules=[]) as first,
+        host(options, flavour, *lines, f'dir "{first.server.home}"', modules=[]) as second,
+    ):
+        shells = (first, second)
+        for shell in shells:
+            write(shell)
+            assert_refused(shell, "also keeps its files in")
+            give_rights(shell)
+            shell.install(options.releases / LAST / MODULE.name)
+        separate(*shells)
+        for step in (
+            lambda shell: shell.follow("setup.md", "grep PONG"),
+            lambda shell: shell.follow("setup.md", "noeviction"),
+            lambda shell: shell.follow(
+                "setup.md", "ACL SETUSER", replace=("read -rs password", "password=jobs")
+            ),
+            lambda shell: shell.follow("setup.md", "CONFIG REWRITE"),
+            lambda shell: shell.service("restart"),
+            lambda shell: shell.install(),
+            lambda shell: shell.follow("upgrade.md", "systemctl restart", "redis-cli INFO lock"),
+            lambda shell: doctor(shell, 0),
+            lambda shell: shell.follow("install.md", "sed -i"),
+        ):
+            data = list(map(write, shells))
+            for shell in shells:
+                step(shell)
+            assert list(map(contents, shells)) == data
+        assert "lock_version" not in first.server.info("everything")
+
+
+def verdicts_match_restarts(options, flavour):
+    """The block and the doctor object exactly if this version then loses data."""
+    for rules in (
+        "off",
+        "off ~* +@all",
+        "off ~* +@write",
+        "on nopass ~* +@read",
+        "on >secret ~script:* +@all",
+        "on >secret ~* +@all -xadd",
+        "on >secret ~* +@all -@dangerous",
+    ):
+        users = (f"user default {rules}", user_line("operator", "operator"))
+        with host(options, flavour, *DURABLE, *users) as shell:
+            data = write(shell)
+            operator = HostShell(options.program, shell.server, "operator")
+            verdict, advice = operator.run("redis-lock doctor")
+            refusal, _ = shell.run(guide.block("setup.md", "--before-aof"))
+            shell.service("restart")
+            has_lost = int(contents(shell) != data)
+            assert (verdict, refusal) == (has_lost, has_lost), (rules, advice)
+
+
+def is_affected(shell):
+    fields = shell.server.info("server")
+    version = tuple(map(int, fields["redis_version"].split(".")))
+    return version < (8, 6)
+
+
+def repair_default_user(options, flavour):
+    for has_acl_file in (False, True):
+        with host(options, flavour, *DURABLE, "user default off") as shell:
+            if not is_affected(shell):
+                return
+            if has_acl_file:
+                users = shell.server.home / "users.acl"
+                users.write_bytes(b"\n".join(shell.server.call("ACL", "LIST")))
+                shell.config.write_text(shell.config.read_text().replace("\nuser ", "\n# user "))
+                shell.server.add_line(f'aclfile "{users}"')
+                shell.service("restart")
+            write(shell)
+            advice = doctor(shell, 1)
+            assert "ACL SETUSER default ~* &* +@all" in advice, advice
+            assert "two holders are possible" in advice, advice
+            assert "would start again" not in advice, advice
+
+            shell.server.call("ACL", "SETUSER", "few", "on", ">few", "+@all", "-acl")
+            few = HostShell(options.program, shell.server, "few")
+            assert "WARNING: Cannot check whether it can replay" in doctor(few, 0)
+            assert_refused(few, "Cannot check whether it can replay")
+
+            shell.server.call("ACL", "SETUSER", "default", "~*", "&*", "+@all")
+            assert_refused(shell, "not saved")
+            give_rights(shell)
+            doctor(shell, 0)
+            assert_survives_restart(shell)
+            assert "NOAUTH" in HostShell(options.program, shell.server).run("redis-cli GET a")[1]
+
+
+def default_user_that_is_on(options, flavour):
+    with host(options, flavour, *DURABLE, "user default on nopass ~* +@all -@dangerous") as shell:
+        if not is_affected(shell):
+            return
+        assert "WARNING: The default user may not run FLUSHALL" in doctor(shell, 0)
+        shell.server.call("FLUSHDB")
+        assert "restricts FLUSHDB" in doctor(shell, 1)
+
+    for keeps_file in (True, False):
+        with host(options, flavour, *DURABLE, "user default on nopass ~* +@read") as shell:
+            write(shell)
+            assert "SETUSER" not in doctor(shell, 1)
+            before = shell.server.call("ACL", "LIST"), shell.config.read_text()
+            assert shell.run(guide.block("operations.md", "ACL SETUSER default"))[0] != 0
+            assert (shell.server.call("ACL", "LIST"), shell.config.read_text()) == before
+            if keeps_file:
+                shell.server.call("ACL", "SETUSER", "default", "off")
+                give_rights(shell)
+            else:
+                switch_file_off(shell)
+                assert_refused(shell, "do not widen")
+            assert_survives_restart(shell)
+            assert (b"off" in shell.server.call("ACL", "GETUSER", "default")[1]) == keeps_file
+
+
+def repair_shared_folder(options, flavour):
+    """The servers even share the name of their snapshots."""
+    with (
+        host(options, flavour, *DURABLE) as first,
+        host(options, flavour, *DURABLE, f'dir "{first.server.home}"') as second,
+    ):
+        for shell in (first, second):
+            write(shell)
+            assert "writes the same append-only file" in doctor(shell, 1)
+            assert_refused(shell, "writes the same append-only file")
+        second.server.call("BGREWRITEAOF")
+        old_file = first.server.home / "appendonlydir/appendonly.aof.1.incr.aof"
+        wait_until("the rewrite has deleted the other's file", lambda: not old_file.exists())
+        second.service("stop")
+        assert "deleted or replaced" in doctor(first, 1)
+        second.service("start")
+
+        separate(first, second)
+        for shell in (first, second):
+            assert "append-only" not in doctor(shell, 0)
+            assert_survives_restart(shell)
+
+
+def repair_renamed_command(options, flavour):
+    line = 'rename-command PEXPIREAT ""'
+    with host(options, flavour, *DURABLE, line, modules=[]) as shell:
+        write(shell)
+        shell.server.call("EXPIRE", "orders", 9999)
+        assert_refused(shell, "rename-command hides PEXPIREAT")
+        shell.config.write_text(shell.config.read_text().replace(line, ""))
+        separate(shell)
+        assert_survives_restart(shell)
+
+
+def other_refusals(options, flavour):
+    with host(options, flavour, modules=[]) as shell:
+        home = shell.server.home
+        with host(options, flavour, *DURABLE, f'dir "{home}"') as neighbour:
+            assert_refused(shell, "same server", f"REDIS_LOCK_URL=redis://{neighbour.server}\n")
+        # The neighbour is down, and only its file is left.
+        assert_refused(shell, "exists already")
+        (home / "appendonlydir").rename(home / "outdated")
+
+        # Neither a Sentinel in the same folder, as on Debian, nor a fork is another server.
+        lines = (f'dir "{home}"', f"sentinel monitor main 127.0.0.1 {shell.server.port} 2")
+        with temporary(Installed, *lines, flavour=flavour, modules=[]):
+            shell.switch_file_on()
+        write(shell)
+        shell.server.call("CONFIG", "SET", "rdb-key-save-delay", 900000)
+        shell.server.call("BGSAVE")
+        shell.switch_file_on()
+        assert_survives_restart(shell)

@@ -1,0 +1,72 @@
+"""Types the manual's blocks on the host of one server, and stands in for its service manager."""
+
+import os
+import subprocess
+
+from support import SUDO
+
+from testkit import MODULE, TIMEOUT_S, guide
+
+SERVICE = "systemctl:"
+
+
+class HostShell:
+    """Like an interactive shell, it goes on after an error. `user` has its name as password."""
+
+    def __init__(self, program, server, user=None):
+        self.program, self.server, self.user = program, server, user
+        self.config = server.home / "server.conf"
+
+    def run(self, text):
+        """Returns the exit status and the output."""
+        text = text.replace("/etc/redis/redis.conf", str(self.config))
+        text = text.replace("/usr/lib/redis/modules", str(self.server.home))
+        variables = {
+            "PATH": f"{self.program.parent}:{os.environ['PATH']}",
+            "REDIS_LOCK_URL": f"redis://{self.server}",
+        }
+        client = f"redis-cli -p {self.server.port}"
+        if self.user:
+            variables |= {"REDIS_LOCK_USER": self.user, "REDISCLI_AUTH": self.user}
+            variables["REDIS_LOCK_AUTH"] = self.user
+            client += f" --user {self.user}"
+        functions = f"""{SUDO}
+redis-cli() {{ command {client} "$@"; }}
+systemctl() {{ echo "{SERVICE} $1"; read -r; }}
+"""
+        with subprocess.Popen(
+            ["timeout", "120", "bash", "-c", functions + text],
+            env=variables,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        ) as shell:
+            output = ""
+            for line in shell.stdout:
+                output += line
+                if line.startswith(SERVICE):
+                    self.service(line.split()[1])
+                    print(file=shell.stdin, flush=True)
+        return shell.returncode, output
+
+    def service(self, verb):
+        if verb in ("stop", "restart"):
+            self.server.process.terminate()
+            self.server.process.wait(TIMEOUT_S)
+        if verb in ("start", "restart"):
+            self.server.start_again()
+
+    def follow(self, page, *words, replace=("", "")):
+        status, output = self.run(guide.block(page, *words).replace(*replace))
+        assert status == 0, output
+        return output
+
+    def install(self, module=MODULE):
+        """Puts a module where the blocks expect the package's."""
+        link = self.server.home / module.name
+        link.unlink(missing_ok=True)
+        link.symlink_to(module)
+
+    def switch_file_on(self):
+        self.follow("setup.md", "--before-aof")
