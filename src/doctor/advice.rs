@@ -61,7 +61,7 @@ const SMALL_STEP_MS: u64 = 1_000;
 /// The server drops a dead host after twice its `tcp-keepalive`. From this value on, that takes minutes.
 const SLOW_KEEPALIVE_S: u64 = 60;
 
-const TWO_HOLDERS: &str = "others get them while their holders work";
+const TWO_HOLDERS: &str = "other clients can then acquire them while they are still in use";
 
 impl Facts {
     pub(super) fn is_replicated(&self) -> bool {
@@ -83,7 +83,9 @@ impl Facts {
 
     fn quiet_time_remedy(&self) -> String {
         let remedy = self.remedy(&["lock.max-ttl 60000"]);
-        format!("{remedy} Longer leases are then refused, so take more if your clients need it.")
+        format!(
+            "{remedy} Longer leases are then refused, so raise the value if your clients need them."
+        )
     }
 }
 
@@ -122,13 +124,13 @@ fn persistence(facts: &Facts) -> Option<String> {
     let Some(settings) = facts.settings else {
         // Only CONFIG SET switches the file on without a loss of data, and only CONFIG GET could confirm it.
         return Some(format!(
-            "A crash may forget the last locks, and {TWO_HOLDERS}. {}",
+            "A crash may lose recent locks, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
         ));
     };
     if settings.preloads_file {
         return Some(format!(
-            "A start with preload-file forgets the locks that are newer than that file, and {TWO_HOLDERS}. {}",
+            "A start with preload-file loses the locks that are newer than that file, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
         ));
     }
@@ -152,7 +154,7 @@ fn persistence(facts: &Facts) -> Option<String> {
     }
     (!steps.is_empty()).then(|| {
         format!(
-            "A crash forgets the last locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
+            "A crash loses recent locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
              after each start instead of a disk sync for each write.",
             steps.join(" ")
         )
@@ -167,7 +169,7 @@ fn replication(facts: &Facts) -> Vec<String> {
     }
     if !facts.has_quiet_time {
         lines.push(format!(
-            "A replica that is promoted may lack the last locks, and grants them again. {} The primary and all \
+            "A promoted replica may lack recent locks, and grant them a second time. {} The primary and all \
              replicas need the same value.",
             facts.quiet_time_remedy()
         ));
@@ -183,7 +185,7 @@ fn replication(facts: &Facts) -> Vec<String> {
     let enough = format!("min-replicas-to-write {half}");
     if !facts.needs_replicas {
         lines.push(format!(
-            "A primary that is cut off goes on to grant locks that its successor grants too. {} It then refuses \
+            "In a network partition, the old and the new primary can grant the same lock. {} It then refuses \
              all writes while fewer than half of its replicas are in sync. All replicas need the same values.",
             facts.remedy(&[&enough, "min-replicas-max-lag 2"])
         ));
@@ -191,8 +193,8 @@ fn replication(facts: &Facts) -> Vec<String> {
         && min_replicas < half
     {
         lines.push(format!(
-            "A primary that is cut off with {min_replicas} of its {} replicas goes on to grant locks that its \
-             successor grants too. {} All replicas need the same value.",
+            "If a partition leaves this primary with {min_replicas} of its {} replicas, it and the new primary \
+             can grant the same lock. {} All replicas need the same value.",
             facts.replicas,
             facts.remedy(&[&enough])
         ));
@@ -217,8 +219,8 @@ fn connections(facts: &Facts) -> Vec<String> {
     };
     if settings.idle_timeout_s > 0 {
         lines.push(format!(
-            "The server closes connections that are idle for {} seconds, and stops renewing the locks that it \
-             watches for them. {}",
+            "The server closes connections that are idle for {} seconds, and then stops renewing their \
+             WATCHDOG locks. {}",
             settings.idle_timeout_s,
             facts.remedy(&["timeout 0"])
         ));
@@ -226,7 +228,7 @@ fn connections(facts: &Facts) -> Vec<String> {
     let keep_alive = facts.remedy(&["tcp-keepalive 20"]);
     if settings.keepalive_s == 0 {
         lines.push(format!(
-            "The server does not notice clients that vanish, and they keep their places in queues. {keep_alive}"
+            "The server does not detect dead clients, so they stay in the queues of locks. {keep_alive}"
         ));
     }
     if facts.uses_watchdog && settings.keepalive_s >= SLOW_KEEPALIVE_S {
@@ -238,7 +240,7 @@ fn connections(facts: &Facts) -> Vec<String> {
     }
     if facts.blocked > facts.max_blocked / 2 {
         lines.push(format!(
-            "{} connections wait for locks, and {} may. Set a higher maxclients, or have clients wait by QUEUE.",
+            "{} connections are blocked on locks, and the limit is {}. Raise maxclients, or wait with QUEUE.",
             facts.blocked, facts.max_blocked
         ));
     }
@@ -263,14 +265,14 @@ fn notes(facts: &Facts) -> Vec<String> {
     }
     if facts.has_event_db_bug {
         lines.push(format!(
-            "{NOTE}This version of Valkey does not tell that a lease was shortened by hand, so its waiters are up \
-             to a tenth of a second late. 9.1.2 fixes that."
+            "{NOTE}This version of Valkey does not notify the module when PEXPIRE shortens a lease, so waiters \
+             get the lock up to 100 ms late. 9.1.2 fixes that."
         ));
     }
     if facts.clock_step_ms.unsigned_abs() > SMALL_STEP_MS {
         lines.push(format!(
-            "{NOTE}The clock was set by {} ms since the module was loaded, and leases ended earlier or later by as \
-             much. Have it adjusted slowly.",
+            "{NOTE}The system clock has jumped by {} ms since the module was loaded, so leases expired that much \
+             early or late. Configure NTP to slew the clock.",
             facts.clock_step_ms
         ));
     }

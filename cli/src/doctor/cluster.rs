@@ -34,6 +34,10 @@ fn own_line(member: &mut Member) -> Option<Line> {
         return None;
     }
     let table = NodeTable::read(&mut member.server);
-    let table = table.inspect_err(|failure| member.report.skip("check who may take over", failure));
+    let table = table.inspect_err(|failure| {
+        member
+            .report
+            .skip("check which replicas can be promoted", failure)
+    });
     Some(table.ok()?.own)
 }

@@ -38,7 +38,7 @@ impl Cost {
             None if members.iter().any(|member| member.link == Link::Indirect) => {
                 "two holders cannot be ruled out, since a replica follows another replica"
             }
-            None => "two holders cannot be ruled out, since not all was checked",
+            None => "two holders cannot be ruled out, since some checks were skipped",
             Some(false) if warnings.any(|line| line.starts_with(UNSAVED)) => {
                 "each lock keeps one holder, provided that you save the settings named above"
             }

@@ -139,7 +139,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
             _,
         ) => (
             Some(0),
-            "until you mend the Sentinels, which can promote no replica now".to_owned(),
+            "until you fix the Sentinels, which can promote no replica now".to_owned(),
         ),
         (Replacement::BySentinel { .. } | Replacement::ByCluster, _) if !has_heir => (
             Some(0),

@@ -166,7 +166,7 @@ fn check_node(node: &mut Member, coordinator: &Member) -> bool {
         "This node is or has a replica, which may lack votes when it is promoted. Use independent servers.".to_owned()
     } else if !own.is_empty() && !other.is_empty() && own != other {
         format!(
-            "Its {NODES} differs from that of {}, so their majorities need not meet. Give all the same list.",
+            "Its {NODES} differs from that of {}, so their majorities may not overlap. Give all the same list.",
             coordinator.report.node
         )
     } else {

@@ -115,8 +115,8 @@ fn check_links(members: &mut [Member]) {
 
 /// A successor waits for the longest lease that it would grant itself.
 fn check_max_ttl(members: &mut [Member]) -> bool {
-    let why = "A replica that is promoted may lack the last locks, and grants them again, unless all servers have the \
-               same limit on leases. Longer ones are then refused.";
+    let why = "A promoted replica may lack recent locks, and grant them a second time, unless all servers have the \
+               same lock.max-ttl. Longer leases are then refused.";
     compare::raise(members, MAX_TTL, USUAL_MAX_TTL_MS, why)
 }
 
@@ -128,13 +128,14 @@ fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool 
     let in_force = members.iter().filter_map(pair);
     let in_force = in_force.filter(|(needed, lag)| *needed > 0 && *lag > 0);
     let mut wanted_lag = in_force.map(|(_, lag)| lag).min().unwrap_or(USUAL_LAG_S);
-    let mut why_lag = "The servers differ in how long they grant locks when they are cut off, so a successor may not \
-                       wait long enough.";
+    let mut why_lag = "The servers differ in min-replicas-max-lag, so a new primary may grant locks before the old one \
+                       has stopped.";
     if let Replacement::BySentinel { earliest_ms, .. } = replacement
         && earliest_ms < needed_down_after_ms(wanted_lag)
     {
         wanted_lag = wanted_lag.min(USUAL_LAG_S);
-        why_lag = "Sentinel would replace a primary that is cut off while that still grants locks.";
+        why_lag =
+            "Sentinel would replace an unreachable primary before it has stopped granting locks.";
     }
     let direct = members
         .first()
@@ -147,10 +148,10 @@ fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool 
     for member in members {
         let why = match pair(member) {
             Some((needed, lag)) if needed < half || lag == 0 => format!(
-                "A primary that is cut off goes on to grant locks that its successor grants too, unless it refuses \
-                 all writes with fewer than {half} of the {replicas} replicas.{}",
+                "In a network partition, the old and the new primary can grant the same lock, unless each refuses \
+                 writes with fewer than {half} of the {replicas} replicas.{}",
                 if has_chain {
-                    " Too few follow the primary itself, so connect them to it first."
+                    " Too few replicas follow the primary directly, so connect them to it first."
                 } else {
                     ""
                 }

@@ -39,8 +39,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
                 judge_view(&view, &service, lag_s, &mut report);
                 if !is_same(&view.primary.address(), &named) {
                     report.problems.push(format!(
-                        "This Sentinel takes {} for the primary, and another one {named}. See whether they reach \
-                         each other.",
+                        "This Sentinel names {} as the primary, but another names {named}. Check that they can \
+                         reach each other.",
                         view.primary.address()
                     ));
                 }
@@ -101,7 +101,7 @@ fn take_lost_replicas(members: &mut Vec<Member>, service: &str) -> Vec<Report> {
 fn check_roles(members: &mut [Member]) {
     for (index, member) in members.iter_mut().enumerate() {
         let problem = match (index, member.field("role")) {
-            (0, "slave") => "The Sentinels take this replica for the primary.",
+            (0, "slave") => "This server is a replica, but the Sentinels name it as the primary.",
             (1.., "master") => "This server is a primary, but the Sentinels name another one.",
             _ => continue,
         };
@@ -146,8 +146,8 @@ fn judge_view(view: &View, service: &str, lag_s: u64, report: &mut Report) {
     let needed = needed_down_after_ms(lag_s);
     if view.down_after_ms() < needed {
         report.problems.push(format!(
-            "This Sentinel would replace a primary that is cut off while that still grants locks. Send SENTINEL SET \
-             {service} down-after-milliseconds {needed}."
+            "This Sentinel would replace an unreachable primary before it has stopped granting locks. Send \
+             SENTINEL SET {service} down-after-milliseconds {needed}."
         ));
     }
     let silent = view.unreachable();
