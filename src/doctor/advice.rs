@@ -1,13 +1,13 @@
-//! Turns facts about a running server into advice. Tests send each `CONFIG SET` in it as it stands.
+//! Turns facts about a running server into advice. Tests run each advised `CONFIG SET` verbatim.
 
-/// Begins a line that is no problem, or none that can still be fixed.
+/// Prefix of an informational line, which does not make the server unhealthy.
 pub(super) const NOTE: &str = "Note: ";
 
 /// The module cannot tell whether the append-only file is safe on this host. That block checks it.
 pub(super) const SWITCH_ON: &str = "Switch appendonly on with the first block of step 2 in the manual's setup.md: \
                                     without its checks, a restart can erase data.";
 
-/// What is looked at.
+/// The server state on which the advice is based.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
 pub(super) struct Facts {
@@ -19,7 +19,7 @@ pub(super) struct Facts {
     pub(super) is_replica: bool,
     pub(super) is_writable_replica: bool,
     pub(super) replicas: u64,
-    /// Whether `min-replicas-to-write` is in force, which takes a `min-replicas-max-lag` too.
+    /// Whether `min-replicas-to-write` is in force, which requires a `min-replicas-max-lag` too.
     pub(super) needs_replicas: bool,
     /// `None` where `CONFIG` is disabled or renamed.
     pub(super) settings: Option<Settings>,
@@ -28,11 +28,11 @@ pub(super) struct Facts {
     pub(super) blocked: u64,
     pub(super) max_blocked: u64,
     pub(super) has_event_db_bug: bool,
-    /// By how many milliseconds the wall clock was set since the module was loaded.
+    /// How many milliseconds the wall clock has jumped since the module was loaded.
     pub(super) clock_step_ms: i64,
 }
 
-/// What only `CONFIG GET` tells.
+/// Settings that `INFO` does not show, and that need `CONFIG GET`.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting by itself")]
 pub(super) struct Settings {
@@ -55,7 +55,7 @@ pub(super) enum AppendOnly {
     On,
 }
 
-/// A step of the clock that does no harm to leases of seconds.
+/// Clock jumps up to this size are harmless for leases of several seconds.
 const SMALL_STEP_MS: u64 = 1_000;
 
 /// The server drops a dead host after twice its `tcp-keepalive`. From this value on, that takes minutes.
@@ -117,7 +117,7 @@ fn persistence(facts: &Facts) -> Option<String> {
                 .to_owned(),
         );
     }
-    // With replicas no file is enough, and the quiet time that they need covers a restart too.
+    // An AOF cannot make a failover safe, so replicated servers need a quiet time, which also covers restarts.
     if facts.has_quiet_time || facts.is_replicated() {
         return None;
     }
@@ -161,7 +161,7 @@ fn persistence(facts: &Facts) -> Option<String> {
     })
 }
 
-/// A replica needs the same as its primary, since its own settings count once it is promoted.
+/// A replica needs the same settings as its primary, since they apply once it is promoted.
 fn replication(facts: &Facts) -> Vec<String> {
     let mut lines = Vec::new();
     if !facts.is_replicated() {
@@ -309,7 +309,7 @@ mod tests {
         facts.settings.as_mut().unwrap()
     }
 
-    /// Makes something wrong.
+    /// Introduces one fault into healthy facts.
     type Fault = fn(&mut Facts);
 
     fn only_line(fault: Fault) -> String {

@@ -1,4 +1,4 @@
-//! What is wrong with a server for locks, in words.
+//! Builds the report of `LOCK.DOCTOR`.
 //!
 //! A line is a problem with its remedy, unless it begins with [`NOTE`].
 
@@ -18,7 +18,7 @@ use startup::Startup;
 /// The first line for a server without a problem.
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
-/// What `redis-lock doctor` compares between servers. None is a secret.
+/// Settings that `redis-lock doctor` compares between servers. None is a secret.
 const COMPARED: [&str; 9] = [
     "appendonly",
     "appendfsync",
@@ -31,7 +31,7 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
-/// What a restart has to keep too, although servers may differ in it.
+/// Settings that must survive a restart, but may differ between servers.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 
 /// The problems of this server or [`HEALTHY`], and then the notes.
@@ -61,7 +61,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     [problems, notes].concat()
 }
 
-/// The names and values of the settings that decide what a crash costs, as far as the server tells them.
+/// The names and values of the settings that decide what a crash costs. Unreadable ones are omitted.
 pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
     let mut settings = vec![
         ("lock.max-ttl", locks.max_ttl_ms.to_string()),
@@ -76,7 +76,8 @@ fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)>
     names.iter().filter_map(with_value).collect()
 }
 
-/// An entry of `LOCK.DOCTOR SETTINGS`. The absence of a note would not tell this module from one that does not look.
+/// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`. It is explicit because older modules lack the check,
+/// so a missing note proves nothing.
 pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
     let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
     let answer = if starts { "yes" } else { "no" };
@@ -128,7 +129,7 @@ fn server_settings(ctx: Context<'_>) -> Option<Settings> {
     })
 }
 
-/// By how many milliseconds the wall clock was set between two moments.
+/// How many milliseconds the wall clock has jumped, measured against the monotonic clock.
 fn step(before: Now, now: Now) -> i64 {
     let wall = now.wall.0.wrapping_sub(before.wall.0).cast_signed();
     let steady = now.steady.0.wrapping_sub(before.steady.0).cast_signed();

@@ -18,9 +18,9 @@ const COMMANDS: [(&CStr, usize); 8] = [
     (c"EXEC", 1),
 ];
 
-/// The objection for the log and the doctor, if one of the commands is missing.
+/// The warning for the log and the doctor, if one of the commands is missing.
 pub(crate) fn missing_commands(ctx: Context<'_>) -> Option<String> {
-    // `COMMAND INFO` may be disabled too. A call tells an unknown command from wrong arguments, and runs neither.
+    // `COMMAND INFO` may be disabled too. A call with the wrong arity detects a missing command without running it.
     let is_missing = |&(name, arguments): &(&CStr, usize)| {
         let reply = call(ctx, name, c"E", &vec![&b""[..]; arguments]);
         matches!(reply, Value::Error(_, ErrorKind::NotFound))

@@ -1,6 +1,6 @@
-//! What would go wrong at the server's next start.
+//! Predicts problems at the server's next start.
 //!
-//! Most of it is a note, because the files may be generated anew before then, and the command line may have changed.
+//! Most findings are only notes, because the files or the command line may change before then.
 
 use super::advice::{AppendOnly, NOTE, SWITCH_ON};
 use super::startup::{Directive, Origin, Startup};
@@ -43,7 +43,7 @@ pub(super) fn unsaved(
              append-only file. Remove that line. {SWITCH_ON}"
         ));
     }
-    // It is too early to save that one.
+    // Saving `appendonly yes` before the first AOF is complete would lose data.
     if append_only == AppendOnly::Beginning {
         return None;
     }
@@ -130,7 +130,7 @@ pub(super) fn starts_after_rewrite(startup: &Startup, append_only: AppendOnly) -
     (startup.has_file && startup.unreadable.is_empty()).then_some(true)
 }
 
-/// The directives outside the main file, each with its place in words.
+/// The directives outside the main file, each with a description of its origin.
 fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static str)> {
     startup
         .directives

@@ -1,4 +1,4 @@
-//! What the server would read at its next start: its configuration file, the files that it includes, and its
+//! Reads the configuration of the server's next start: its main file, the files that it includes, and its
 //! command line. The server has no command that shows them.
 
 use module_api::Context;
@@ -32,7 +32,7 @@ pub(crate) struct Startup {
     pub(super) has_file: bool,
     /// In the order in which they apply.
     pub(super) directives: Vec<Directive>,
-    /// What could not be read.
+    /// The names of the sources that could not be read.
     pub(super) unreadable: Vec<String>,
     files_read: usize,
 }
@@ -53,7 +53,7 @@ impl Startup {
         if startup.has_file {
             startup.add_file(Path::new(file), Origin::MainFile);
         }
-        // Only glibc shows a library the arguments.
+        // Only glibc passes the process's arguments to a shared library.
         if arguments.is_empty() {
             startup.unreadable.push("its command line".to_owned());
         }
@@ -143,7 +143,7 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The words of a line, without their quotes. Escapes stay: no word that is looked at has any.
+/// The words of a line, without their quotes. Escapes are not decoded: the checked values contain none.
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
