@@ -136,7 +136,7 @@ class TlsReader(Reader):
 
     def prologue(self):
         tls = self.block("rediss://").replace("6379", str(self.port))
-        return SUDO + 'hostname() { echo localhost; }\n' + self.logins() + tls
+        return SUDO + "hostname() { echo localhost; }\n" + self.logins() + tls
 
 
 @contextlib.contextmanager
