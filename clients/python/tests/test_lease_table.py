@@ -99,6 +99,8 @@ class Case:
         elif words[0] == "SUBSCRIBE":
             self.subscriber, self.channel = connection, words[1].encode()
             reply.set_result([b"subscribe", self.channel, 1])
+        elif words[0] == "LOCK.INFO" and not self.case.get("info"):
+            reply.set_result(TABLE["info"])
         else:
             text = re.sub("redis-lock:[0-9a-f]{32}", "channel", " ".join(words))
             text = re.sub("[0-9a-f]{32}", self.name_id, text)

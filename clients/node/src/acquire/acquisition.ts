@@ -1,6 +1,6 @@
 import { Lease } from "../lease/lease.js";
 import { Term } from "../lease/term.js";
-import { LockError } from "../protocol/errors.js";
+import { LockError, withTtl } from "../protocol/errors.js";
 import {
   CANCELLATION_GRACE,
   GRACE,
@@ -13,7 +13,7 @@ import { Request } from "../transport/request.js";
 import { clientClosedError, type Session } from "../transport/session.js";
 import type { Settings } from "./settings.js";
 
-export const TOO_SLOW = "the lease expired before the reply arrived; raise ttl";
+const TOO_SLOW = "the lease expired before the reply arrived; raise ttl";
 
 /** One failure may be no more than a connection that was closed while idle. */
 const FAILURES_OF_AN_OUTAGE = 2;
@@ -183,6 +183,10 @@ export abstract class Acquisition<S extends Session> {
   protected failure(reason: string): unknown {
     const what = `acquiring ${JSON.stringify(this.settings.key)}`;
     return this.cause ?? this.session.timeoutError(what, reason);
+  }
+
+  protected tooSlow(): unknown {
+    return this.failure(withTtl(TOO_SLOW, this.ttl));
   }
 
   #endRequest(): void {

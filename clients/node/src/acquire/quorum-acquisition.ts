@@ -11,7 +11,7 @@ import {
 import { LocalQueue } from "../transport/local-queue.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
 import { clientClosedError } from "../transport/session.js";
-import { Acquisition, TOO_SLOW } from "./acquisition.js";
+import { Acquisition } from "./acquisition.js";
 import { Attempt } from "./quorum-attempt.js";
 
 /** Older ones are left to their release in the background. */
@@ -84,7 +84,7 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
       const lease = isBusy ? undefined : await this.#accept(attempt, reply, blocks);
       if (lease) return lease;
       this.#abandon(attempt);
-      if (this.clock.now() >= this.deadline) throw isBusy ? this.busy() : this.failure(TOO_SLOW);
+      if (this.clock.now() >= this.deadline) throw isBusy ? this.busy() : this.tooSlow();
     }
   }
 

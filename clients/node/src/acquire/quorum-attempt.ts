@@ -21,7 +21,11 @@ export class Attempt {
   readonly #request: Request;
   /** The queue whose connection this attempt blocks. */
   #blocked: LocalQueue | undefined;
+  readonly #coordinator: Coordinator;
   #isRefused = false;
+  /** Whether a token or nil has arrived, so that no grant can follow. */
+  #isAnswered = false;
+  #hasFailed = false;
   #isProbing = false;
   #idleProbes = 0;
   #undone: Promise<unknown> | undefined;
@@ -40,7 +44,9 @@ export class Attempt {
       ...options,
     ] as const;
     this.#request = new Request(command, "acquire", until, "single");
-    this.#request.onStrayReply = ({ value }) => {
+    this.#coordinator = session.current;
+    this.#request.onStrayReply = ({ value, error }) => {
+      this.#isAnswered ||= !error;
       if (value) void this.release();
     };
   }
@@ -60,7 +66,7 @@ export class Attempt {
 
   async block(queue: LocalQueue): Promise<Reply> {
     const { session } = this;
-    const coordinator = session.current;
+    const coordinator = this.#coordinator;
     this.#blocked = queue;
     this.#request.attempts++;
     void queue.block(coordinator, this.#request.command).then((reply) => {
@@ -86,21 +92,34 @@ export class Attempt {
     this.#request.cancel();
     this.#blocked?.disconnect();
     if (!this.mayHold) return;
-    // The first release may overtake the request.
-    this.session.clock.after(ATTEMPT_TIMEOUT, () => this.release());
-    await this.release();
+    const { session } = this;
+    const hasFailed = this.#hasFailed || session.current !== this.#coordinator;
+    let isHealthy = false;
+    session.clock.after(ATTEMPT_TIMEOUT, () => {
+      // The first release may have overtaken the request.
+      void this.release();
+      if (this.mayHold && !this.#isAnswered && !isHealthy) session.abandoned.add(this.holder);
+    });
+    const first = this.#newRelease();
+    const reply = await session.send(first);
+    // After a cancellation, only this release shows whether the coordinator is healthy.
+    isHealthy = !hasFailed && reply !== undefined && first.attempts === 1;
   }
 
   async #reply(): Promise<Reply> {
     const reply = await this.session.clock.before(this.#request.expires, this.#request.reply);
+    if (reply && !reply.error) this.#isAnswered = true;
+    else this.#hasFailed = true;
     return reply ?? { sent: 0, error: new TimeoutError("timeout waiting for a reply") };
   }
 
   release(): Promise<Reply | undefined> {
+    return this.session.send(this.#newRelease());
+  }
+
+  #newRelease(): Request {
     const { holder, session } = this;
-    return session.send(
-      new Request(holder.release(null), "withdrawal", session.clock.now() + holder.ttl),
-    );
+    return new Request(holder.release(null), "withdrawal", session.clock.now() + holder.ttl);
   }
 
   /** Tests the coordinator, since a blocked connection is silent whether it lives or not. */

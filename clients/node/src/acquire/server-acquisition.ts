@@ -12,9 +12,11 @@ import {
   randomId,
   WITHDRAW,
 } from "../protocol/protocol.js";
+import type { Timer } from "../transport/clock.js";
+import { CHECK_DELAY } from "../transport/key-check.js";
 import { type Priority, Request } from "../transport/request.js";
 import type { ServerSession } from "../transport/server-session.js";
-import { Acquisition, TOO_SLOW } from "./acquisition.js";
+import { Acquisition } from "./acquisition.js";
 
 /** A timeout that fires later than this shows that the event loop was blocked. */
 const STALL = 20;
@@ -40,6 +42,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     const id = randomId();
     this.#id = id;
     let joinsQueue = subscriber.isRunning;
+    let keyCheck: Timer | undefined;
     const firstSent = this.clock.now();
     try {
       for (let now = firstSent; now < this.deadline; now = this.clock.now()) {
@@ -58,6 +61,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
         }
         if (result.kind === "ended") return undefined;
         if (notified) {
+          keyCheck ??= this.#scheduleKeyCheck();
           const until = Math.min(reply.sent + this.#pollInterval(), this.deadline);
           const message = await this.clock.before(until, notified);
           const lease = message && this.#announcedLease(message, firstSent);
@@ -67,8 +71,15 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
       }
       return await this.#lastRequest();
     } finally {
+      keyCheck?.cancel();
       subscriber.remove(id);
     }
+  }
+
+  #scheduleKeyCheck(): Timer | undefined {
+    const due = this.clock.now() + CHECK_DELAY;
+    if (due >= this.deadline) return undefined;
+    return this.clock.timeout(due, () => this.session.keyCheck.start(this.#holder));
   }
 
   #pollInterval(): number {
@@ -116,7 +127,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     }
     const { token } = result;
     const lease = this.#accept(token, reply.sent) ?? (await this.#acceptLate(token, reply.sent));
-    if (!lease) throw this.failure(TOO_SLOW);
+    if (!lease) throw this.tooSlow();
     return lease;
   }
 
@@ -141,7 +152,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     const lease = await this.runningLease(holder, token, sent, holder.ttl);
     if (lease) return lease;
     if (!(await this.#send(holder.release(token), "release", this.end)))
-      throw this.failure(TOO_SLOW);
+      throw this.tooSlow();
     return undefined;
   }
 

@@ -1,4 +1,4 @@
-import { LockError, messageOf, TimeoutError, warn } from "../protocol/errors.js";
+import { LockError, messageOf, TimeoutError, warn, withTtl } from "../protocol/errors.js";
 import { codeOf, type Holder, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "../protocol/protocol.js";
 import { Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
@@ -235,7 +235,8 @@ export class Lease {
   }
 
   #noteLoss(reason: string, cause?: unknown): void {
-    const message = `${this.#name} was lost: ${cause ? `${reason}: ${messageOf(cause)}` : reason}`;
+    const text = `${this.#name} was lost: ${cause ? `${reason}: ${messageOf(cause)}` : reason}`;
+    const message = reason === GONE || reason === AT_LIMIT ? text : withTtl(text, this.term.ttl);
     this.loss = new LockError("lost", message, { cause });
     warn(message);
   }

@@ -42,6 +42,11 @@ export function messageOf(error: unknown): string {
   return String(message || errors?.[0]?.message || code || error);
 }
 
+/** For a lease that has expired. Its length shows a ttl that was given in the wrong unit. */
+export function withTtl(reason: string, ttl: number): string {
+  return `${reason} (ttl ${ttl} ms)`;
+}
+
 export function warn(message: string): void {
   // emitWarning() waits for the next tick, which a program that exits on a loss never reaches.
   process.emit("warning", Object.assign(new Error(message), { name: "RedisLockWarning" }));

@@ -38,6 +38,12 @@ export function decodeInfo(key: string, reply: unknown): LockInfo {
   };
 }
 
+/** Whether other software wrote the key, and gave it no expiry. */
+export function isBlockedForEver(reply: unknown): boolean {
+  const info = fieldsOf(reply);
+  return Number(info.get("ttl")) === -1 && `${info.get("layout") ?? "module"}` !== "module";
+}
+
 export function stateOf(reply: unknown): string {
   return `${fieldsOf(reply).get("state")}`;
 }

@@ -26,7 +26,8 @@ for (const { name, settings, opening, steps, quorum, subscription, ...rest } of 
       ...Object.fromEntries(given),
     };
     const coordinators = quorum ? (rest.coordinators ?? 1) : 0;
-    const script = new Script(options, rest.keys, coordinators, subscription === "refused");
+    const info = rest.info ? undefined : table.info;
+    const script = new Script(options, rest.keys, coordinators, subscription === "refused", info);
     return script.run([...(opening ? table.openings[opening] : []), ...steps]);
   });
 }

@@ -8,6 +8,7 @@ import {
   QuorumHolder,
   type Reply,
 } from "../protocol/protocol.js";
+import { AbandonedAttempts } from "./abandoned.js";
 import type { Clock } from "./clock.js";
 import { Coordinator } from "./coordinator.js";
 import type { LocalQueue } from "./local-queue.js";
@@ -29,6 +30,7 @@ interface Queued {
 export class QuorumSession extends Session {
   readonly coordinators: readonly Coordinator[];
   readonly queues = new Map<string, LocalQueue>();
+  readonly abandoned = new AbandonedAttempts(this);
   protected readonly pools: readonly Coordinator[];
   readonly #renewals = new Queue<Queued>();
   readonly #releases = new Queue<Queued>();

@@ -1,6 +1,7 @@
 import type { Adapter, ClientEvents } from "../adapters/adapter.js";
 import { backoff, Holder, type Reply } from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
+import { KeyCheck } from "./key-check.js";
 import type { Request } from "./request.js";
 import { Router } from "./router.js";
 import { Session } from "./session.js";
@@ -10,6 +11,7 @@ import { Transport } from "./transport.js";
 /** The session to a single server, the primary under Sentinel, or a cluster. */
 export class ServerSession extends Session {
   readonly adapter: Adapter;
+  readonly keyCheck = new KeyCheck(this);
   /** Whether a try was turned away by a quiet time, and nothing was granted since. */
   hasLoggedQuiet = false;
   override readonly subscriber: Subscriber;

@@ -100,6 +100,10 @@ export abstract class Session {
     this.#closeIdle(0);
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   protected get hasWaiters(): boolean {
     return this.#waiters.size > 0;
   }

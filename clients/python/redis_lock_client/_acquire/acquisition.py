@@ -10,6 +10,7 @@ from .._lease.lease import Lease
 from .._lease.term import Term
 from .._protocol.commands import Command, Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
+from .._protocol.replies import with_ttl
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
 from .._runtime.allowance import Allowance
@@ -145,7 +146,8 @@ class Acquisition(ABC):
         library = self.session.library
         if self._cause and not library.is_timeout(self._cause):
             return self._failure()
-        error = library.timeout(f"timeout acquiring {self._settings.key!r}: {TOO_SLOW}")
+        reason = with_ttl(TOO_SLOW, self._holder.ttl_ms)
+        error = library.timeout(f"timeout acquiring {self._settings.key!r}: {reason}")
         error.__cause__ = self._cause
         return error
 

@@ -169,6 +169,7 @@ class QuorumAcquisition(Acquisition):
         library, coordinators = self.session.library, self.session.transport
         if not library.is_transient(error):
             raise explain(error)
+        attempt.failure = error
         coordinators.move_on(attempt.coordinator)
         self._abandon_attempt(attempt)
         queue.cause = cause = self._note_cause(error)

@@ -57,9 +57,11 @@ class Attempt:
             self._is_abandoned = True
             self.request.expires = 0.0
             if self.may_hold:
-                self.release()
-                # The first release may overtake the request.
-                self._session.runtime.call_later(ATTEMPT_TIMEOUT, self.release)
+                has_moved_on = self._session.transport.current != self.coordinator
+                has_failed, first = has_moved_on or self.failure is not None, self.release()
+                self._session.runtime.call_later(
+                    ATTEMPT_TIMEOUT, lambda: self._release_again(first, has_failed)
+                )
 
     @property
     def may_hold(self) -> bool:
@@ -76,6 +78,15 @@ class Attempt:
         )
         self._session.transport.send(release)
         return release
+
+    def _release_again(self, first: Request, has_failed: bool) -> None:
+        # The first release may have overtaken the request.
+        self.release()
+        is_answered = self.request.has_reply and not isinstance(self.request.reply, Exception)
+        # After a cancellation, only the first release shows whether the coordinator is healthy.
+        is_healthy = not has_failed and first.has_reply and not first.failures
+        if self.may_hold and not is_answered and not is_healthy:
+            self._session.abandoned.add(self._holder)
 
     def _on_reply(self, _request: Request) -> None:
         with self._session.runtime.mutex:

@@ -1,6 +1,7 @@
 """One call's wait for a lock in a server's queue."""
 
 import contextlib
+import math
 
 from .._errors import logger
 from .._lease.lease import Lease
@@ -9,12 +10,15 @@ from .._protocol.constants import MIN_BACKOFF
 from .._protocol.replies import Granted, NotGranted, code_of, decode_acquire, decode_notification
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
+from .._transport.key_check import CHECK_DELAY
 from .._transport.session import ServerSession
 from .acquisition import Acquisition, busy
 
 
 class ServerAcquisition(Acquisition):
     session: ServerSession
+    # None until the call is queued, and infinite after the check.
+    _check_key_at: float | None = None
 
     def __init__(
         self, session: ServerSession, settings: Settings, owner: Name, deadline: float
@@ -151,8 +155,13 @@ class ServerAcquisition(Acquisition):
 
     async def _wait_for_notification(self, next_poll: float) -> None:
         until = min(next_poll, self._deadline)
-        while not self._is_notified and (left := until - self.session.runtime.now()) > 0:
-            await self._pause(left)
+        if self._check_key_at is None:
+            self._check_key_at = self.session.runtime.now() + CHECK_DELAY
+        while not self._is_notified and (now := self.session.runtime.now()) < until:
+            if now >= self._check_key_at:
+                self._check_key_at = math.inf
+                self.session.key_check.start(self._holder)
+            await self._pause(min(until, self._check_key_at) - now)
 
     def _on_notification(self, message: bytes | None) -> None:
         self._message = message

@@ -69,6 +69,10 @@ class Library:
         """Whether the server sent this error, so that its request cannot arrive later."""
         return isinstance(error, (self.errors.ResponseError, self.errors.BusyLoadingError))
 
+    def is_forbidden(self, error: Exception) -> bool:
+        """Whether an ACL or a proxy does not allow the command."""
+        return isinstance(error, self.errors.NoPermissionError) or "unknown command" in str(error)
+
     def is_demotion(self, error: Exception) -> bool:
         """Whether an error reply suggests that another server is the primary now."""
         classes = (self.errors.ReadOnlyError, self.errors.ClusterDownError)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from .._errors import LockError, LockLost, logger
 from .._protocol.commands import Holder
 from .._protocol.constants import GRACE, MAX_BACKOFF, MIN_BACKOFF
-from .._protocol.replies import describe
+from .._protocol.replies import describe, with_ttl
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
@@ -154,7 +154,7 @@ class Lease:
         loss = await release.run(self.term.end if was_held else 0.0, patience)
         self._has_run_release = True
         if not was_held:
-            loss = self._reason or "the lease expired before the release"
+            loss = self._reason or with_ttl("the lease expired before the release", self.term.ttl_ms)
         if loss and not was_reported:
             self._report_loss(self._note_loss(loss))
         return loss is None
@@ -254,10 +254,9 @@ class Lease:
         if self.term.is_last:
             return MAX_HOLD_OVER
         if not self.term.needs_renewal:
-            return "its fixed lease ended"
-        return "no renewal succeeded in time" + (
-            f": {describe(self._cause)}" if self._cause else ""
-        )
+            return with_ttl("its fixed lease ended", self.term.ttl_ms)
+        cause = f": {describe(self._cause)}" if self._cause else ""
+        return with_ttl(f"no renewal succeeded in time{cause}", self.term.ttl_ms)
 
     def _schedule(self) -> None:
         if self._state is State.HELD:

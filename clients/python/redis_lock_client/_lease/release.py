@@ -1,7 +1,7 @@
 """Gives a lock back: at once, or at the end of its minimum hold."""
 
 from .._protocol.commands import Holder
-from .._protocol.replies import describe, is_ttl_refusal
+from .._protocol.replies import describe, is_ttl_refusal, with_ttl
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
@@ -94,7 +94,7 @@ class Release:
                 self.start()
                 raise self._session.failure(f"releasing {self._holder.name!r}", request.cause)
             cause = describe(request.cause) if request.cause else "no answer in time"
-            return f"the lease expired during the release: {cause}"
+            return with_ttl(f"the lease expired during the release: {cause}", self._term.ttl_ms)
         if isinstance(request.reply, Exception):
             raise request.reply
         # The nodes of a quorum do not remember that an earlier attempt has released the lock.

@@ -18,6 +18,16 @@ def decode_info(key: Name, reply: object) -> LockInfo:
     return LockInfo(state_of(info) == "held", is_shared, ttl, info.get("waiters", 0), tuple(grants))
 
 
+def is_blocked_for_ever(reply: object) -> bool:
+    """Whether a request waits for a key that other software wrote without an expiry."""
+    try:
+        info = _fields(reply)
+        # No waiters: the wait is over, or a client with a thread-local prefix sent another key.
+        return info["ttl"] == -1 and text_of(info["layout"]) != "module" and bool(info["waiters"])
+    except (KeyError, TypeError, ValueError):
+        return False
+
+
 def state_of(reply: object) -> str:
     return text_of(_fields(reply)["state"])
 

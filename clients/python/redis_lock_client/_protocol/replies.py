@@ -82,6 +82,11 @@ def describe(error: Exception) -> str:
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
+def with_ttl(reason: str, ttl_ms: int) -> str:
+    """For a lease that has expired. Its length shows a ttl that was given in the wrong unit."""
+    return f"{reason} (ttl {ttl_ms} ms)"
+
+
 def is_ttl_refusal(reply: object) -> bool:
     return isinstance(reply, Exception) and bool(_TTL_LIMIT.search(str(reply)))
 

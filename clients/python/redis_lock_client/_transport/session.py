@@ -20,7 +20,9 @@ from .._protocol.commands import Holder, Name, QuorumHolder
 from .._protocol.constants import CONNECTION_IDLE, QUORUM_IDLE
 from .._protocol.replies import explain
 from .._runtime.base import Runtime
+from .abandoned import AbandonedAttempts
 from .coordinators import Coordinators
+from .key_check import KeyCheck
 from .local_queue import LocalQueue
 from .scheduler import Scheduler
 from .subscriber import Subscriber
@@ -119,10 +121,11 @@ class ServerSession(Session):
 
     transport: Transport
 
-    def __init__(self, runtime: Runtime, topology: Topology) -> None:
+    def __init__(self, runtime: Runtime, topology: Topology, destination: Hashable = None) -> None:
         super().__init__(runtime, topology)
         self.transport = Transport(runtime, topology, SERVER, self.warnings, self._plan_sweep)
         self.subscriber = Subscriber(runtime, topology, self.transport)
+        self.key_check = KeyCheck(runtime, self.library, self.transport, self.warnings, destination)
         runtime.at_shutdown(self.transport.close_idle)
 
     def through(self, borrowed: BorrowedClient) -> "ServerSession":
@@ -150,6 +153,7 @@ class QuorumSession(Session):
         super().__init__(runtime, topologies[0])
         self.transport = Coordinators(runtime, topologies, self.warnings, self._plan_sweep)
         self.local_queues: dict[bytes, LocalQueue] = {}
+        self.abandoned = AbandonedAttempts(runtime, self.transport)
         runtime.at_shutdown(self.transport.close_idle)
 
 
@@ -196,11 +200,13 @@ def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
 def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
     """The session that takes nothing but its settings from the client."""
     library = library_of(client, kind.is_async)
-    key = os.getpid(), kind.domain(), destination_of(library, client)
+    destination = destination_of(library, client)
+    key = os.getpid(), kind.domain(), destination
     if session := _servers.get(key):
         return session
     runtime = kind()
-    return _register(_servers, key, ServerSession(runtime, topology_of(runtime, library, client)))
+    topology = topology_of(runtime, library, client)
+    return _register(_servers, key, ServerSession(runtime, topology, destination))
 
 
 def _register(sessions: MutableMapping[Hashable, S], key: Hashable, session: S) -> S:

@@ -59,6 +59,8 @@ export class ScriptedAdapter implements Adapter {
   constructor(
     private readonly clock: Clock,
     private readonly refusesSubscriptions: boolean,
+    /** The reply to LOCK.INFO, unless the script gives it. */
+    private readonly info?: unknown,
   ) {}
 
   checkInternals = () => {};
@@ -91,6 +93,7 @@ export class ScriptedAdapter implements Adapter {
     onBroken = (_: Error) => {},
   ): Promise<unknown> {
     if (command[0] === "PING") return Promise.resolve("PONG");
+    if (command[0] === "LOCK.INFO" && this.info) return Promise.resolve(this.info);
     const text = command
       .join(" ")
       .replace(/redis-lock:[0-9a-f]{32}/, "channel")

@@ -47,8 +47,9 @@ export class Script {
     private readonly keys: string[] | undefined,
     coordinators: number,
     refusesSubscriptions: boolean,
+    info?: unknown,
   ) {
-    this.#adapter = new ScriptedAdapter(this.#clock, refusesSubscriptions);
+    this.#adapter = new ScriptedAdapter(this.#clock, refusesSubscriptions, info);
     const adapters = Array.from({ length: coordinators }, (_, n) =>
       this.#adapter.coordinator(n + 1),
     );

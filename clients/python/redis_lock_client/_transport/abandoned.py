@@ -1,0 +1,72 @@
+"""Repeats the releases of attempts whose coordinator has failed.
+
+A coordinator that returns from a network cut can grant a wait before TCP tells it that the client
+has disconnected. No reply rules out such a grant, so the releases go on for a fixed time.
+"""
+
+from collections import deque
+from collections.abc import Sequence
+
+from .._protocol.commands import Holder
+from .._protocol.constants import ATTEMPT_TIMEOUT
+from .._protocol.request import Priority, Request
+from .._runtime.base import Runtime
+from .coordinators import Coordinators
+
+DURATION = 120.0
+MAX_ATTEMPTS = 1024
+BATCH_SIZE = 8
+# Covers connecting and the reply.
+BATCH_TIMEOUT = 3 * ATTEMPT_TIMEOUT
+# Short, because the abandoned waits for one key are granted in turn and their delays add up.
+MIN_PAUSE = 0.5
+PAUSE_PER_ATTEMPT = 0.002
+
+
+class AbandonedAttempts:
+    def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
+        self._runtime = runtime
+        self._coordinators = coordinators
+        # Each with the time at which its releases end, the oldest first.
+        self._attempts: deque[tuple[float, Holder]] = deque(maxlen=MAX_ATTEMPTS)
+        self._is_running = False
+
+    def add(self, holder: Holder) -> None:
+        """The owner must be unique to the attempt, since the releases carry no token."""
+        with self._runtime.mutex:
+            self._attempts.append((self._runtime.now() + DURATION, holder))
+            if not self._is_running:
+                self._schedule_round()
+
+    def _schedule_round(self) -> None:
+        with self._runtime.mutex:
+            if self._attempts:
+                pause = max(MIN_PAUSE, PAUSE_PER_ATTEMPT * len(self._attempts))
+                self._runtime.call_later(pause, lambda: self._runtime.start(self._run_round))
+            self._is_running = bool(self._attempts)
+
+    async def _run_round(self) -> None:
+        try:
+            with self._runtime.mutex:
+                while self._attempts and self._attempts[0][0] <= self._runtime.now():
+                    self._attempts.popleft()
+                attempts = list(self._attempts)
+            for start in range(0, len(attempts), BATCH_SIZE):
+                batch, now = attempts[start : start + BATCH_SIZE], self._runtime.now()
+                await self._release([holder for end, holder in batch if now < end])
+        finally:
+            self._schedule_round()
+
+    async def _release(self, holders: Sequence[Holder]) -> None:
+        replied, until = self._runtime.event(), self._runtime.now() + BATCH_TIMEOUT
+        requests = [
+            Request(holder, holder.release(None), Priority.RELEASE, until, is_single=True)
+            for holder in holders
+        ]
+        for request in requests:
+            request.on_reply = lambda _: replied.set()
+            self._coordinators.send(request)
+        await self._coordinators.drain_if_starved()
+        for request in requests:
+            while not request.has_reply and (left := until - self._runtime.now()) > 0:
+                await replied.wait(left)
