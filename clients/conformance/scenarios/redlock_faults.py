@@ -1,6 +1,7 @@
 """Coordinators and nodes that fail, and replies that are late or lost."""
 
 import itertools
+import re
 import statistics
 import threading
 import time
@@ -16,6 +17,7 @@ from .steps import (
     GRACE_S,
     SLACK_S,
     assert_cause,
+    calls,
     hold,
     pass_on,
     sleep_until,
@@ -26,6 +28,7 @@ from .steps import (
 GRANT = rb"^\*2\r\n:\d{16}\r\n:"
 
 PROBE_INTERVAL_S = 1
+REPEATED_RELEASES_S = 120
 CLIENTS_PER_PACKAGE = 20
 TTL_S = 4
 
@@ -176,6 +179,31 @@ def lost_reply_leaves_no_lock(trial):
 def only_the_blocked_connection_is_silent(trial):
     request, _ = stalled_grant(*behind_a_proxy(trial), FOR_EVER_MS)
     pass_on([request])
+
+
+@scenario()
+def late_grant_of_an_abandoned_wait_is_released(trial):
+    """The runner plays a coordinator that returns from a cut, and grants the wait that it kept."""
+    quorum = Quorum(trial)
+    proxy = quorum.entries[0] = trial.proxy(quorum.first)
+    driver = warm_driver(trial, quorum)
+    quorum.occupy("k")
+    sent = proxy.record()
+    request = driver.acquire("k")
+    wait_until("it waits", lambda: b"BLOCK" in sent)
+    owner = re.findall(rb"\S+:[0-9a-f]{32}", bytes(sent))[-1].decode()
+    proxy.cut()
+    wait_until("the release is repeated", lambda: calls(quorum.second, "LOCK.QRELEASE") > 6)
+    quorum.vacate("k")
+    pass_on([request])
+
+    assert quorum.first.call("LOCK.QACQUIRE", "k", owner, FOR_EVER_MS, "BLOCK", 0)
+    lock = hold(driver, "k")
+    before = calls(quorum.second, "LOCK.QRELEASE")
+    wait_until("more releases follow", lambda: calls(quorum.second, "LOCK.QRELEASE") > before + 1)
+    assert lock.release(), "a repeated release has ended a later hold"
+    driver.send("exit")
+    assert driver.process.wait(REPEATED_RELEASES_S / 2) == 0
 
 
 class Counter:
