@@ -15,13 +15,14 @@ class LockLost extends RuntimeException
 /**
  * A lock that is held. `with` takes it, calls a function with it, renews it meanwhile, and releases it.
  *
- *     RedisLock::with($redis, 'order:17', 30000, 5000, function (RedisLock $lock) use ($order) {
+ *     RedisLock::with($redis, 'lock:order:17', 30000, 5000, function (RedisLock $lock) use ($order) {
  *         ship($order, $lock->token);
  *     });
  *
  * An alarm interrupts the work each second to renew what is due, so the lease has at least three seconds,
  * and `sleep` can return early. PHP handles the alarm only between calls, and web servers have no `pcntl`.
- * For one call that may outlast the lease, and in a web server, pass `watchdog: true`.
+ * PHP 8.2 also drops a pending alarm when a call throws, which ends the renewals. So pass `watchdog: true`
+ * for one call that may outlast the lease, in a web server, and on PHP 8.2 if the work catches exceptions.
  *
  * The read timeout of the connection must be longer than the wait.
  */

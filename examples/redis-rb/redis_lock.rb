@@ -5,7 +5,8 @@ require 'securerandom'
 
 # A lock that is held. `with` takes it, yields it, renews it while the block runs, and releases it.
 #
-#   RedisLock.with(redis, 'order:17', ttl_ms: 3000, wait_ms: 5000) do |lock|
+#   redis = Redis.new(timeout: 10)
+#   RedisLock.with(redis, 'lock:order:17', ttl_ms: 3000, wait_ms: 5000) do |lock|
 #     ship(order, fence: lock.token)
 #   end
 #
@@ -13,6 +14,7 @@ require 'securerandom'
 # a Redis of its own, and its `timeout` is longer than `wait_ms`. The renewals use a copy of the client,
 # so give it `db:` and `password:` instead of calling `select` and `auth`. A wrapper of your own keeps
 # its client in an instance variable, or the renewals have to share that client with the job.
+# Redis::Namespace does not prefix lock commands, so put its prefix into the name.
 class RedisLock
   # Somebody else had the lock for all of the time that one was ready to wait.
   class Busy < StandardError; end
@@ -103,11 +105,17 @@ class RedisLock
   end
 
   # Errors such as LOADING and NOREPLICAS pass, as a lost connection does. Each client has its own classes for them.
+  # Others, such as NOPERM, last and cost the lock, so each cause is reported once.
   def renew_until_answered(redis)
-    renew(redis)
-  rescue StandardError
-    sleep RETRY_S
-    retry
+    reported = []
+    begin
+      renew(redis)
+    rescue StandardError => e
+      warn "cannot renew the lock #{@name.inspect}, retrying: #{e.message}" unless reported.include?(e.message)
+      reported |= [e.message]
+      sleep RETRY_S
+      retry
+    end
   end
 
   def renew(redis)

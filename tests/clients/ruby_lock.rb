@@ -5,6 +5,8 @@
 require 'connection_pool'
 require 'delegate'
 require 'redis-namespace'
+require 'stringio'
+require 'timeout'
 require_relative '../../examples/redis-rb/redis_lock'
 
 def connect = Redis.new(host: '127.0.0.1', port: ENV.fetch('REDIS_PORT').to_i)
@@ -61,3 +63,26 @@ jobs = WRAPPERS.map do |name, wrap|
   end
 end
 jobs.each(&:join)
+
+# With the prefix in its name, the lock excludes old code that locks through the namespace.
+shop = namespace(connect)
+RedisLock.with(shop, 'shop:ruby:job', ttl_ms: 60_000) do
+  raise 'old code got the lock too' if shop.set('ruby:job', 'old', nx: true, px: 1000)
+end
+
+# Refused renewals are reported once, and go on.
+admin = connect
+admin.call('ACL', 'SETUSER', 'ruby', 'on', '>secret', '~*', '+@all', '-lock.renew')
+restricted = Redis.new(host: '127.0.0.1', port: ENV.fetch('REDIS_PORT').to_i, username: 'ruby', password: 'secret')
+$stderr = output = StringIO.new
+begin
+  RedisLock.with(restricted, 'ruby:refused', ttl_ms: 6000) do
+    Timeout.timeout(30) do
+      sleep 0.05 until admin.call('ACL', 'LOG').any? { |entry| entry.include?('ruby') && Hash[*entry]['count'] >= 3 }
+    end
+  end
+ensure
+  $stderr = STDERR
+  admin.call('ACL', 'DELUSER', 'ruby')
+end
+raise "expected one warning, got #{output.string.inspect}" unless output.string.scan('NOPERM').one?
