@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.SetUp;
 import io.github.redislock.internal.adapter.spring.BootFactory;
 
 import org.springframework.beans.factory.ObjectProvider;
@@ -34,8 +35,11 @@ public class RedisLocksAutoConfiguration {
             RedisConnectionFactory factory,
             ObjectProvider<RedisConnector> connector,
             BootFactory boot) {
-        return new RedisLocks(
-                connector.getIfAvailable(() -> new SpringConnector(boot.substitute(factory))));
+        return new RedisLocks(connector.getIfAvailable(() -> connect(factory, boot)));
+    }
+
+    private static RedisConnector connect(RedisConnectionFactory factory, BootFactory boot) {
+        return SetUp.orClose(boot::destroy, () -> new SpringConnector(boot.substitute(factory)));
     }
 
     /** A bean, so that Spring closes it after the locks. */

@@ -119,8 +119,8 @@ final class JedisNode {
 
     /** Blocks for as long as the subscription lasts. */
     void subscribe(Subscription subscription) {
-        Connection connection = open();
         JedisListener listener = new JedisListener(subscription);
+        Connection connection = open();
         Runnable close =
                 () -> {
                     synchronized (listener) {

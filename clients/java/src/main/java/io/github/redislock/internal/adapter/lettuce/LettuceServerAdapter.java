@@ -3,6 +3,7 @@ package io.github.redislock.internal.adapter.lettuce;
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
+import io.github.redislock.internal.adapter.SetUp;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Key;
 import io.github.redislock.internal.protocol.Protocol;
@@ -125,10 +126,13 @@ final class LettuceServerAdapter extends LettuceAdapter
     @Override
     public BlockingConnection openBlocking() {
         StatefulConnection<String, String> connection = connectPubSub.get();
+        return SetUp.orClose(() -> close(connection), () -> asBlocking(connection));
+    }
+
+    private BlockingConnection asBlocking(StatefulConnection<String, String> connection) {
         // Another server might coordinate another quorum.
         Optional<String> opened = LettuceInternals.uri(connection);
         if (uri.isPresent() && opened.isPresent() && !uri.equals(opened)) {
-            close(connection);
             throw BlockingConnection.unsupported();
         }
         connection.setTimeout(Duration.ZERO);

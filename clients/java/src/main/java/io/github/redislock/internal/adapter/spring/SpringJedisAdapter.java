@@ -1,6 +1,7 @@
 package io.github.redislock.internal.adapter.spring;
 
 import io.github.redislock.internal.adapter.PrivateName;
+import io.github.redislock.internal.adapter.SetUp;
 import io.github.redislock.internal.adapter.jedis.JedisAdapter;
 import io.github.redislock.internal.adapter.jedis.JedisCommands;
 
@@ -64,15 +65,18 @@ final class SpringJedisAdapter extends SpringAdapter {
         var provider =
                 new PooledConnectionProvider(
                         new HostAndPort(factory.getHostName(), factory.getPort()), config);
+        return opened(SetUp.orClose(provider::close, () -> probed(provider)), provider::close);
+    }
+
+    private static ConnectionProvider probed(ConnectionProvider provider) {
         try (Connection probe = provider.getConnection()) {
             // Connecting once loads the classes, those of TLS above all. The pool itself is not
             // used.
             probe.setBroken();
         } catch (RuntimeException failure) {
-            provider.close();
             throw JedisCommands.explainConnectFailure(failure);
         }
-        return opened(provider, provider::close);
+        return provider;
     }
 
     @Override
@@ -81,13 +85,14 @@ final class SpringJedisAdapter extends SpringAdapter {
     }
 
     private static Opened opened(ConnectionProvider provider, Runnable close) {
+        PrivateName needed =
+                provider instanceof ClusterConnectionProvider
+                        ? PrivateName.JEDIS_SLOTS
+                        : PrivateName.JEDIS_PRIMARY_POOL;
         return new Opened(
-                JedisAdapter.of(provider, COMMANDS)
-                        .orElseThrow(
-                                (provider instanceof ClusterConnectionProvider
-                                                ? PrivateName.JEDIS_SLOTS
-                                                : PrivateName.JEDIS_PRIMARY_POOL)
-                                        ::missing),
+                SetUp.orClose(
+                        close,
+                        () -> JedisAdapter.of(provider, COMMANDS).orElseThrow(needed::missing)),
                 close);
     }
 

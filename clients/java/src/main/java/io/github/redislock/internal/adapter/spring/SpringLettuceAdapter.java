@@ -2,6 +2,7 @@ package io.github.redislock.internal.adapter.spring;
 
 import io.github.redislock.internal.adapter.Adapter;
 import io.github.redislock.internal.adapter.PrivateName;
+import io.github.redislock.internal.adapter.SetUp;
 import io.github.redislock.internal.adapter.lettuce.LettuceAdapter;
 import io.github.redislock.internal.adapter.lettuce.LettuceCommands;
 import io.github.redislock.internal.protocol.Protocol;
@@ -17,6 +18,7 @@ import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactor
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionProvider;
 
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
 
 /**
  * A Lettuce client that a Spring factory creates but does not manage. It shares the factory's
@@ -41,11 +43,11 @@ final class SpringLettuceAdapter extends SpringAdapter {
                                 factory, client(), StringCodec.UTF8);
         StatefulConnection<String, String> connection =
                 provider.getConnection(StatefulConnection.class);
-        Adapter adapter =
-                LettuceAdapter.of(
-                        connection,
-                        () -> provider.getConnection(StatefulRedisPubSubConnection.class));
-        return new Opened(adapter, () -> LettuceAdapter.closeAndWait(connection));
+        Runnable close = () -> LettuceAdapter.closeAndWait(connection);
+        Supplier<StatefulRedisPubSubConnection<String, String>> connectPubSub =
+                () -> provider.getConnection(StatefulRedisPubSubConnection.class);
+        Adapter adapter = SetUp.orClose(close, () -> LettuceAdapter.of(connection, connectPubSub));
+        return new Opened(adapter, close);
     }
 
     @Override

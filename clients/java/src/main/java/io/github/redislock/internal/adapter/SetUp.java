@@ -1,0 +1,23 @@
+package io.github.redislock.internal.adapter;
+
+import java.util.function.Supplier;
+
+/** The steps between opening a resource and handing it to its owner. */
+public final class SetUp {
+    private SetUp() {}
+
+    /** Runs the steps, and closes the resource if they throw. */
+    public static <T> T orClose(Runnable close, Supplier<T> steps) {
+        try {
+            return steps.get();
+        } catch (RuntimeException | Error failure) {
+            // Errors too: an unsupported version of a client causes a LinkageError.
+            try {
+                close.run();
+            } catch (RuntimeException unclosed) {
+                failure.addSuppressed(unclosed);
+            }
+            throw failure;
+        }
+    }
+}
