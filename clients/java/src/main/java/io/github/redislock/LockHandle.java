@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.lease.ExportedLock;
 import io.github.redislock.internal.lease.Extension;
 import io.github.redislock.internal.lease.Guard;
@@ -119,7 +120,7 @@ public final class LockHandle implements AutoCloseable {
                             }
                             return wasHeld;
                         },
-                        session.scheduler());
+                        completion -> HandleSource.report(session.scheduler(), completion));
     }
 
     /**

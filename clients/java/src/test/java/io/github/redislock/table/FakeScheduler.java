@@ -21,6 +21,9 @@ final class FakeScheduler implements Scheduler {
 
     final Threads threads = new Threads();
 
+    /** Whether the stages of futures never get a thread. */
+    boolean isAtThreadLimit;
+
     private final Queue<Timer> timers =
             new PriorityQueue<>(Comparator.comparing(Timer::time).thenComparing(Timer::order));
     private final boolean mayTasksBlock;
@@ -58,6 +61,19 @@ final class FakeScheduler implements Scheduler {
     @Override
     public CompletableFuture<Void> callBack(Runnable task) {
         return CompletableFuture.runAsync(task, threads::start);
+    }
+
+    @Override
+    public void runStages(Runnable completion) {
+        tryRunStages(completion);
+    }
+
+    @Override
+    public boolean tryRunStages(Runnable completion) {
+        if (!isAtThreadLimit) {
+            execute(completion);
+        }
+        return !isAtThreadLimit;
     }
 
     long elapsed() {

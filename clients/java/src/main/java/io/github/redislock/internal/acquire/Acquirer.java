@@ -43,6 +43,7 @@ public final class Acquirer {
                 session instanceof ServerSession server
                         ? new ServerAcquisition(server, key, owner, settings, wait, caller)
                         : new QuorumAcquisition(queues, key, owner, settings, wait);
+        session.keepConnectedUntil(acquisition.settled);
         unsettled.add(acquisition);
         acquisition.settled.thenRun(() -> unsettled.remove(acquisition));
         acquisition.start();

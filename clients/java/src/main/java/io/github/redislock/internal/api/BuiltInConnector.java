@@ -45,16 +45,15 @@ public abstract class BuiltInConnector implements RedisConnector {
                 command.equals("LOCK.RENEW")
                         ? Request.Priority.RENEWAL
                         : Request.Priority.ACQUISITION;
-        Attempt attempt =
-                transport.send(
-                        new Request(
-                                priority,
-                                command,
-                                transport.adapter.encode(key),
-                                Stream.concat(Stream.of(owner), Stream.of(arguments)).toList()),
-                        Caller.NONE);
-        transport.keepConnectedUntil(attempt.reply);
+        Request request =
+                new Request(
+                        priority,
+                        command,
+                        transport.adapter.encode(key),
+                        Stream.concat(Stream.of(owner), Stream.of(arguments)).toList());
         CompletableFuture<Long> reply = new CompletableFuture<>();
+        transport.keepConnectedUntil(reply);
+        Attempt attempt = transport.send(request, Caller.NONE);
         attempt.reply.whenComplete(
                 (value, failure) -> {
                     if (failure == null && (value == null || value instanceof Long)) {
@@ -80,7 +79,7 @@ public abstract class BuiltInConnector implements RedisConnector {
         subscriptions.add(subscription);
         try {
             transport.adapter.subscribe(subscription);
-        } catch (RuntimeException failure) {
+        } catch (RuntimeException | LinkageError failure) {
             subscriptions.remove(subscription);
             if (!subscription.isClosed()) {
                 subscription.close();

@@ -1,21 +1,29 @@
 package io.github.redislock.internal.api;
 
+import io.github.redislock.LockException;
 import io.github.redislock.internal.acquire.Acquirer;
 import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.Caller;
 
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /** Acquires the holds of a lock that belong to no thread. Waits are nanoseconds. */
 public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Settings settings) {
+    /** How long a grant waits for a thread before it is released. */
+    private static final long THREAD_TIMEOUT = TimeUnit.SECONDS.toNanos(30);
+
     public Optional<Lease> acquireNow() {
         acquirer.session.requireBlockingAllowed();
         return start(0).await().map(this::hold);
@@ -40,17 +48,65 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
         acquisition
                 .result
                 .thenApply(grant -> grant.map(this::hold))
-                .whenCompleteAsync(
+                .whenComplete(
                         (handle, failure) -> {
-                            if (failure != null) {
-                                future.completeExceptionally(Errors.unwrap(failure));
-                            } else if (!future.complete(convert.apply(handle))) {
-                                handle.ifPresent(HandleSource::discard);
+                            if (failure == null) {
+                                deliver(handle, convert.apply(handle), future);
+                            } else {
+                                report(
+                                        acquirer.session.scheduler(),
+                                        () -> future.completeExceptionally(Errors.unwrap(failure)));
                             }
-                        },
-                        acquirer.session.scheduler());
+                        });
         future.whenComplete((value, failure) -> acquisition.abort(new CancellationException()));
         return future;
+    }
+
+    /**
+     * Completes a future, at the thread limit on a thread of the loss listeners. All threads for
+     * stages may be waiting for that future then, as in {@code releaseAsync().join()}.
+     */
+    public static void report(Scheduler scheduler, Runnable completion) {
+        if (!scheduler.tryRunStages(completion)) {
+            scheduler.callBack(completion);
+        }
+    }
+
+    private <T> void deliver(Optional<Lease> handle, T result, CompletableFuture<T> future) {
+        Scheduler scheduler = acquirer.session.scheduler();
+        if (handle.isEmpty()) {
+            report(scheduler, () -> future.complete(result));
+            return;
+        }
+        Lease lease = handle.get();
+        // Set by the first of the delivery, the caller's cancellation and the timeout.
+        AtomicBoolean isTaken = new AtomicBoolean();
+        Runnable delivery =
+                () -> {
+                    if (!isTaken.getAndSet(true) && !future.complete(result)) {
+                        discard(lease);
+                    }
+                };
+        if (scheduler.tryRunStages(delivery)) {
+            return;
+        }
+        scheduler.runStages(delivery);
+        scheduler
+                .within(future, THREAD_TIMEOUT)
+                .thenRun(
+                        () -> {
+                            if (!isTaken.getAndSet(true)) {
+                                discard(lease);
+                                report(scheduler, () -> future.completeExceptionally(noThread()));
+                            }
+                        });
+    }
+
+    private LockException noThread() {
+        return new LockException(
+                "lock \"%s\" was released unused: the process cannot start a thread"
+                        .formatted(Log.escape(key)),
+                null);
     }
 
     /** Releases a lock that no work has used, whatever its minimum hold is. */

@@ -11,7 +11,7 @@ import reactor.blockhound.integration.BlockHoundIntegration;
 public final class BriefMutexes implements BlockHoundIntegration {
     @Override
     public void applyTo(BlockHound.Builder builder) {
-        builder.allowBlockingCallsInside(SystemScheduler.class.getName(), "execute")
+        builder.allowBlockingCallsInside(Workers.class.getName(), "start")
                 .allowBlockingCallsInside(SystemScheduler.class.getName(), "after")
                 .allowBlockingCallsInside(Callbacks.class.getName(), "run")
                 .allowBlockingCallsInside(

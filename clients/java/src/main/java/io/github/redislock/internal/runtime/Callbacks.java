@@ -31,23 +31,42 @@ public final class Callbacks {
     private Callbacks() {}
 
     public static synchronized CompletableFuture<Void> run(Runnable task) {
-        CompletableFuture<Void> finished = CompletableFuture.runAsync(task, POOL);
+        CompletableFuture<Void> finished = CompletableFuture.runAsync(task, POOL.getQueue()::add);
+        growTo(POOL.getCorePoolSize());
         if (!isWatching) {
             watch(null);
         }
         return finished;
     }
 
+    /** Sets whether one thread is kept even while it is idle. */
+    static synchronized void reserveThread(boolean isReserved) {
+        POOL.allowCoreThreadTimeOut(!isReserved);
+        if (isReserved) {
+            growTo(POOL.getCorePoolSize());
+        }
+    }
+
+    private static void growTo(int threads) {
+        try {
+            POOL.setCorePoolSize(threads);
+            POOL.prestartCoreThread();
+        } catch (OutOfMemoryError ignored) {
+            // The process is at its thread limit. Tasks stay queued, and watch() tries again.
+        }
+    }
+
     private static synchronized void watch(Runnable previousHead) {
         Runnable head = POOL.getQueue().peek();
-        isWatching = head != null;
+        isWatching = false;
         if (head == null) {
             POOL.setCorePoolSize(1);
             return;
         }
         if (head == previousHead) {
-            POOL.setCorePoolSize(Math.min(POOL.getPoolSize() + 1, MAX_THREADS));
+            growTo(Math.min(POOL.getPoolSize() + 1, MAX_THREADS));
         }
         Scheduler.SYSTEM.after(STALL, () -> watch(head));
+        isWatching = true;
     }
 }

@@ -1,5 +1,6 @@
 package io.github.redislock.internal.runtime;
 
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
@@ -18,11 +19,27 @@ public interface Scheduler extends Executor {
     long now();
 
     /**
-     * Runs a blocking call of a Redis client, or the stages of an application's future. No task
-     * waits for a thread, so each user bounds the number of its own tasks.
+     * Runs a blocking call of a Redis client. A task waits for a thread only at the thread limit of
+     * the process, so each user bounds the number of its own tasks.
      */
     @Override
     void execute(Runnable task);
+
+    /** Returns why tasks of {@link #execute} are waiting for a thread, if any are. */
+    default Optional<Throwable> threadShortage() {
+        return Optional.empty();
+    }
+
+    /** As {@link #execute}, for completing a future whose stages are the application's. */
+    default void runStages(Runnable completion) {
+        execute(completion);
+    }
+
+    /** As {@link #runStages}, but returns false instead of waiting for a thread. */
+    default boolean tryRunStages(Runnable completion) {
+        runStages(completion);
+        return true;
+    }
 
     /** Runs code of the application's, which may block. */
     default CompletableFuture<Void> callBack(Runnable task) {

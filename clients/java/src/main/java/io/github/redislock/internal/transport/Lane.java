@@ -27,6 +27,9 @@ final class Lane {
     private int senders;
     private long lastSent;
 
+    /** When the queue of acquisitions last stopped being empty. */
+    private long queuedSince;
+
     Lane(Adapter.Server server, boolean isForRenewals, Scheduler scheduler) {
         this.scheduler = scheduler;
         lastSent = scheduler.now();
@@ -35,6 +38,9 @@ final class Lane {
     }
 
     synchronized void add(Attempt attempt) {
+        if (acquisitions.isEmpty()) {
+            queuedSince = scheduler.now();
+        }
         queueOf(attempt).add(attempt);
         attempt.reply.whenComplete((reply, failure) -> remove(attempt));
     }
@@ -56,7 +62,7 @@ final class Lane {
                 return;
             }
         }
-        startWorker(List.of(), this::sendAll);
+        scheduler.execute(this::sendAll);
     }
 
     /**
@@ -86,7 +92,7 @@ final class Lane {
         if (rest.isPresent()) {
             handOver(attempt, rest.get());
         } else if (!retireIfIdle()) {
-            startWorker(List.of(), this::sendAll);
+            scheduler.execute(this::sendAll);
         }
     }
 
@@ -108,14 +114,30 @@ final class Lane {
         return scheduler.isPast(lastSent + Protocol.ATTEMPT_TIMEOUT);
     }
 
+    /**
+     * Fails the queued acquisitions of a lane that gets no thread, soon enough for a try to report
+     * the cause. Renewals and releases keep waiting.
+     */
+    void onThreadShortage(Throwable cause) {
+        List<Attempt> queued;
+        synchronized (this) {
+            long patience = Protocol.GRACE / 2;
+            if (!scheduler.isPast(lastSent + patience)
+                    || !scheduler.isPast(queuedSince + patience)) {
+                return;
+            }
+            queued = List.copyOf(acquisitions);
+        }
+        queued.stream().filter(Attempt::dropIfUnsent).forEach(attempt -> attempt.fail(cause));
+    }
+
     synchronized boolean isUnused() {
         return senders == 0 && inFlight == 0 && !canSend();
     }
 
     private void handOver(Attempt attempt, Runnable rest) {
         attempt.failAfter(attempt.sentAt() + Protocol.ATTEMPT_TIMEOUT - scheduler.now());
-        startWorker(
-                List.of(attempt),
+        scheduler.execute(
                 () -> {
                     try {
                         rest.run();
@@ -124,19 +146,6 @@ final class Lane {
                     }
                     sendAll();
                 });
-    }
-
-    /** Passes the current thread's place as a sender on, with the attempts that it has begun. */
-    private void startWorker(List<Attempt> begun, Runnable work) {
-        try {
-            scheduler.execute(work);
-        } catch (OutOfMemoryError noThread) {
-            synchronized (this) {
-                senders--;
-            }
-            drain().forEach(attempt -> attempt.fail(noThread));
-            begun.forEach(attempt -> attempt.fail(noThread));
-        }
     }
 
     private void sendAll() {

@@ -118,8 +118,9 @@ public final class Transport {
     }
 
     public synchronized void keepConnectedUntil(CompletableFuture<?> done) {
-        users++;
+        // This throws if the timer's thread cannot start. Afterwards, the ticks keep it alive.
         startTicking();
+        users++;
         done.whenComplete((value, failure) -> removeUser());
     }
 
@@ -187,8 +188,8 @@ public final class Transport {
 
     private synchronized void startTicking() {
         if (!isTicking) {
-            isTicking = true;
             scheduler.after(Scheduler.TICK, this::tick);
+            isTicking = true;
         }
     }
 
@@ -218,6 +219,7 @@ public final class Transport {
      * them on.
      */
     private void unblock(Route route, Lane lane) {
+        scheduler.threadShortage().ifPresent(lane::onThreadShortage);
         lane.peek()
                 .flatMap(this::route)
                 .ifPresent(

@@ -1,0 +1,104 @@
+package io.github.redislock.internal.runtime;
+
+import java.util.Optional;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * A pool with a thread for each running task. At the thread limit of the process, where {@link
+ * Thread#start} throws {@link OutOfMemoryError}, tasks wait in a backlog.
+ */
+final class Workers {
+    private static final long RETRY_INTERVAL = TimeUnit.MILLISECONDS.toNanos(100);
+
+    private final ThreadPoolExecutor pool;
+    private final Scheduler timer;
+    private final Queue<Runnable> backlog = new ConcurrentLinkedQueue<>();
+    private volatile Throwable startFailure;
+    private boolean isRetrying;
+
+    Workers(ThreadFactory threads, Scheduler timer) {
+        this.timer = timer;
+        pool =
+                new ThreadPoolExecutor(
+                        0,
+                        Integer.MAX_VALUE,
+                        SystemScheduler.KEEP_ALIVE_SECONDS,
+                        TimeUnit.SECONDS,
+                        new SynchronousQueue<>(),
+                        threads);
+    }
+
+    void execute(Runnable task) {
+        if (!tryExecute(task)) {
+            defer(task);
+        }
+    }
+
+    /** Returns false, and drops the task, if it would have to wait for a thread. */
+    boolean tryExecute(Runnable task) {
+        // The JVM logs each failed start, so only the timer tries while there is a backlog.
+        return backlog.isEmpty() && start(task);
+    }
+
+    /** Returns why tasks are waiting for a thread, if any are. */
+    Optional<Throwable> shortage() {
+        return backlog.isEmpty() ? Optional.empty() : Optional.of(startFailure);
+    }
+
+    /** Starts this many threads if possible, and keeps them even while they are idle. */
+    void reserve(int threads) {
+        try {
+            pool.setCorePoolSize(threads);
+            pool.prestartAllCoreThreads();
+        } catch (OutOfMemoryError noThread) {
+            // Below its core size, the pool would try a new thread instead of an idle one.
+            pool.setCorePoolSize(pool.getPoolSize());
+        }
+    }
+
+    private boolean start(Runnable first) {
+        try {
+            pool.execute(
+                    () -> {
+                        first.run();
+                        drain();
+                    });
+            return true;
+        } catch (OutOfMemoryError noThread) {
+            startFailure = noThread;
+            return false;
+        }
+    }
+
+    private void drain() {
+        for (Runnable task = backlog.poll(); task != null; task = backlog.poll()) {
+            // An interrupt that the previous task has left must not reach this one.
+            Thread.interrupted();
+            task.run();
+        }
+    }
+
+    private synchronized void defer(Runnable task) {
+        if (!isRetrying) {
+            timer.after(RETRY_INTERVAL, this::retry);
+            isRetrying = true;
+        }
+        backlog.add(task);
+    }
+
+    private synchronized void retry() {
+        int waiting = backlog.size();
+        while (waiting > 0 && !backlog.isEmpty() && start(this::drain)) {
+            waiting--;
+        }
+        isRetrying = !backlog.isEmpty();
+        if (isRetrying) {
+            timer.after(RETRY_INTERVAL, this::retry);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+package io.github.redislock.internal.runtime;
+
+import java.util.concurrent.Semaphore;
+
+/** The real scheduler, with threads that fail to start as they do under {@code ulimit -u}. */
+public final class LimitedThreads {
+    private LimitedThreads() {}
+
+    /** Each running thread takes a permit. */
+    public static Scheduler scheduler(Semaphore permits) {
+        return new SystemScheduler(
+                task -> {
+                    if (!permits.tryAcquire()) {
+                        throw new OutOfMemoryError("unable to create native thread");
+                    }
+                    return SystemScheduler.daemon(
+                            "io",
+                            () -> {
+                                try {
+                                    task.run();
+                                } finally {
+                                    permits.release();
+                                }
+                            });
+                });
+    }
+}
