@@ -26,7 +26,7 @@ import java.util.function.Function;
  * Runs a {@link Mono} or a {@link Flux} under a lock, without blocking.
  *
  * <pre>{@code
- * Mono<Receipt> receipt = reactorLocks.mono("order:17", held -> ship(17, held.token()));
+ * Mono<Receipt> receipt = reactorLocks.mono("lock:order:17", held -> ship(17, held.token()));
  * }</pre>
  *
  * <p>Each subscription takes the lock as a {@link LockHandle}, so there is no re-entry. The lock is
@@ -177,7 +177,7 @@ public final class ReactorLocks {
             Executor elsewhere =
                     signal -> {
                         if (current.equals(Thread.currentThread())) {
-                            Scheduler.SYSTEM.execute(signal);
+                            HandleSource.report(Scheduler.SYSTEM, signal);
                         } else {
                             signal.run();
                         }
@@ -195,7 +195,8 @@ public final class ReactorLocks {
                                             wasHeld ? Mono.empty() : Mono.error(held.lease.lost()))
                             // Unlike flatMap, this asks for the result without any demand.
                             .then(Mono.empty());
-            return ElasticStart.of(start(held))
+            ElasticStart elastic = new ElasticStart();
+            return elastic.run(start(held))
                     // Work that a loss interrupts may fail before the loss is signalled.
                     .onErrorResume(failure -> loss.isDone(), failure -> Mono.empty())
                     .takeUntilOther(Mono.fromFuture(loss))
@@ -205,7 +206,13 @@ public final class ReactorLocks {
                                     release.doOnError(failure::addSuppressed)
                                             .onErrorResume(second -> Mono.empty())
                                             .then(Mono.error(failure)))
-                    .concatWith(release);
+                    .concatWith(release)
+                    .doFinally(
+                            signal -> {
+                                if (signal == SignalType.CANCEL) {
+                                    elastic.interrupt();
+                                }
+                            });
         }
 
         private Publisher<T> start(LockHandle held) {

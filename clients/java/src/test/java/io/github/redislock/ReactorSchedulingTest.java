@@ -187,6 +187,90 @@ class ReactorSchedulingTest {
         told.await();
     }
 
+    @Test
+    void aGrantForWhichReactorCannotStartAThreadIsFreeAtOnce() throws Exception {
+        Schedulers.setFactory(
+                new Schedulers.Factory() {
+                    @Override
+                    public Scheduler newBoundedElastic(
+                            int threads, int queued, ThreadFactory factory, int idleSeconds) {
+                        ThreadFactory failing =
+                                task -> {
+                                    throw new OutOfMemoryError("unable to create native thread");
+                                };
+                        return Schedulers.Factory.super.newBoundedElastic(
+                                threads, queued, failing, idleSeconds);
+                    }
+                });
+        assertThrows(RejectedExecutionException.class, reactor.mono(job, held -> start())::block);
+        assertFreeBeforeTheMinimumHold();
+    }
+
+    @Test
+    void aLossSparesABlockedSubscriberAndThenInterruptsTheWork() throws Exception {
+        CompletableFuture<Void> cancelled = new CompletableFuture<>();
+        CompletableFuture<Boolean> workInterrupted = new CompletableFuture<>();
+        CompletableFuture<Boolean> subscriberInterrupted = new CompletableFuture<>();
+        Flux<Integer> work =
+                Flux.create(
+                        sink -> {
+                            sink.onCancel(() -> cancelled.complete(null)).next(1);
+                            workInterrupted.complete(isInterruptedAwaiting(end));
+                        });
+        CompletableFuture<Void> stored = new CompletableFuture<>();
+        CompletableFuture<Void> result =
+                reactor.flux("k", held -> work)
+                        .doOnNext(
+                                row ->
+                                        subscriberInterrupted.complete(
+                                                isInterruptedAwaiting(stored)))
+                        .then()
+                        .toFuture();
+        waitUntil("the subscriber blocks", hasStarted::get);
+        memory.revoke("k");
+        cancelled.get();
+        stored.complete(null);
+
+        assertFalse(subscriberInterrupted.get());
+        assertLost(result);
+        assertTrue(workInterrupted.get());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCancellationInterruptsABlockedSubscriber(boolean isLost) throws Exception {
+        CompletableFuture<Boolean> interrupted = new CompletableFuture<>();
+        Disposable request =
+                reactor.flux("k", held -> Flux.range(1, 2))
+                        .subscribe(row -> interrupted.complete(isInterruptedAwaiting(end)));
+        waitUntil("the subscriber blocks", hasStarted::get);
+        if (isLost) {
+            memory.revoke("k");
+        }
+        request.dispose();
+        assertTrue(interrupted.get());
+    }
+
+    @Test
+    void writesInsideTheWorkOfAFluxAllRunUnderTheLock() {
+        Mono<Boolean> write =
+                Mono.delay(Duration.ofMillis(10)).map(tick -> memory.heldKeys().contains("k"));
+        Flux<Boolean> writes = reactor.flux("k", held -> Flux.range(1, 2).concatMap(row -> write));
+        assertEquals(List.of(true, true), writes.collectList().block());
+    }
+
+    private boolean isInterruptedAwaiting(CompletableFuture<Void> event) {
+        CountDownLatch latch = new CountDownLatch(1);
+        event.thenRun(latch::countDown);
+        hasStarted.set(true);
+        try {
+            latch.await();
+            return Thread.interrupted();
+        } catch (InterruptedException interrupted) {
+            return true;
+        }
+    }
+
     private Mono<Boolean> start() {
         return Mono.just(hasStarted.getAndSet(true));
     }

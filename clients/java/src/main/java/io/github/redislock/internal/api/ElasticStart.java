@@ -3,14 +3,18 @@ package io.github.redislock.internal.api;
 import io.github.redislock.internal.runtime.Scheduler;
 
 import org.reactivestreams.Publisher;
+import org.reactivestreams.Subscription;
 
+import reactor.core.CoreSubscriber;
 import reactor.core.Disposable;
 import reactor.core.Disposables;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.MonoSink;
+import reactor.core.publisher.Operators;
 import reactor.core.publisher.SignalType;
 import reactor.core.scheduler.Schedulers;
+import reactor.util.context.Context;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.RejectedExecutionException;
@@ -35,34 +39,79 @@ public final class ElasticStart {
     /** Completed by the first task that runs, or by the cancellation. */
     private final CompletableFuture<Void> taken = new CompletableFuture<>();
 
-    private ElasticStart() {}
+    /** The thread that is subscribing to the work, or null. */
+    private volatile Thread runner;
 
-    /** Serves one subscription. A cancellation interrupts work that blocks in its subscription. */
-    public static <T> Flux<T> of(Publisher<T> work) {
-        ElasticStart start = new ElasticStart();
+    /** Whether the runner is in the subscriber's {@code onNext}, and so outside the work. */
+    private boolean isEmitting;
+
+    private boolean isStopped;
+
+    /**
+     * Serves one subscription. Cancelling it, as a loss does, interrupts work that blocks in its
+     * subscription. If that thread is in the subscriber's {@code onNext}, the interrupt follows it.
+     */
+    public <T> Flux<T> run(Publisher<T> work) {
         return Mono.<Boolean>create(
                         ready -> {
-                            start.schedule(ready);
-                            start.repeatIfLate(ready, FIRST_PATIENCE);
+                            schedule(ready);
+                            repeatIfLate(ready, FIRST_PATIENCE);
                         })
                 .flatMapMany(ready -> work)
                 .doFinally(
                         signal -> {
                             if (signal == SignalType.CANCEL) {
-                                start.taken.complete(null);
-                                start.tasks.dispose();
+                                stop();
                             }
-                        });
+                        })
+                .transform(Operators.<T, T>lift((source, subscriber) -> new Emitter<>(subscriber)));
+    }
+
+    /** Interrupts the work's thread even in the subscriber's {@code onNext}. */
+    public void interrupt() {
+        tasks.dispose();
+    }
+
+    private synchronized void stop() {
+        taken.complete(null);
+        isStopped = true;
+        if (!isEmitting) {
+            interrupt();
+        }
+    }
+
+    /** Returns false after a stop, whose interrupt may be pending. */
+    private synchronized boolean beginEmitting() {
+        isEmitting = !isStopped;
+        return isEmitting;
+    }
+
+    private synchronized void endEmitting() {
+        isEmitting = false;
+        if (isStopped && !tasks.isDisposed()) {
+            // Reactor does not interrupt a task that disposes itself.
+            Thread.currentThread().interrupt();
+        }
     }
 
     private void schedule(MonoSink<Boolean> ready) {
-        Runnable task =
-                () -> {
-                    if (taken.complete(null)) {
-                        ready.success(true);
-                    }
-                };
-        tasks.add(Schedulers.boundedElastic().schedule(task));
+        try {
+            tasks.add(Schedulers.boundedElastic().schedule(() -> startOnce(ready)));
+        } catch (OutOfMemoryError noThread) {
+            // Reactor would throw an Error instead of signalling it, and the lock would stay held.
+            throw new RejectedExecutionException("the process cannot start a thread", noThread);
+        }
+    }
+
+    private void startOnce(MonoSink<Boolean> ready) {
+        if (taken.complete(null)) {
+            runner = Thread.currentThread();
+            try {
+                ready.success(true);
+            } finally {
+                runner = null;
+            }
+        }
     }
 
     private void repeatIfLate(MonoSink<Boolean> ready, long patience) {
@@ -77,5 +126,49 @@ public final class ElasticStart {
                     }
                     repeatIfLate(ready, patience * PATIENCE_FACTOR);
                 });
+    }
+
+    /** Marks the time that the runner spends in the subscriber's {@code onNext}. */
+    private final class Emitter<T> implements CoreSubscriber<T> {
+        private final CoreSubscriber<? super T> subscriber;
+
+        Emitter(CoreSubscriber<? super T> subscriber) {
+            this.subscriber = subscriber;
+        }
+
+        @Override
+        public void onNext(T value) {
+            if (!Thread.currentThread().equals(runner)) {
+                subscriber.onNext(value);
+            } else if (beginEmitting()) {
+                try {
+                    subscriber.onNext(value);
+                } finally {
+                    endEmitting();
+                }
+            } else {
+                Operators.onDiscard(value, currentContext());
+            }
+        }
+
+        @Override
+        public Context currentContext() {
+            return subscriber.currentContext();
+        }
+
+        @Override
+        public void onSubscribe(Subscription subscription) {
+            subscriber.onSubscribe(subscription);
+        }
+
+        @Override
+        public void onError(Throwable failure) {
+            subscriber.onError(failure);
+        }
+
+        @Override
+        public void onComplete() {
+            subscriber.onComplete();
+        }
     }
 }
