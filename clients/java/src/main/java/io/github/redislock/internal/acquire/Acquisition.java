@@ -73,7 +73,6 @@ public abstract class Acquisition {
     abstract void onBrokenStep();
 
     public void start() {
-        session.keepConnectedUntil(settled);
         // The timer is set while the request is on its way, or not at all after a direct reply.
         begin();
         scheduler.timeOut(
@@ -87,6 +86,12 @@ public abstract class Acquisition {
         if (result.completeExceptionally(reason)) {
             step.cancel(false);
         }
+    }
+
+    /** Returns whether the caller has cancelled the call, or has closed the locks. */
+    boolean isCancelled() {
+        Throwable reason = result.handle((grant, failure) -> failure).getNow(null);
+        return reason instanceof CancellationException || reason instanceof LockException.Closed;
     }
 
     /** Gives cleaning up a moment, since the caller may close its client next. */
@@ -194,7 +199,8 @@ public abstract class Acquisition {
         lastFailure =
                 new LockException(
                         "the lease expired before the reply arrived: ttl is too short for this"
-                                + " link",
+                                + " link"
+                                + Errors.ttlSuffix(settings.ttl()),
                         null);
         if (scheduler.isPast(deadline)) {
             fail(lastFailure);

@@ -63,6 +63,11 @@ final class LocalQueue {
         return connection;
     }
 
+    /** Returns the coordinator of the last {@link #connect}. */
+    Transport coordinator() {
+        return coordinator;
+    }
+
     synchronized void disconnect() {
         if (connection != null) {
             connection.thenAcceptAsync(BlockingConnection::close, scheduler);

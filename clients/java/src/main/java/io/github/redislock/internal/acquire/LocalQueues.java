@@ -13,12 +13,14 @@ import java.util.concurrent.ConcurrentHashMap;
 /** The callers of this process that wait for the locks of a quorum, by key. */
 final class LocalQueues {
     final QuorumSession quorum;
+    final RepeatedReleases repeatedReleases;
 
     private final Map<ByteBuffer, LocalQueue> byKey = new HashMap<>();
     private final Map<Transport, QuorumProber> probers = new ConcurrentHashMap<>();
 
     LocalQueues(QuorumSession quorum) {
         this.quorum = quorum;
+        repeatedReleases = new RepeatedReleases(quorum);
     }
 
     /** Joins the queue for a key. The future completes at the head of the queue. */

@@ -13,6 +13,7 @@ import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.Retry;
+import io.github.redislock.internal.transport.Transport;
 
 import java.util.ArrayDeque;
 import java.util.Deque;
@@ -36,6 +37,9 @@ final class QuorumAcquisition extends Acquisition {
 
     /** The queue while this acquisition is its head, else null. */
     private LocalQueue queue;
+
+    /** The coordinator of the latest attempt. */
+    private Transport coordinator;
 
     private CompletableFuture<Void> cleanUps = CompletableFuture.completedFuture(null);
     private int retries;
@@ -101,6 +105,7 @@ final class QuorumAcquisition extends Acquisition {
 
     private void askWithoutBlocking() {
         String owner = ownerPrefix + Protocol.randomId();
+        coordinator = quorum.current();
         follow(quorum.send(Request.acquireOverQuorum(key, owner, settings), share()), owner, false);
     }
 
@@ -122,6 +127,7 @@ final class QuorumAcquisition extends Acquisition {
         } else {
             String owner = ownerPrefix + Protocol.randomId();
             Request request = Request.acquireOverQuorum(key, owner, settings).blocking(timeLeft());
+            coordinator = queue.coordinator();
             follow(queue.block(connection.join(), request, owner), owner, true);
         }
     }
@@ -274,9 +280,27 @@ final class QuorumAcquisition extends Acquisition {
         } else if (!attempt.mayHaveRun(failure)) {
             return;
         }
-        releaseAndRemember(owner);
-        // That release may overtake the request.
-        scheduler.after(Protocol.ATTEMPT_TIMEOUT, () -> release(owner));
+        Transport asked = coordinator;
+        boolean mayBeHealthy = isCancelled() && asked.equals(quorum.current());
+        // A cancellation can precede the probe that notices a cut, so the release is the test.
+        CompletableFuture<Boolean> isHealthy =
+                releaseAndRemember(owner)
+                        .handle(
+                                (released, refusal) ->
+                                        mayBeHealthy
+                                                && (refusal == null
+                                                        ? released.retries() == 0
+                                                        : !quorum.isTransient(refusal)));
+        scheduler.after(
+                Protocol.ATTEMPT_TIMEOUT,
+                () -> {
+                    // The first release may have overtaken the request.
+                    release(owner);
+                    if (!isHealthy.getNow(false) && !attempt.hasReply(asked::isReply)) {
+                        queues.repeatedReleases.add(
+                                Request.release(key, owner, OptionalLong.empty()));
+                    }
+                });
         attempt.arrival.thenAccept(
                 reply -> {
                     if (reply != null) {
@@ -285,12 +309,14 @@ final class QuorumAcquisition extends Acquisition {
                 });
     }
 
-    private void releaseAndRemember(String owner) {
-        cleanUps = CompletableFuture.allOf(cleanUps, release(owner));
+    private CompletableFuture<Retry.Result> releaseAndRemember(String owner) {
+        CompletableFuture<Retry.Result> released = release(owner);
+        cleanUps = CompletableFuture.allOf(cleanUps, released);
         abandoned.addLast(owner);
         if (abandoned.size() > MAX_ABANDONED) {
             abandoned.removeFirst();
         }
+        return released;
     }
 
     private CompletableFuture<Retry.Result> release(String owner) {

@@ -122,7 +122,7 @@ final class QuorumProber {
         if (!info.holders().isEmpty() && !isOwn) {
             watch.idleProbes().set(0);
         } else if (watch.idleProbes().incrementAndGet() == MAX_IDLE_PROBES) {
-            watch.blocked().fail(new TimeoutException("the blocked connection is silent"));
+            watch.blocked().failByProbe(new TimeoutException("the blocked connection is silent"));
         }
     }
 
@@ -131,12 +131,12 @@ final class QuorumProber {
             disconnect();
             failAll(failure);
         } else if (quorum.isTransient(failure)) {
-            watch.blocked().fail(failure);
+            watch.blocked().failByProbe(failure);
         }
     }
 
     private void failAll(Throwable failure) {
-        List.copyOf(watches).forEach(watch -> watch.blocked().fail(failure));
+        List.copyOf(watches).forEach(watch -> watch.blocked().failByProbe(failure));
     }
 
     private synchronized CompletableFuture<BlockingConnection> connect() {

@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
+import java.util.function.Predicate;
 
 /** One sending of a request. */
 public final class Attempt {
@@ -39,6 +40,7 @@ public final class Attempt {
     private final Scheduler scheduler;
     private State state = State.QUEUED;
     private long sentAt;
+    private volatile boolean hasFailedProbe;
 
     public Attempt(Request request, Scheduler scheduler) {
         this.scheduler = scheduler;
@@ -113,6 +115,19 @@ public final class Attempt {
         } catch (LockException unusable) {
             fail(unusable);
         }
+    }
+
+    /** Fails a blocked request with the failure of a probe, which is no reply to the request. */
+    public void failByProbe(Throwable failure) {
+        hasFailedProbe = true;
+        fail(failure);
+    }
+
+    /** Returns whether the server has replied to this request, with a value or an error. */
+    public boolean hasReply(Predicate<Throwable> isErrorReply) {
+        Throwable failure = outcome.handle((value, thrown) -> thrown).getNow(null);
+        return arrival.isDone()
+                || (failure != null && !hasFailedProbe && isErrorReply.test(failure));
     }
 
     public void fail(Throwable failure) {

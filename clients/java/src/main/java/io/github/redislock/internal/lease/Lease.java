@@ -422,15 +422,19 @@ public final class Lease {
         if (term.endsAtLimit()) {
             return AT_LIMIT;
         }
-        return term.needsRenewals()
-                ? "no renewal succeeded before its lease expired: " + expiryCause()
-                : "its fixed lease expired";
+        String cause =
+                term.needsRenewals()
+                        ? "no renewal succeeded before its lease expired: " + expiryCause()
+                        : "its fixed lease expired";
+        return cause + Errors.ttlSuffix(term.ttl());
     }
 
     private String describeEndInRelease(Throwable failure) {
         return term.endsAtLimit()
                 ? AT_LIMIT
-                : "its lease expired: " + Errors.describe(session.realCause(failure));
+                : "its lease expired: "
+                        + Errors.describe(session.realCause(failure))
+                        + Errors.ttlSuffix(term.ttl());
     }
 
     private String expiryCause() {

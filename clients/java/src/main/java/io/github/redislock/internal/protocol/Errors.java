@@ -37,7 +37,7 @@ public final class Errors {
 
     /** Returns what the caller is to see of a failed command. */
     public static RuntimeException explain(Throwable failure) {
-        if (String.valueOf(failure.getMessage()).startsWith("ERR unknown command")) {
+        if (isUnknownCommand(failure)) {
             String hint =
                     failure.getMessage().contains("'LOCK.Q")
                             ? "a coordinator needs libredis_quorum.so: "
@@ -134,6 +134,15 @@ public final class Errors {
                 .filter(Objects::nonNull)
                 .mapToLong(millis -> TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)))
                 .min();
+    }
+
+    /** Ends the message for an expired lease, so that a ttl in the wrong unit shows. */
+    public static String ttlSuffix(long ttl) {
+        return " (ttl " + Protocol.millis(ttl) + " ms)";
+    }
+
+    public static boolean isUnknownCommand(Throwable failure) {
+        return String.valueOf(failure.getMessage()).startsWith("ERR unknown command");
     }
 
     /** Puts a failure and its causes into words. */

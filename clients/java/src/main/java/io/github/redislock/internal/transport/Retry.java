@@ -15,7 +15,7 @@ import java.util.function.Supplier;
 /** Sends a request, and again after transient failures. */
 public final class Retry {
     /** The reply to the last attempt, and whether an earlier one may have run too. */
-    public record Result(Object reply, long sent, boolean mayBeRepeated) {}
+    public record Result(Object reply, long sent, int retries, boolean mayBeRepeated) {}
 
     private final CompletableFuture<Result> result = new CompletableFuture<>();
     private final Session session;
@@ -99,7 +99,8 @@ public final class Retry {
         attempt.reply.whenComplete(
                 (reply, failure) -> {
                     if (failure == null) {
-                        result.complete(new Result(reply, attempt.sentAt(), mayBeRepeated));
+                        result.complete(
+                                new Result(reply, attempt.sentAt(), retries, mayBeRepeated));
                     } else if (session.isTransient(failure) && !scheduler.isPast(end)) {
                         lastFailure = Errors.after(lastFailure, failure);
                         onRetry.accept(failure);
