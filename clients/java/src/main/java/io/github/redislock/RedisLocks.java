@@ -22,7 +22,7 @@ import java.util.Objects;
  *
  * <pre>{@code
  * RedisLocks locks = new RedisLocks(new JedisConnector(jedis));
- * RedisLock lock = locks.get("order:17");
+ * RedisLock lock = locks.get("lock:order:17");
  * lock.lock();
  * try {
  *     ship(order, lock.token());

@@ -79,6 +79,7 @@ class LeaseTableTest {
         ScriptedAdapter script =
                 new ScriptedAdapter(
                         scheduler, tableCase.optString("subscription").equals("refused"));
+        script.info = tableCase.optBoolean("info") ? null : table.getJSONArray("info");
         ScriptedJedis jedis = usesJedis ? new ScriptedJedis(script, scheduler) : null;
         Session session =
                 tableCase.optBoolean("quorum")

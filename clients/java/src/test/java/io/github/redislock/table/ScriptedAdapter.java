@@ -47,6 +47,9 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
     volatile JSONArray rules = new JSONArray();
     volatile boolean isClosed;
 
+    /** The reply to every {@code LOCK.INFO}, or null if that is a request like any other. */
+    volatile JSONArray info;
+
     private final FakeScheduler scheduler;
     private final boolean refusesSubscriptions;
     private final List<String> ids = new ArrayList<>();
@@ -130,6 +133,10 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
 
     private synchronized void receive(Attempt attempt, int coordinator) {
         Request request = attempt.request;
+        if (info != null && request.command().equals("LOCK.INFO")) {
+            scheduler.after(0, () -> answer(attempt, new JSONObject().put("reply", info)));
+            return;
+        }
         String words =
                 request.encodeAfterKey().stream()
                         .map(word -> " " + Replies.text(word))
@@ -161,7 +168,10 @@ final class ScriptedAdapter implements Adapter, Adapter.Server, BlockingConnecti
 
     private static Object decode(Object reply) {
         if (reply instanceof JSONArray array) {
-            return array.toList().stream().map(ScriptedAdapter::decode).toList();
+            return decode(array.toList());
+        }
+        if (reply instanceof List<?> list) {
+            return list.stream().map(ScriptedAdapter::decode).toList();
         }
         if (reply instanceof String text) {
             return text.getBytes(StandardCharsets.UTF_8);

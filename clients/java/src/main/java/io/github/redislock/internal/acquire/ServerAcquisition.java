@@ -11,6 +11,7 @@ import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.protocol.Settings;
 import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.KeyCheck;
 import io.github.redislock.internal.transport.Retry;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Subscriber;
@@ -38,6 +39,7 @@ final class ServerAcquisition extends Acquisition {
     private boolean joinsQueue;
     private boolean hasAskedToQueue;
     private boolean hasSentLast;
+    private boolean wasQueued;
 
     /** Whether the server may have a place or a grant for the id. */
     private boolean needsWithdrawal;
@@ -171,6 +173,10 @@ final class ServerAcquisition extends Acquisition {
         needsWithdrawal = true;
         retries = 0;
         subscriber.startWaiting(id);
+        if (!wasQueued && timeLeft() > KeyCheck.DELAY) {
+            scheduler.unlessDone(result, KeyCheck.DELAY, () -> session.keyCheck.request(key));
+        }
+        wasQueued = true;
         pause(notification, Math.min(pollInterval(), timeLeft()));
     }
 

@@ -63,6 +63,16 @@ public record LockState(
                 List.copyOf(holders));
     }
 
+    /**
+     * Returns whether a reply shows a key that the module did not write, and that never expires.
+     */
+    public static boolean isPermanentForeignKey(Object reply) {
+        Map<String, Object> info = Replies.map(reply);
+        return Long.valueOf(-1).equals(info.get("ttl"))
+                && Replies.decode(info.get("layout")) instanceof String layout
+                && !layout.equals("module");
+    }
+
     private static boolean isShared(Map<String, Object> fields) {
         return "shared".equals(Replies.decode(fields.get("mode")));
     }

@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 /** Locks on one server or cluster. */
 public final class ServerSession extends Session {
     public final Subscriber subscriber;
+    public final KeyCheck keyCheck;
 
     private final Transport transport;
 
@@ -18,6 +19,7 @@ public final class ServerSession extends Session {
         super(List.of(transport));
         this.transport = transport;
         subscriber = new Subscriber(transport);
+        keyCheck = new KeyCheck(transport);
     }
 
     @Override
@@ -57,6 +59,7 @@ public final class ServerSession extends Session {
 
     @Override
     public CompletableFuture<Void> stopWaiting() {
+        keyCheck.disable();
         return subscriber.close();
     }
 }

@@ -116,7 +116,7 @@ final class LockTable {
         if (!queue.containsKey(ask.id)) {
             if (queue.size() >= MAX_PLACES_PER_KEY) {
                 throw new IllegalStateException(
-                        "QUEUEFULL as many clients wait as lock.max-waiters-per-key allows");
+                        "QUEUEFULL too many waiters (lock.max-waiters-per-key reached)");
             }
             if (queue.values().stream().filter(other -> other.ask.owner.equals(ask.owner)).count()
                     >= MAX_PLACES_PER_OWNER) {
