@@ -57,7 +57,7 @@ class ThreadLimitTest {
         Set<String> threads = ConcurrentHashMap.newKeySet();
         Thread test = Thread.currentThread();
         List<CompletableFuture<Boolean>> orders = new ArrayList<>();
-        for (int number = 0; number < 60; number++) {
+        for (int number = 0; number < 60 || permits.availablePermits() > 0; number++) {
             orders.add(
                     locks.get("k" + number, options)
                             .acquireAsync()
@@ -69,8 +69,9 @@ class ThreadLimitTest {
                                         }
                                         return held.releaseAsync().join();
                                     }));
+            // A round trip keeps this loop from running far ahead of the grants.
+            server.control.ping();
         }
-        waitUntil("no thread can start", () -> permits.availablePermits() == 0);
         waitUntil(
                 "locks are renewed",
                 () -> server.call("INFO commandstats").matches("(?is).*lock.renew.*"));
