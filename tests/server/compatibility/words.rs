@@ -1,4 +1,4 @@
-//! The words of errors that client packages match. All other texts after an error's code may change.
+//! Phrases that released client packages, coordinators and `redis-lock` commands match. They must not change.
 
 use testkit::{Quorum, Reply, Server, on_every_server};
 
@@ -24,6 +24,34 @@ on_every_server! {
         for request in ["LOCK.QACQUIRE other b 60000", "LOCK.QRENEW k a 60000"] {
             assert_says(&quorum[0].call(request), "NOQUORUM", "lock.quorum-max-ttl allows: 50000 ms");
         }
+    }
+
+    /// `redis-lock doctor` classifies the lines of `LOCK.DOCTOR` by these phrases.
+    fn the_doctor_keeps_its_fixed_phrases(flavour) needs(own_config, replicaof) {
+        let server = Server::build(flavour).aof().config("appendfsync", "always").without_follower().start();
+        let assert_line = |start: &str| {
+            let reply = server.call("LOCK.DOCTOR");
+            assert!(reply.items().iter().any(|line| line.as_text().starts_with(start)), "{start}: {reply:?}");
+        };
+        assert_line("Nothing is wrong with this server for locks.");
+        assert_eq!(server.call("CONFIG SET lock.max-ttl 50000"), "OK");
+        assert_line("Note: ");
+        let primary = Server::start(flavour);
+        assert_eq!(server.call(&*format!("REPLICAOF 127.0.0.1 {}", primary.port())), "OK");
+        assert_line("This server grants no locks now: it is a replica");
+    }
+
+    /// A coordinator probes a node with invalid requests, and recognises it by these errors.
+    fn a_node_rejects_probes_with_known_errors(flavour) {
+        let server = Server::start(flavour);
+        assert_says(&server.call("LOCK.QEXTEND k a 0"), "ERR", "ERR ttl ");
+        assert_says(&server.call("LOCK.NODE VOTE"), "ERR", "ERR wrong number of arguments");
+    }
+
+    fn a_key_of_another_type_gets_the_error_of_the_server(flavour) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("RPUSH k item"), 1);
+        assert_says(&server.call("LOCK.ACQUIRE k a 1000"), "WRONGTYPE", "wrong kind of value");
     }
 
     /// These are the server's own.
