@@ -39,12 +39,12 @@ pub(crate) enum Error {
     TtlOverMax(u64),
     #[error(
         "NOVOTE this node may have forgotten locks and waits for lock.quorum-max-ttl; \
-         if all are new, send LOCK.QUIET END"
+         if every node is newly installed, send LOCK.QUIET END"
     )]
     MayNotVote,
     #[error("ERR REQID needs an owner of yours, not '*'")]
     RequestOfGeneratedOwner,
-    #[error("ERR WATCHDOG needs a connection to watch, and a script has none")]
+    #[error("ERR WATCHDOG needs a connection, so it can't be used in a script")]
     WatchWithoutConnection,
     #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
     MalformedProof(Printable),

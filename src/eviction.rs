@@ -26,8 +26,7 @@ impl Eviction {
             return;
         }
         ctx.warn(
-            "redis-lock: maxmemory-policy can evict locks, which lets others in while their \
-             holders work; a server for locks wants noeviction",
+            "redis-lock: maxmemory-policy can evict locks that are still held; set it to noeviction",
         );
     }
 

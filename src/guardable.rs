@@ -68,7 +68,7 @@ impl Guardable {
     ) -> Result<Guarded, Error> {
         let refuse = |reason| Err(Error::Unguardable(Printable::new(name), reason));
         if name.eq_ignore_ascii_case(GUARD) {
-            return refuse("it is a guard itself");
+            return refuse("guards can't be nested");
         }
         // The server compares names only up to a NUL, so it finds `SET` for "set\0" whenever their hashes collide.
         if is_divided(name) || name.contains(&0) {
@@ -81,7 +81,7 @@ impl Guardable {
         let answer = call(ctx, c"COMMAND", c"", &words);
         if matches!(answer, Value::Nothing) {
             // `COMMAND` is renamed or switched off.
-            return refuse("the server does not say what it is");
+            return refuse("its flags can't be looked up");
         }
         let mut answers = names.iter().zip(answer.items());
         let known = answers.find(|(_, command)| !command.items().is_empty());
@@ -101,7 +101,7 @@ impl Guardable {
         let is = |original: &[u8]| command.item(NAME).text() == original;
         // `CLUSTER SYNCSLOTS` makes its connection the link of a slot migration.
         if has(b"@connection") || is(b"cluster|syncslots") {
-            return refuse("it is about the connection");
+            return refuse("it acts on the connection");
         }
         if has(b"noscript") {
             return refuse("it can't run in a script either");

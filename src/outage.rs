@@ -18,7 +18,7 @@ fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
     }
     if ctx.is_paused() {
         return Some(
-            "writes are paused, by CLIENT PAUSE, a failover or a shutdown. CLIENT UNPAUSE ends the first.",
+            "writes are paused, by CLIENT PAUSE, a failover or a shutdown. CLIENT UNPAUSE ends a CLIENT PAUSE.",
         );
     }
     if ctx.is_in_cluster()

@@ -14,7 +14,7 @@ pub(crate) struct Contended;
 impl Command<Locks> for Contended {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.CONTENDED",
-        summary: c"Shows the locks of this database that somebody waits for, longest queue first",
+        summary: c"Lists this database's locks that have waiters, longest queue first",
         complexity: c"O(N) where N is the number of locks shown",
         arity: -1,
         flags: c"readonly",

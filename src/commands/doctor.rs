@@ -12,7 +12,7 @@ pub(crate) struct Doctor;
 impl Command<Locks> for Doctor {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.DOCTOR",
-        summary: c"Says what is wrong with this server for locks, and what to set",
+        summary: c"Reports this server's problems with locks, and how to fix them",
         complexity: c"O(1)",
         arity: -1,
         flags: c"admin",

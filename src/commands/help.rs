@@ -3,7 +3,17 @@
 use super::COMMANDS;
 use crate::error::Error;
 use crate::locks::Locks;
-use module_api::{Args, Command, Context, KeySpec, Reply, Spec};
+use module_api::{Args, Command, Context, KeySpec, Reply, Spec, is_module_loaded};
+
+/// The coordinator module's commands. The modules do not link to each other, so these lines are copies, which a test
+/// compares with `COMMAND DOCS`.
+const QUORUM_LINES: &[&str] = &[
+    "LOCK.QACQUIRE key owner ttl [BLOCK timeout] [SHARED]: \
+     Acquires a lock on a quorum, optionally waiting for it; times are in milliseconds",
+    "LOCK.QRENEW key owner ttl [TOKEN token]: Renews a lock on a quorum; ttl is in milliseconds",
+    "LOCK.QRELEASE key owner [TOKEN token]: Releases a lock on a quorum",
+    "LOCK.QINFO key: Shows a lock's owners on a quorum, and each node's view of it",
+];
 
 /// Lists the commands.
 pub(crate) struct Help;
@@ -24,8 +34,10 @@ impl Command<Locks> for Help {
         let line = |spec: &Spec| {
             Reply::Bulk(format!("{spec}: {}", spec.summary.to_string_lossy()).into_bytes())
         };
-        Ok(Reply::Array(
-            COMMANDS.iter().map(|entry| line(entry.spec)).collect(),
-        ))
+        let mut lines: Vec<Reply> = COMMANDS.iter().map(|entry| line(entry.spec)).collect();
+        if is_module_loaded(c"quorum") {
+            lines.extend(QUORUM_LINES.iter().map(|&text| Reply::Bulk(text.into())));
+        }
+        Ok(Reply::Array(lines))
     }
 }

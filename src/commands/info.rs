@@ -19,7 +19,7 @@ pub(crate) struct Info;
 impl Command<Locks> for Info {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.INFO",
-        summary: c"Shows who holds a lock, how often, for how long, and under which token",
+        summary: c"Shows a lock's owners, hold count, TTL and token",
         complexity: c"O(N) where N is the number of holders shown",
         arity: -2,
         flags: c"readonly",

@@ -12,13 +12,13 @@ use lock::rules::Mode;
 use lock::time::SteadyMillis;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Shows who waits for a lock, in the order in which they will be granted.
+/// Lists a lock's waiters in queue order.
 pub(crate) struct Queue;
 
 impl Command<Locks> for Queue {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QUEUE",
-        summary: c"Shows who waits for a lock, in the order in which they will be granted",
+        summary: c"Lists a lock's waiters in queue order",
         complexity: c"O(N) where N is the number of waiters shown",
         arity: -2,
         flags: c"readonly",

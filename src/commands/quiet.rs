@@ -21,7 +21,8 @@ pub(crate) struct Quiet;
 impl Command<Locks> for Quiet {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.QUIET",
-        summary: c"Lets a server grant locks at once that was started or promoted",
+        summary:
+            c"Ends the pause in granting locks after a restart or failover; unsafe without a proof",
         complexity: c"O(1)",
         arity: -2,
         flags: c"admin fast",

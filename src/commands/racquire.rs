@@ -13,7 +13,7 @@ pub(crate) struct ReentrantAcquire;
 impl Command<Locks> for ReentrantAcquire {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.RACQUIRE",
-        summary: c"Acquires a lock, or adds one hold if the owner has it already; times are in milliseconds",
+        summary: c"Acquires a lock, or re-enters it if the owner already holds it; times are in milliseconds",
         complexity: c"O(1)",
         arity: -4,
         flags: c"write fast blocking",

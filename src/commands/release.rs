@@ -16,7 +16,7 @@ pub(crate) struct Release;
 impl Command<Locks> for Release {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.RELEASE",
-        summary: c"Ends one hold of an owner; the lock is free after the last one",
+        summary: c"Releases a lock; a re-entered lock needs one release per acquire",
         complexity: c"O(1), or O(log N) for a share, N being the number of holders",
         arity: -3,
         flags: c"write fast",

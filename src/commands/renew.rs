@@ -16,7 +16,7 @@ pub(crate) struct Renew;
 impl Command<Locks> for Renew {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.RENEW",
-        summary: c"Replaces what is left of an owner's lease; ttl is in milliseconds",
+        summary: c"Renews a lock by resetting its TTL; ttl is in milliseconds",
         complexity: c"O(1), or O(log N) for a share, N being the number of holders",
         arity: -4,
         flags: c"write fast",

@@ -15,7 +15,7 @@ pub(crate) struct Watched;
 impl Command<Locks> for Watched {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.WATCHED",
-        summary: c"Shows the holds of this database whose leases the server renews, by key",
+        summary: c"Lists this database's locks that WATCHDOG renews",
         complexity: c"O(log N + M) where N is the number of watched holds and M of those shown",
         arity: -1,
         flags: c"readonly",

@@ -229,7 +229,7 @@ impl Keyspace for Keys<'_> {
         self.notify(lock, event);
         let why = match event {
             LockEvent::Lost => "is lost",
-            _ => "has been watched for as long as lock.watchdog-max-hold allows",
+            _ => "is no longer renewed (lock.watchdog-max-hold reached)",
         };
         let (key, owner) = (Printable::new(lock.key), Printable::new(owner.bytes()));
         let line = format!("redis-lock: the watched lock {key} of {owner} {why}");

@@ -61,12 +61,12 @@ impl Report {
                 .to_owned();
         }
         if reason == Reason::LacksReplicas && !quiet.is_suspended() {
-            return "it has lost the replicas of min-replicas-to-write. That ends when they are back, unless they may \
-                    have followed another primary."
+            return "too few replicas respond for min-replicas-to-write. The wait ends when they are back, unless they \
+                    may have followed another primary."
                 .to_owned();
         }
         let cause = if reason == Reason::StoodStill {
-            "it stood still and may have been replaced. That ends by itself."
+            "it stalled and may have been replaced. The wait ends by itself."
         } else if self.was_promoted {
             "it was promoted and may not know all locks that are held. After a planned failover, LOCK.QUIET END PROOF \
              with the old primary's LOCK.QUIET PROOF ends the wait."
@@ -76,10 +76,7 @@ impl Report {
         };
         let mut sentences = vec![cause.to_owned()];
         if reason == Reason::LacksReplicas {
-            sentences.push(
-                "The time counts from when it has the replicas of min-replicas-to-write."
-                    .to_owned(),
-            );
+            sentences.push("The countdown starts once min-replicas-to-write is met.".to_owned());
         }
         if let Some(why) = self.rejection.filter(|_| reason != Reason::StoodStill) {
             sentences.push(format!("The last proof was refused: {why}."));

@@ -30,7 +30,7 @@ pub enum Error {
     NotTogether(&'static str, &'static str),
     #[error("ERR NOTIFY needs QUEUE")]
     NotifyWithoutQueue,
-    #[error("ERR PLACE is not keep:since:id")]
+    #[error("ERR invalid PLACE, expected keep:since:id")]
     BadPlace,
     #[error("ERR QUEUE is longer than lock.max-keep allows: {0} ms")]
     KeepOverMax(u64),

@@ -5,13 +5,13 @@
 pub enum Refusal {
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    #[error("ERR owner has too many holds of this lock")]
+    #[error("ERR owner has re-entered this lock too many times")]
     TooManyHolds,
     #[error("ERR no token is left, the clock of this server is too far ahead")]
     NoTokenLeft,
     #[error("DEADLOCK {0}")]
     Deadlock(String),
-    #[error("QUEUEFULL as many clients wait as {0} allows")]
+    #[error("QUEUEFULL too many waiters ({0} reached)")]
     QueueFull(&'static str),
     #[error("QUEUEFULL too many requests of this owner wait for the lock")]
     OwnerWaits,
@@ -19,8 +19,7 @@ pub enum Refusal {
     Ended,
     /// Nobody is known to hold the lock, but somebody may.
     #[error(
-        "QUIET {0} ms left until this server grants locks: it was started, was promoted, stood still or lost its \
-         replicas, and may not know all that are held"
+        "QUIET {0} ms left: new locks are paused after a restart, failover, stall or loss of replicas; see LOCK.DOCTOR"
     )]
     Quiet(u64),
     /// With the server's own code, which it has answered until a moment ago.
@@ -32,13 +31,13 @@ pub enum Refusal {
     /// In the server's own words.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
-    #[error("ERR as many leases are renewed here as {0} allows")]
+    #[error("ERR too many WATCHDOG leases ({0} reached)")]
     TooManyWatches(&'static str),
-    #[error("ERR too many connections have the lease of this hold renewed")]
+    #[error("ERR too many WATCHDOG connections for this lock")]
     TooManyWatchers,
     #[error("ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG: {0} ms")]
     WatchTooShort(u64),
-    #[error("ERR WATCHDOG needs a lock with a token, and other software wrote this one")]
+    #[error("ERR WATCHDOG works only on locks acquired with this module")]
     WatchWithoutToken,
     #[error("NOPERM the user of this request may not use the lock any more")]
     NotPermitted,
@@ -51,6 +50,6 @@ pub enum Refusal {
     /// Cluster clients send such a request again.
     #[error("TRYAGAIN some of these locks are moving to another server")]
     TryAgain,
-    #[error("UNBLOCKED this server is a replica now, the lock is granted elsewhere")]
+    #[error("UNBLOCKED this server is a replica now, retry on the new primary")]
     Demoted,
 }

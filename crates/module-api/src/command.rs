@@ -36,8 +36,7 @@ impl<M: Module> Entry<M> {
 /// The answer when a panic ended a command or a request.
 pub(crate) const INTERNAL: &CStr = c"ERR internal error, see the log of the server";
 /// The answer to a command that is called while the state is borrowed.
-const NESTED: &CStr =
-    c"ERR a command of this module can't run inside a keyspace notification of it";
+const NESTED: &CStr = c"ERR lock commands can't run inside a lock keyspace notification";
 
 /// What the server calls.
 unsafe extern "C" fn handle<M: Module, C: Command<M>>(

@@ -43,7 +43,9 @@ impl<M: Module> EventLoop<M> {
         };
         if add(READABLE) != OK || writes && add(WRITABLE) != OK {
             self.forget(fd);
-            return Err(io::Error::other("the server watches no more files"));
+            return Err(io::Error::other(
+                "the server's event loop can't register another file descriptor",
+            ));
         }
         if !writes {
             // SAFETY: to take a descriptor out where it is not does nothing.

@@ -22,7 +22,7 @@ pub(crate) fn register<M: Module>(ctx: Context<'_>) -> Result<(), String> {
     {
         Ok(())
     } else {
-        Err("the server refuses a section of INFO".to_owned())
+        Err("the server refused to add an INFO section".to_owned())
     }
 }
 

@@ -147,7 +147,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     info::register::<M>(ctx)?;
     // The alarm is looked at with every turn of it.
     if !ctx.listen::<M>(Topic::Cron) {
-        return Err("the server does not tell of its cron".to_owned());
+        return Err("can't subscribe to the server's cron event".to_owned());
     }
     let settings = with_state::<M, _>(|shared| {
         shared.module.loaded(ctx)?;

@@ -44,7 +44,7 @@ mod linux {
             let precise = Self::in_event_loop::<W>(ctx);
             if precise.is_none() {
                 ctx.warn(&format!(
-                    "{title}: no precise timer, what is due comes up to two milliseconds later"
+                    "{title}: no precise timer available, timeouts may fire up to 2 ms late"
                 ));
             }
             precise

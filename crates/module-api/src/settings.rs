@@ -93,7 +93,10 @@ pub(crate) fn register<M: Module>(ctx: Context<'_>, args: &mut Args<'_>) -> Resu
     for setting in all::<M>() {
         let given = given.iter().rev().find(|(name, _)| *name == setting.name);
         if add(ctx, setting, given.map(|(_, value)| *value)) != OK {
-            return Err(format!("the setting {:?} is taken", setting.name));
+            return Err(format!(
+                "the setting {:?} is already registered",
+                setting.name
+            ));
         }
     }
     // SAFETY: the context is that of the module being loaded, with all its settings registered.
@@ -285,7 +288,7 @@ unsafe extern "C" fn set_text<M: Module>(
             match setting.value {
             SettingValue::Text { read, field, .. } => Some(
                 std::str::from_utf8(Str::from_raw(value).bytes())
-                    .map_err(|_| "the value is no text".to_owned())
+                    .map_err(|_| "the value is not valid UTF-8".to_owned())
                     .and_then(read)
                     .map(|text| *field(&mut shared.module) = text),
             ),

@@ -44,7 +44,7 @@ impl Command<Locks> for Node {
     /// A server that is full refuses votes by itself, and lets all else pass that frees memory.
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.NODE",
-        summary: c"Carries out a message of a quorum's coordinator",
+        summary: c"Internal command that a quorum's coordinator sends to its nodes",
         complexity: c"O(1), or O(log N) for a share, N being the number of holders",
         // `STATUS` has no key and no owner.
         arity: -2,

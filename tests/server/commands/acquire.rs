@@ -704,6 +704,14 @@ on_every_server! {
         if cfg!(debug_assertions) {
             expected.push("LOCK.DEBUG subcommand");
         }
+        let lock_only = Server::build(flavour).without_coordinator().start();
+        assert_eq!(lock_only.call("LOCK.HELP").items().len(), expected.len());
+        expected.extend([
+            "LOCK.QACQUIRE key owner ttl [BLOCK timeout] [SHARED]",
+            "LOCK.QRENEW key owner ttl [TOKEN token]",
+            "LOCK.QRELEASE key owner [TOKEN token]",
+            "LOCK.QINFO key",
+        ]);
         let lines = server.call("LOCK.HELP");
         let lines: Vec<(&str, &str)> = lines
             .items()

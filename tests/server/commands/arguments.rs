@@ -416,7 +416,7 @@ on_every_server! {
             (b"9223372036854775808", keep),
         ]));
         let channel = "NOTIFY must be 1 to 512 bytes long";
-        let place = "PLACE is not keep:since:id";
+        let place = "invalid PLACE, expected keep:since:id";
         rows.extend(rows_for_option("PLACE", &[
             (b"", place),
             (b"100:5", place),

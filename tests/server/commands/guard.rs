@@ -485,7 +485,7 @@ on_every_server! {
             let inner = ["SET", "k", "v"].map(str::to_owned);
             let nested = [vec![level; levels].concat(), inner.to_vec()].concat();
             let reply = server.call(&nested);
-            assert!(reply.as_text().contains("it is a guard itself"), "{levels}: {reply:?}");
+            assert!(reply.as_text().contains("guards can't be nested"), "{levels}: {reply:?}");
             let asked = [vec!["COMMAND".to_owned(), "GETKEYS".to_owned()], nested].concat();
             assert_eq!(server.call(asked).to_words(), "lock", "{levels}");
         }
@@ -1390,7 +1390,7 @@ on_every_server! {
                 let reply = server.call(guard("lock", token, command));
                 let name = command.split(' ').next().unwrap();
                 let error = format!(
-                    "ERR command '{name}' can't run under LOCK.GUARD: the server does not say what it is"
+                    "ERR command '{name}' can't run under LOCK.GUARD: its flags can't be looked up"
                 );
                 assert_eq!(reply, Reply::Error(error), "{command}");
             }

@@ -1009,7 +1009,7 @@ on_every_server! {
     fn limits_hold_for_each_queue_and_count_every_place(flavour) {
         let server = Server::start(flavour);
         take(&server, "x", "a");
-        let full = |limit| Reply::Error(format!("QUEUEFULL as many clients wait as {limit} allows"));
+        let full = |limit| Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"));
         assert_eq!(server.call("CONFIG SET lock.max-waiters 6"), "OK");
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-key 1"), "OK");
         let first = wait_for_all(&server, "x {x}y {x}z", "m");

@@ -438,7 +438,7 @@ on_every_server! {
             let Reply::Error(text) = &reply else {
                 panic!("{write}: {reply:?}");
             };
-            assert!(text.contains("WATCHDOG needs a lock with a token"), "{text}");
+            assert!(text.contains("WATCHDOG works only on locks acquired with this module"), "{text}");
             assert_eq!(server.snapshot(), before, "{write}");
             assert_eq!(server.call("LOCK.RENEW k x 1000 WATCHDOG"), 0);
         }
@@ -707,7 +707,7 @@ on_every_server! {
                     }
                 };
                 assert_eq!(reply.error_code(), Some("ERR"), "{way}: {reply:?}");
-                let reason = "WATCHDOG needs a connection to watch, and a script has none";
+                let reason = "WATCHDOG needs a connection, so it can't be used in a script";
                 assert!(reply.as_text().contains(reason), "{way}: {reply:?}");
                 assert_eq!((server.info("lock"), server.snapshot()), before, "{way}: {command}");
             }

@@ -428,7 +428,7 @@ on_every_server! {
     fn a_user_takes_no_more_places_than_one_user_may_have(flavour) needs(cross_slot) {
         let server = Server::start(flavour);
         let refusal = Reply::Error(
-            "QUEUEFULL as many clients wait as lock.max-waiters-per-user allows".to_owned(),
+            "QUEUEFULL too many waiters (lock.max-waiters-per-user reached)".to_owned(),
         );
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-user 3"), "OK");
         for key in ["flood:1", "flood:2", "lock:1"] {

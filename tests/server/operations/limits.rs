@@ -7,7 +7,7 @@ use testkit::{Reply, Server, on_every_server, wait_until};
 
 /// The answer of a request over a limit.
 fn full(limit: &str) -> Reply {
-    Reply::Error(format!("QUEUEFULL as many clients wait as {limit} allows"))
+    Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
 
 on_every_server! {
@@ -31,7 +31,7 @@ on_every_server! {
         for key in ["a", "b"] {
             assert!(client.call(format!("LOCK.ACQUIRE {key} o 6000 WATCHDOG")).as_int() > 0);
         }
-        let error = "ERR as many leases are renewed here as lock.max-renewals-per-user allows";
+        let error = "ERR too many WATCHDOG leases (lock.max-renewals-per-user reached)";
         for request in ["LOCK.ACQUIRE c o 600000 WATCHDOG", "LOCK.RENEW a o 3000 WATCHDOG"] {
             assert_eq!(client.call(request), Reply::Error(error.to_owned()), "{request}");
         }
@@ -120,7 +120,7 @@ on_every_server! {
         assert_eq!(server.call(settings), "OK");
         let watch = |key: &str, ttl: i64| format!("LOCK.ACQUIRE {key} o {ttl} WATCHDOG");
         let refused = |limit: &str| {
-            Reply::Error(format!("ERR as many leases are renewed here as {limit} allows"))
+            Reply::Error(format!("ERR too many WATCHDOG leases ({limit} reached)"))
         };
         let (mut first, mut second) = (server.raw(), server.raw());
         let short = "ERR ttl is shorter than lock.watchdog-min-ttl allows with WATCHDOG: 1000 ms";

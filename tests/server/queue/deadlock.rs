@@ -10,7 +10,7 @@ fn deadlock(cycle: &str) -> Reply {
 
 /// The answer to a request for which a limit leaves no room.
 fn queue_full(limit: &str) -> Reply {
-    Reply::Error(format!("QUEUEFULL as many clients wait as {limit} allows"))
+    Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
 
 /// A connection to a database.

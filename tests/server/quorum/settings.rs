@@ -43,7 +43,7 @@ on_every_server! {
             assert_eq!(get(&server, "quorum.nodes"), "a:1,[::1]:2,b.example:3");
         }
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", b"a\xff:1"));
-        assert!(matches!(&reply, Reply::Error(text) if text.contains("no text")), "{reply:?}");
+        assert!(matches!(&reply, Reply::Error(text) if text.contains("not valid UTF-8")), "{reply:?}");
         set(&server, "quorum.nodes", &many[..15].join(","));
         set(&server, "quorum.nodes", "");
         let none = Reply::Error("ERR quorum.nodes is not set".to_owned());

@@ -451,7 +451,7 @@ on_every_server! {
         ] {
             let script = format!("return redis.pcall({command}, 'WATCHDOG')");
             let reply = server.call(("EVAL", script, 0));
-            let error = "ERR WATCHDOG needs a connection to watch, and a script has none";
+            let error = "ERR WATCHDOG needs a connection, so it can't be used in a script";
             assert_eq!(reply, Reply::Error(error.to_owned()), "{command}");
             witness.saw_nothing(command);
         }

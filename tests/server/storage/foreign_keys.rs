@@ -369,7 +369,7 @@ on_every_server! {
         server.call("SET k lk1:5:4294967294:o PX 100000");
         assert_eq!(server.call("LOCK.RACQUIRE k o 100000"), 5);
         let before = server.snapshot();
-        let refused = Reply::Error("ERR owner has too many holds of this lock".into());
+        let refused = Reply::Error("ERR owner has re-entered this lock too many times".into());
         for command in ["LOCK.RACQUIRE k o 200000", "LOCK.RACQUIRE k o 200000 REQID r"] {
             assert_eq!(server.call(command), refused, "{command}");
             assert_eq!(server.snapshot(), before, "{command}");

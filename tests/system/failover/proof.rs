@@ -147,7 +147,7 @@ on_every_server! {
         ok(new, "CONFIG SET min-replicas-to-write 2");
         fail_over(old, new, "");
         assert_eq!(carry_once(old, new).error_code(), Some("TRYAGAIN"));
-        wait_for_reason(new, 3, "counts from when it has the replicas");
+        wait_for_reason(new, 3, "starts once min-replicas-to-write is met");
         follow(third, new);
         assert_eq!(carry(old, new), "OK");
         assert!(acquire(new, "other") > 0);
@@ -159,7 +159,7 @@ on_every_server! {
             assert_eq!(server.call(format!("LOCK.QUIET {arguments}")).error_code(), Some("ERR"), "{arguments}");
         }
         assert_eq!(server.call(("LOCK.QUIET", "END", "PROOF", "")).error_code(), Some("ERR"));
-        assert_refused(&server.call("LOCK.QUIET PROOF"), "not demoted");
+        assert_refused(&server.call("LOCK.QUIET PROOF"), "no proof here");
         wait_for_reason(&server, 1, "it was started");
         assert_quiet(&server);
     }
@@ -201,7 +201,7 @@ on_every_server! {
             let new = stopped.start();
             follow(&third, &new);
             assert_eq!(new.call("EXISTS held lost"), 1);
-            assert_refused(&carry(&old, &new), "in sync since its start");
+            assert_refused(&carry(&old, &new), "had not synced with a primary");
             assert_quiet(&new);
         });
     }
@@ -213,7 +213,7 @@ on_every_server! {
             ok(&trio.new, "REPLICAOF NO ONE");
             follow(&trio.third, &trio.new);
             fail_over(&trio.new, &trio.third, "");
-            assert_refused(&carry(&trio.new, &trio.third), "itself quiet");
+            assert_refused(&carry(&trio.new, &trio.third), "in a quiet time when it was demoted");
             assert_quiet(&trio.third);
         });
     }

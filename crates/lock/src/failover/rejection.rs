@@ -4,11 +4,10 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error(
-        "this server was not demoted from a primary with replicas and lock.max-ttl, or it was restarted or pointed at \
-         another primary since"
+        "no proof here: ask the old primary right after the failover; it needs lock.max-ttl and replicas"
     )]
     NotDemoted,
-    #[error("this server was itself quiet when it was demoted")]
+    #[error("this server was in a quiet time when it was demoted")]
     WasQuiet,
     #[error(
         "this server was demoted inside MULTI, as by a Sentinel after an uncoordinated failover"
@@ -16,7 +15,7 @@ pub enum Rejection {
     InTransaction,
     #[error("this server does not follow the new primary yet")]
     NotFollowing,
-    #[error("this server was not promoted from a replica that had been in sync since its start")]
+    #[error("this server was not promoted, or had not synced with a primary since it started")]
     NotPromoted,
     #[error("the proof is for another server or another failover")]
     OtherFailover,
@@ -24,12 +23,9 @@ pub enum Rejection {
     OtherHistory,
     #[error("this server lacks the last {0} bytes that the old primary wrote")]
     MissingWrites(u64),
-    #[error("this server does not have the replicas of min-replicas-to-write yet")]
+    #[error("this server does not meet min-replicas-to-write yet")]
     NoMajority,
-    #[error(
-        "neither primary had enough replicas for up to {gap_ms} ms, and with this lock.max-ttl a third one could \
-         grant after {max_ms} ms"
-    )]
+    #[error("the failover took too long for this lock.max-ttl ({gap_ms} ms, limit {max_ms} ms)")]
     TooSlow { gap_ms: u64, max_ms: u64 },
     #[error(
         "the proof is stale, or the clocks differ: its time is {0} ms from that of this server"
