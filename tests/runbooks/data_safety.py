@@ -244,9 +244,9 @@ def default_user_that_is_on(options, flavour):
 
 
 def repair_shared_folder(options, flavour):
-    """The servers even share the name of their snapshots."""
+    """The servers even share the name of their snapshots, and one has an unusual title."""
     with (
-        host(options, flavour, *DURABLE) as first,
+        host(options, flavour, *DURABLE, "proc-title-template orders") as first,
         host(options, flavour, *DURABLE, f'dir "{first.server.home}"') as second,
     ):
         for shell in (first, second):
@@ -288,6 +288,8 @@ def other_refusals(options, flavour):
 
         # Neither a Sentinel in the same folder, as on Debian, nor a fork is another server.
         lines = (f'dir "{home}"', f"sentinel monitor main 127.0.0.1 {shell.server.port} 2")
+        # Linux hides a long title of the test servers that start through a loader.
+        lines += ('proc-title-template "{server-mode}"',)
         with temporary(Installed, *lines, flavour=flavour, modules=[]):
             shell.switch_file_on()
         write(shell)

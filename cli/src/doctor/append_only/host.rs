@@ -2,6 +2,7 @@
 
 use crate::connect::Node;
 use crate::deployment::Info;
+use std::ffi::OsStr;
 use std::fs;
 use std::net::UdpSocket;
 use std::os::unix::fs::MetadataExt;
@@ -32,9 +33,23 @@ impl Process {
             id: info.field("process_id").parse().ok()?,
         };
         // Behind a tunnel or a container's port, the ID is that of an unrelated process.
-        let program = Path::new(info.field("executable")).file_name()?.to_str()?;
-        let is_server = process.read("cmdline").contains(program);
+        let is_server = process.runs(Path::new(info.field("executable")));
         (is_server && is_local(node) && process.folder().is_some()).then_some(process)
+    }
+
+    /// The title can be customised, and the executable can have been replaced, so either sign is enough.
+    fn runs(&self, executable: &Path) -> bool {
+        let mentions = |entry, path: &Path| {
+            let name = path.file_name().and_then(OsStr::to_str);
+            name.is_some_and(|name| self.read(entry).contains(name))
+        };
+        mentions("cmdline", executable)
+            || fs::canonicalize(executable).is_ok_and(|path| mentions("maps", &path))
+    }
+
+    fn is_sentinel(&self) -> bool {
+        let title = self.read("cmdline");
+        title.contains("[sentinel]") || title.contains("--sentinel")
     }
 
     fn path(&self, entry: &str) -> PathBuf {
@@ -74,7 +89,7 @@ impl Process {
             .map(|id| Self { id })
             .filter(|other| other.id != self.id && other.folder() == folder)
             .filter(|other| names.contains(&other.read("comm").trim()))
-            .filter(|other| !is_fork(other) && !other.read("cmdline").contains("[sentinel]"))
+            .filter(|other| !is_fork(other) && !other.is_sentinel())
             .collect()
     }
 
