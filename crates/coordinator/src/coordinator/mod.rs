@@ -606,8 +606,8 @@ impl Coordinator {
                 self.due.insert((deadline, Due::EndRound(round)));
             }
         }
-        if is_over {
-            self.rounds.remove(&round);
+        if is_over && let Some(running) = self.rounds.remove(&round) {
+            self.queue_missed_release(round, &running);
         }
     }
 

@@ -1,14 +1,15 @@
 //! Resends the `UNVOTE`s that a node missed while it was down, frozen or cut off.
 //!
 //! Otherwise the node keeps released holds until their leases expire, and the failure of a second node blocks those
-//! locks. An `UNVOTE` names a finished attempt, so it is safe however late it arrives.
+//! locks. An `UNVOTE` names a finished attempt, so it is safe however late it arrives. So is an `END` with a token,
+//! since later grants have higher tokens. An `END` without one could end its owner's next hold, and is never resent.
 
 use super::backlog::{Backlog, Cleanup};
-use super::{Coordinator, Note, RoundId, Tag, Task, What};
+use super::{Coordinator, Note, RoundId, Running, Tag, Task, What};
 use crate::link::{Outbound, Report, Sent};
 use crate::requests::{command_of, rejects_request};
 use lock::time::SteadyMicros;
-use quorum::round::Message;
+use quorum::round::{Message, Outcome};
 use std::rc::Rc;
 
 /// The fate of a cleanup, according to its link.
@@ -45,6 +46,30 @@ impl Coordinator {
             }
             What::Resent => self.track_resent(tag, Delivery::of(report)),
             _ => {}
+        }
+    }
+
+    /// Queues the `END` of a finished release for the nodes that missed it, if no majority named an attempt to `UNVOTE`.
+    ///
+    /// That happens if the lock was on a bare majority, or if the client retries after its coordinator crashed.
+    pub(super) fn queue_missed_release(&mut self, round: RoundId, running: &Running) {
+        let Task::Release { token: Some(token) } = running.job.task else {
+            return;
+        };
+        let missed = || (0..self.nodes.count()).filter(|node| running.round.has_failed(*node));
+        // If a majority missed it, the lock is still held, and the client's retry has to find it.
+        if running.outcome == Some(Outcome::Released) || missed().count() >= self.nodes.majority() {
+            return;
+        }
+        for node in missed() {
+            if let Some(backlog) = self.backlogs.get_mut(node) {
+                backlog.push(Cleanup {
+                    round,
+                    job: Rc::clone(&running.job),
+                    message: Message::Release { token: Some(token) },
+                    granted: token,
+                });
+            }
         }
     }
 

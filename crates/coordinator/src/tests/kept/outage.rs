@@ -194,3 +194,36 @@ fn only_a_temporary_error_causes_a_resend() -> Verdict {
     }
     Ok(())
 }
+
+/// Only node 1 can name the attempt, so the release sends no `UNVOTE`.
+#[test]
+fn a_lock_on_a_bare_majority_is_released_on_the_returning_node_only_by_its_token() -> Verdict {
+    for (sends_tokens, expected) in [(true, Ok(())), (false, Err(BLOCKED))] {
+        let keys = keys("order", 2);
+        let mut world = World::new(3, TTL, 0);
+        world.releases_with_token = sends_tokens;
+        world.stop(2);
+        acquire(&mut world, &keys)?;
+        world.start(2);
+        world.stop(0);
+        release(&mut world, &keys)?;
+        assert_eq!(acquire_after_next_crash(&mut world, &keys), expected);
+    }
+    Ok(())
+}
+
+/// The client will retry, and must not be told that its lock was lost.
+#[test]
+fn a_release_that_a_majority_missed_is_not_resent() -> Verdict {
+    let keys = keys("order", 1);
+    let mut world = World::new(3, TTL, 0);
+    acquire(&mut world, &keys)?;
+    world.stop(0);
+    world.stop(1);
+    release(&mut world, &keys)?;
+    world.start(0);
+    world.start(1);
+    world.pass(3_000)?;
+    assert_eq!(acquire(&mut world, &keys), Err(BLOCKED));
+    Ok(())
+}

@@ -90,6 +90,7 @@ fn new_coordinator(
 pub(super) struct World {
     pub(super) servers: Vec<Server>,
     pub(super) loses_calls: bool,
+    pub(super) releases_with_token: bool,
     pub(super) error_while_down: &'static str,
     coordinators: Vec<(Coordinator, Vec<Link>)>,
     clients: Vec<Client>,
@@ -108,6 +109,7 @@ impl World {
         Self {
             servers: (0..nodes).map(|_| Server::default()).collect(),
             loses_calls: false,
+            releases_with_token: true,
             error_while_down: "refused",
             coordinators: (0..COORDINATORS).map(coordinator).collect(),
             clients: Vec::new(),
@@ -156,7 +158,8 @@ impl World {
                 && let Some((token, _)) = self.clients[client].hold.take()
             {
                 self.requests.retain(|_, asker| *asker != client);
-                self.ask(client, Task::Release { token: Some(token) });
+                let token = self.releases_with_token.then_some(token);
+                self.ask(client, Task::Release { token });
             }
         }
     }
