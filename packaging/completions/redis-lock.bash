@@ -109,12 +109,16 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__doctor)
-            opts="-u -h -p --json --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            opts="-u -h -p --json --before-aof --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --before-aof)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --url)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -171,7 +175,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__failover)
-            opts="-u -h -p --to --timeout --accept-quiet-time --dry-run --no-rewrite --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            opts="-u -h -p --to --timeout --accept-quiet-time --dry-run --no-rewrite --before-stop --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

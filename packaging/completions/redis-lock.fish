@@ -40,7 +40,7 @@ complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "run" -d 'Run 
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "list" -d 'List the locks that are held'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "show" -d 'Show who holds a lock, who waits for it, and its slow log'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "release" -d 'Release a lock whose holder is gone'
-complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "doctor" -d 'Say what is wrong with the servers for locks'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "doctor" -d 'Check the servers\' configuration'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "ready" -d 'Succeed only if this node of a quorum votes'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "top" -d 'Watch the locks live'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "failover" -d 'Move the primary to a replica, without the quiet time'
@@ -114,6 +114,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l local 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l json -d 'Print JSON'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l tls -d 'Connect with TLS, as rediss:// does'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l before-aof -d 'Only check that the append-only file is safe for the server with this configuration file' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -156,7 +157,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l json -d 'P
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l to -d 'The replica to promote, instead of the one that is furthest ahead' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l timeout -d 'How long each step may take' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l timeout -d 'How long each step may take. With --before-stop, the limit for everything, 60s by default' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -169,5 +170,6 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l key -
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if no proof can end the quiet time of the new primary'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l dry-run -d 'Only check whether a failover would work, and change nothing'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l no-rewrite -d 'Do not save the roles with CONFIG REWRITE, for servers whose configuration is generated'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l before-stop -d 'Prepare for the stop of the server at --url: a primary hands over, a replica waits until it can be spared'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l tls -d 'Connect with TLS, as rediss:// does'
