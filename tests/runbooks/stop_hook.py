@@ -1,0 +1,277 @@
+"""Runs stops with and without the stop hook, which must lose nothing that is kept without it.
+
+`make test-stop-hook` builds what this needs, and puts tools/ on the module path.
+"""
+
+import argparse
+import contextlib
+import sys
+import traceback
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from pathlib import Path
+
+from stops import Application, Systemd
+from support import deployed, is_primary
+
+from testkit import Proxy, flavours, wait_until
+from testkit.deployments import Monitored, Replicated, Sharded
+
+
+class Plain(Replicated):
+    """Has the guide's settings, the documented users, and the default delay of a resync."""
+
+    is_secured = True
+    sync_delay_s = 5
+
+    def _start_protected(self, *lines, needs_replicas=False):
+        needed = (self.replicas + 1) // 2 * needs_replicas
+        lines += ("appendonly yes", f"repl-diskless-sync-delay {self.sync_delay_s}")
+        return super()._start_protected(*lines, f"min-replicas-to-write {needed}")
+
+
+class Cluster(Plain, Sharded):
+    pass
+
+
+class Sentinel(Plain, Monitored):
+    """Only the first Sentinel has the servers' IP address."""
+
+    def _set_up(self):
+        Replicated._set_up(self)
+        lines = (
+            f"sentinel monitor main 127.0.0.1 {self.primary().port} 2",
+            f"sentinel down-after-milliseconds main {self.timeout_s * 1000}",
+            f"sentinel failover-timeout main {self.timeout_s * 4000}",
+            *self._sentinel_security(),
+        )
+        self.sentinels = [self._start(*lines, modules=[])]
+        for host in ("127.0.0.2", "127.0.0.3"):
+            there = (f"bind 127.0.0.1 {host}", f"sentinel announce-ip {host}")
+            self.sentinels.append(self._start(*lines, *there, modules=[]))
+        whole = f"slaves={self.replicas},sentinels=3"
+        wait_until(
+            "the Sentinels know everybody",
+            lambda: all(whole in one.info("sentinel")["master0"] for one in self.sentinels),
+            interval=0.2,
+        )
+
+
+class SentinelWithProxy(Sentinel):
+    """The preferred successor is reached through a proxy."""
+
+    def _start_servers(self):
+        super()._start_servers()
+        replica = self.servers[1]
+        self.proxy = Proxy(replica)
+        replica.crash()
+        replica.add_line(f"replica-announce-port {self.proxy.port}\nreplica-priority 1")
+        replica.start_again()
+
+
+class SentinelOfTwo(Sentinel):
+    replicas = 1
+
+
+class SentinelOfFive(Sentinel):
+    replicas = 4
+
+
+class ClusterOfFive(Cluster):
+    replicas = 4
+
+
+def primary_restarts(shard, systemd):
+    systemd.restart(shard.servers[0])
+
+
+def replicas_first(shard, systemd):
+    for server in reversed(shard.servers):
+        systemd.restart(server)
+
+
+def primary_first(shard, systemd):
+    for server in shard.servers:
+        systemd.restart(server)
+
+
+def all_at_once(shard, systemd):
+    with systemd.restarting(*shard.servers):
+        pass
+
+
+def hook_on_the_primary_alone(shard, systemd):
+    systemd.hooked = systemd.hooked[:1]
+    replicas_first(shard, systemd)
+
+
+def sentinel_stops_too(shard, systemd):
+    """The Sentinel on the primary's host stops as soon as a failover has begun."""
+    with systemd.restarting(shard.servers[0]):
+        await_failover_or_stop(shard)
+        shard.sentinels[0].crash()
+    assert "+try-failover" not in shard.sentinels[0].log()
+    shard.sentinels[0].start_again()
+
+
+def successor_stops(shard, systemd):
+    primary, successor, other = shard.servers
+    other.call("CONFIG", "SET", "replica-priority", 200 if isinstance(shard, Sentinel) else 0)
+    with systemd.restarting(primary):
+        await_failover_or_stop(shard)
+        with contextlib.suppress(ConnectionError):
+            other.call("CONFIG", "SET", "replica-priority", 200)
+        systemd.restart(successor)
+
+
+def await_failover_or_stop(shard):
+    def has_begun():
+        logs = "".join(process.log() for process in shard.processes)
+        return any(sign in logs for sign in ("+try-failover", "Manual failover", "SIGTERM"))
+
+    wait_until("a failover or a stop begins", has_begun, interval=0.05)
+
+
+def dead_link(shard, systemd):
+    """The Sentinels' connections to a replica fall silent, while new ones work."""
+    for stall in [shard.proxy.stall(b"PUBLISH") for _ in shard.sentinels]:
+        stall.wait()
+    systemd.restart(shard.servers[0])
+
+
+def replica_is_away(shard, systemd):
+    primary, *_, replica = shard.servers
+    systemd.stop(replica)
+    systemd.restart(primary)
+    replica.start_again()
+
+
+def frozen_replica(shard, systemd):
+    shard.servers[-1].freeze()
+    systemd.restart(shard.servers[0])
+
+
+def frozen_replica_and_the_other_restarts(shard, systemd):
+    shard.servers[-1].freeze()
+    systemd.restart(shard.servers[1])
+
+
+def unfinished_files(shard, systemd):
+    primary, *replicas = shard.servers
+    for replica in replicas:
+        wait_until("the replica has a key", partial(replica.call, "DBSIZE"))
+        replica.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 100_000_000)
+        replica.call("CONFIG", "SET", "appendonly", "yes")
+    with systemd.restarting(primary):
+        if systemd.hooked:
+            wait_until("the hook waits", lambda: systemd.has_logged("file is unfinished"))
+            assert is_primary(primary)
+        for replica in replicas:
+            replica.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 0)
+            replica.call("CONFIG", "SET", "appendonly", "yes")
+
+
+def edited_file(shard, systemd):
+    """An edit before the stop is undone on every server, and one after the stop stays."""
+    primary, replica, _ = shard.servers
+    for server in (primary, replica):
+        server.add_line("slowlog-max-len 77")
+    systemd.stop(primary)
+    primary.add_line("acllog-max-len 77")
+    primary.start_again()
+    assert primary.call("CONFIG", "GET", "acllog-max-len")[1] == b"77"
+    for server in (primary, replica):
+        is_undone = "slowlog-max-len 77" not in (server.home / "server.conf").read_text()
+        assert is_undone == bool(systemd.hooked)
+
+
+# With the hook, these cost no quiet time, no lock and no write.
+CHEAP = [
+    *((all_at_once, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
+    *((replicas_first, layout) for layout in (Sentinel, Cluster, SentinelOfFive, ClusterOfFive)),
+    *((primary_first, layout) for layout in (Sentinel, Cluster)),
+    *((successor_stops, layout) for layout in (Sentinel, Cluster)),
+    *((unfinished_files, layout) for layout in (Sentinel, Cluster)),
+    (sentinel_stops_too, Sentinel),
+    (dead_link, SentinelWithProxy),
+    (edited_file, Sentinel),
+    (primary_restarts, SentinelOfTwo),
+]
+# In these the hook only has to do no harm.
+COSTLY = [
+    *((replica_is_away, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
+    *((frozen_replica, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
+    (frozen_replica_and_the_other_restarts, Sentinel),
+    (hook_on_the_primary_alone, Sentinel),
+    (primary_restarts, Plain),
+]
+QUICK = [
+    (replicas_first, Sentinel, "redis"),
+    (edited_file, Sentinel, "redis"),
+    (sentinel_stops_too, Sentinel, "valkey"),
+    (unfinished_files, Cluster, "valkey"),
+]
+
+
+def measure(options, case, has_hook, journal):
+    event, layout, flavour = case
+    # In CI, a busy machine must not look like a failure.
+    times = {"timeout_s": 30, "sync_delay_s": 1} if options.quick else {"timeout_s": 5}
+    with deployed(layout, flavour, **times) as shard:
+        application = Application(shard)
+        systemd = Systemd(options.program, shard, has_hook)
+        try:
+            event(shard, systemd)
+            return application.cost()
+        finally:
+            application.is_over.set()
+            journal += systemd.journal
+
+
+def passes(options, case):
+    event, layout, flavour = case
+    results, journal, has_passed = [], [], True
+    try:
+        cost = measure(options, case, True, journal)
+        results.append(f"with the hook: {cost}")
+        if (event, layout) in CHEAP:
+            assert not (cost.had_quiet_time or cost.lost_lock or cost.lost_writes)
+        if not options.quick:
+            without = measure(options, case, False, journal)
+            results.append(f"without: {without}")
+            assert without.lost_lock or not cost.lost_lock
+            assert cost.lost_writes <= without.lost_writes
+    except Exception:
+        traceback.print_exc(file=sys.stdout)
+        has_passed = False
+    title = f"{'ok' if has_passed else 'FAILED':7}{event.__name__} {layout.__name__} on {flavour}"
+    details = journal if options.verbose or not has_passed else []
+    print(title, "; ".join(results), *details, sep="\n       ", flush=True)
+    return has_passed
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="absolute path of redis-lock")
+    parser.add_argument("--quick", action="store_true", help="a few cases, only with the hook")
+    parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
+    parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
+    parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")
+    options = parser.parse_args()
+    everything = [(*case, kind) for kind in ("redis", "valkey") for case in CHEAP + COSTLY]
+    names = ["" if name == "all" else name for name in options.on or []]
+    servers = [server for name in names for server in flavours.installed(name)]
+    cases = dict.fromkeys(
+        (event, layout, flavour)
+        for event, layout, kind in (QUICK if options.quick else everything)
+        for flavour in (servers if names else [flavours.newest(kind)])
+        if any(word in f"{event.__name__} {layout.__name__}" for word in options.k)
+    )
+    with ProcessPoolExecutor(6, max_tasks_per_child=1) as pool:
+        results = list(pool.map(partial(passes, options), cases))
+    if not results or not all(results):
+        sys.exit("a case failed" if results else "no case matches")
+
+
+if __name__ == "__main__":
+    main()

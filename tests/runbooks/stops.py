@@ -1,0 +1,141 @@
+"""Stops servers as systemd does, and records what that costs a client."""
+
+import contextlib
+import os
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from testkit import TIMEOUT_S, wait_until
+from testkit.client import Client, ReplyError
+from testkit.deployments import PASSWORD, Monitored, Sharded
+
+HELD = "{k}held"
+WRITES = "{k}writes"
+LEASE_MS = 30000
+
+
+@dataclass
+class Cost:
+    pause_s: float
+    had_quiet_time: bool
+    lost_lock: bool
+    lost_writes: int
+
+    def __str__(self):
+        lock = "lost" if self.lost_lock else "kept"
+        return f"pause {self.pause_s:.1f} s, lock {lock}, {self.lost_writes} writes lost"
+
+
+def call(port, password, *words):
+    """Sends one command, and does not wait long for a frozen server."""
+    with contextlib.closing(Client(port)) as client:
+        client.socket.settimeout(2)
+        client.call(["AUTH", password])
+        return client.call(list(map(str, words)))
+
+
+class Application:
+    """Renews one lock, acquires fresh ones, and notes each write that is acknowledged."""
+
+    def __init__(self, shard):
+        self.shard = shard
+        self.token = self.send("LOCK.ACQUIRE", HELD, "alice", LEASE_MS)
+        self.grants, self.writes = [time.monotonic()], set()
+        self.safe_until = 0
+        self.is_over = threading.Event()
+        self.worker = ThreadPoolExecutor(1).submit(self.work)
+
+    def primary_port(self):
+        if isinstance(self.shard, Monitored):
+            sentinel = self.shard.sentinels[-1]
+            return int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
+        if isinstance(self.shard, Sharded):
+            return max(self.shard.processes[-1].call("CLUSTER", "SLOTS"))[2][1]
+        return self.shard.servers[0].port
+
+    def send(self, *words):
+        return call(self.primary_port(), PASSWORD, *words)
+
+    def work(self):
+        while not self.is_over.wait(0.1):
+            now = time.monotonic()
+            with contextlib.suppress(OSError, ReplyError):
+                if self.send("LOCK.RENEW", HELD, "alice", LEASE_MS) > 0:
+                    self.safe_until = now + LEASE_MS / 1000
+                self.send("SADD", WRITES, now)
+                self.writes.add(str(now).encode())
+                if self.send("LOCK.ACQUIRE", f"{{k}}{now}", "carol", 100):
+                    self.grants.append(time.monotonic())
+                if self.send("LOCK.ACQUIRE", HELD, "bob", 100):
+                    assert time.monotonic() > self.safe_until, "two holders"
+
+    def cost(self):
+        """Waits until writes work again. The rest of a quiet time counts as a pause."""
+        wanted = len(self.writes) + 20
+        wait_until("writes work", lambda: len(self.writes) >= wanted or self.worker.done())
+        self.is_over.set()
+        self.worker.result()
+        port = int(self.send("CONFIG", "GET", "port")[1])
+        (primary,) = (server for server in self.shard.servers if server.port == port)
+        quiet_s = int(primary.info("lock")["lock_quiet_ms"]) / 1000
+        ends = [*self.grants[1:], time.monotonic() + quiet_s]
+        pause_s = max(end - start for start, end in zip(self.grants, ends, strict=True))
+        return Cost(
+            pause_s,
+            had_quiet_time=pause_s * 1000 > self.shard.max_ttl_ms,
+            lost_lock=primary.lock(HELD)["token"] != self.token,
+            lost_writes=len(self.writes.difference(primary.call("SMEMBERS", WRITES))),
+        )
+
+
+class Systemd:
+    """Runs the hook before it stops one of the servers in `hooked`."""
+
+    def __init__(self, program, shard, has_hook):
+        self.program, self.shard = program, shard
+        self.hooked = shard.servers if has_hook else []
+        self.journal = []
+
+    def run_hook(self, server):
+        clean = {name: value for name, value in os.environ.items() if not name.startswith("REDIS")}
+        started = time.monotonic()
+        with subprocess.Popen(
+            [self.program, "failover", "--before-stop", "--url", f"redis://{server}"],
+            env={**clean, **self.shard.login},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        ) as hook:
+            for line in hook.stdout:
+                self.journal.append(f"{server} {time.monotonic() - started:4.1f} s: {line.strip()}")
+        assert hook.returncode in (0, 1), hook.returncode
+
+    def has_logged(self, words):
+        return any(words in line for line in self.journal)
+
+    def stop(self, server):
+        if server in self.hooked:
+            self.run_hook(server)
+
+        # Redis ignores TERM while it writes its first append-only file.
+        def has_stopped():
+            server.process.terminate()
+            return server.process.poll() is not None
+
+        wait_until("the server stops", has_stopped, interval=0.1)
+
+    def restart(self, server):
+        self.stop(server)
+        server.start_again()
+
+    @contextlib.contextmanager
+    def restarting(self, *servers):
+        """Restarts these servers at once, while the block runs."""
+        with ThreadPoolExecutor(len(servers)) as threads:
+            restarts = [threads.submit(self.restart, server) for server in servers]
+            yield
+            for restart in restarts:
+                restart.result(TIMEOUT_S)
