@@ -120,6 +120,20 @@ fn a_crowd_of_waiters_leaves_one_slow_node_time_for_the_renewals_that_need_it() 
 }
 
 #[test]
+fn a_distant_node_forgets_waiters_unless_the_node_timeout_covers_it() -> Verdict {
+    for (node_timeout, has_all) in [(100, false), (200, true)] {
+        let mut world = World::new(3, 15_000, 0);
+        world.servers[2].distance = 150;
+        world.node_timeout = node_timeout;
+        world.reconfigure_coordinators();
+        add_shards(&mut world)?;
+        world.pass(2_000)?;
+        assert_eq!(world.waiters() == [STANDBYS; 3], has_all, "{node_timeout}");
+    }
+    Ok(())
+}
+
+#[test]
 fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Verdict {
     let mut votes = Vec::new();
     for distance in [0, 300, 900] {

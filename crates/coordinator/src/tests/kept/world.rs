@@ -67,11 +67,12 @@ impl Link {
 
 fn new_coordinator(
     nodes: usize,
+    node_timeout_ms: u64,
     seed: u64,
     former: Option<&Coordinator>,
 ) -> (Coordinator, Vec<Link>) {
     let settings = Settings {
-        node_timeout_ms: TIMEOUT,
+        node_timeout_ms,
         retry_delay_ms: 50,
         retry_jitter_ms: 100,
         ..Settings::default()
@@ -89,6 +90,8 @@ fn new_coordinator(
 
 pub(super) struct World {
     pub(super) servers: Vec<Server>,
+    /// After a change, call [`reconfigure_coordinators`](Self::reconfigure_coordinators).
+    pub(super) node_timeout: u64,
     pub(super) loses_calls: bool,
     pub(super) releases_with_token: bool,
     pub(super) error_while_down: &'static str,
@@ -105,9 +108,11 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(nodes: usize, ttl: u64, seed: u64) -> Self {
-        let coordinator = |index: usize| new_coordinator(nodes, seed * 10 + index as u64, None);
+        let coordinator =
+            |index: usize| new_coordinator(nodes, TIMEOUT, seed * 10 + index as u64, None);
         Self {
             servers: (0..nodes).map(|_| Server::default()).collect(),
+            node_timeout: TIMEOUT,
             loses_calls: false,
             releases_with_token: true,
             error_while_down: "refused",
@@ -204,7 +209,12 @@ impl World {
         assert!(self.requests.is_empty());
         self.servers.iter_mut().for_each(Server::disconnect);
         for (seed, slot) in (self.now..).zip(&mut self.coordinators) {
-            *slot = new_coordinator(self.servers.len(), seed, inherits.then_some(&slot.0));
+            *slot = new_coordinator(
+                self.servers.len(),
+                self.node_timeout,
+                seed,
+                inherits.then_some(&slot.0),
+            );
         }
     }
 
@@ -314,7 +324,7 @@ impl World {
         let (coordinator, links) = &mut self.coordinators[index];
         for link in links.iter_mut() {
             while let Some((tag, sent)) = link.in_time.front().copied()
-                && sent + TIMEOUT <= self.now
+                && sent + self.node_timeout <= self.now
             {
                 link.overdue.extend(link.in_time.pop_front());
                 let overdue = Report::Overdue(Sent::Unknown("timed out".into()));
