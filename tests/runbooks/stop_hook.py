@@ -77,6 +77,10 @@ class SentinelOfFive(Sentinel):
     replicas = 4
 
 
+class StockCluster(Cluster):
+    lines = ("cluster-node-timeout 15000",)
+
+
 class ClusterOfFive(Cluster):
     replicas = 4
 
@@ -92,6 +96,13 @@ def replicas_first(shard, systemd):
 
 def primary_first(shard, systemd):
     for server in shard.servers:
+        systemd.restart(server)
+
+
+def same_primary_twice(shard, systemd):
+    first, second, third = shard.servers
+    third.call("CONFIG", "SET", "replica-priority", 0)
+    for server in (first, second, first):
         systemd.restart(server)
 
 
@@ -146,13 +157,27 @@ def replica_is_away(shard, systemd):
     replica.start_again()
 
 
+def freeze_replica(shard):
+    primary, *_, replica = shard.servers
+    replica.freeze()
+    wait_until(
+        "the primary no longer counts the replica",
+        lambda: int(primary.info("replication")["min_slaves_good_slaves"]) < shard.replicas,
+    )
+
+
 def frozen_replica(shard, systemd):
-    shard.servers[-1].freeze()
+    # Sentinel replaces the primary during its shutdown-timeout. With parallel-syncs 1, it may
+    # then wait for the frozen replica first, which loses the lock by chance, hook or no hook.
+    for sentinel in getattr(shard, "sentinels", []):
+        sentinel.call("SENTINEL", "SET", "main", "parallel-syncs", shard.replicas)
+    freeze_replica(shard)
     systemd.restart(shard.servers[0])
+    assert systemd.has_logged("stop: a connected replica does not reply") == bool(systemd.hooked)
 
 
 def frozen_replica_and_the_other_restarts(shard, systemd):
-    shard.servers[-1].freeze()
+    freeze_replica(shard)
     systemd.restart(shard.servers[1])
 
 
@@ -194,6 +219,7 @@ CHEAP = [
     *((unfinished_files, layout) for layout in (Sentinel, Cluster)),
     (sentinel_stops_too, Sentinel),
     (dead_link, SentinelWithProxy),
+    (same_primary_twice, StockCluster),
     (edited_file, Sentinel),
     (primary_restarts, SentinelOfTwo),
 ]
@@ -206,6 +232,7 @@ COSTLY = [
     (primary_restarts, Plain),
 ]
 QUICK = [
+    (same_primary_twice, StockCluster, "redis"),
     (replicas_first, Sentinel, "redis"),
     (edited_file, Sentinel, "redis"),
     (sentinel_stops_too, Sentinel, "valkey"),

@@ -5,6 +5,7 @@
 mod observer;
 mod poller;
 mod rules;
+mod votes;
 
 use super::options::Options;
 use super::procedure::{self, Checked, interruptions};
@@ -36,6 +37,8 @@ struct Hook {
     options: Options,
     /// The last moment at which a failover may begin.
     latest_start: Instant,
+    /// When a cluster is sure to vote for a failover.
+    votes_at: Instant,
     /// Whether a step failed after the primary had moved.
     has_failed_steps: bool,
 }
@@ -65,7 +68,8 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
 
     let node = target.seeds.first().cloned();
     let node = node.ok_or_else(|| Failure::failed("no server"))?;
-    if node.open()?.mode == Mode::Sentinel {
+    let mode = node.open()?.mode;
+    if mode == Mode::Sentinel {
         return Err(Failure::usage(format!(
             "{node} is a Sentinel: --before-stop needs the URL of the server that is stopping"
         )));
@@ -85,6 +89,8 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         return Ok(());
     };
 
+    let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
+    let votes_at = Instant::now() + blocked.flatten().unwrap_or_default();
     let mut hook = Hook {
         observer: Observer::new(target, node.clone(), needed)?,
         node,
@@ -94,6 +100,7 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
             ..options.clone()
         },
         latest_start,
+        votes_at,
         has_failed_steps: false,
     };
     if options.dry_run {
@@ -127,12 +134,14 @@ impl Hook {
         loop {
             let shard = self.observer.observe();
             let now = Instant::now();
-            if obstacle.is_some() || shard.linked_replicas() != replicas {
+            let was_unsteady = obstacle.is_some_and(|one| one != Obstacle::RecentVote);
+            if was_unsteady || shard.linked_replicas() != replicas {
                 (replicas, steady_since) = (shard.linked_replicas(), now);
                 checked = None;
             }
             progress = Progress {
                 time_to_begin: self.latest_start.saturating_duration_since(now),
+                time_to_vote: self.votes_at.saturating_duration_since(now),
                 steady_for: now - steady_since,
                 has_served: progress.has_served || shard.is_serving(),
                 is_checked: checked.is_some(),

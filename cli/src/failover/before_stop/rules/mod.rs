@@ -13,6 +13,7 @@ use std::time::Duration;
 
 const REPLICA_TURN_MS: Range<u64> = 0..250;
 const PRIMARY_TURN_MS: Range<u64> = 450..700;
+const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
 
 /// The shard at one moment.
 pub(super) struct Report {
@@ -80,6 +81,8 @@ pub(super) struct Sentinel {
 pub(super) struct Progress {
     /// The time left in which a failover may begin.
     pub(super) time_to_begin: Duration,
+    /// How long a cluster may still refuse to vote for a failover.
+    pub(super) time_to_vote: Duration,
     /// How long the shard has had the same replicas and no obstacle.
     pub(super) steady_for: Duration,
     /// Whether the server has been the primary or a linked replica during this run.
@@ -116,6 +119,7 @@ pub(super) enum Obstacle {
     OwnFile,
     SuccessorFile,
     StaleSentinel,
+    RecentVote,
 }
 
 impl Obstacle {
@@ -153,6 +157,9 @@ impl Display for Obstacle {
             Self::Syncing => "a replica is not in sync, or follows another replica",
             Self::OwnFile => "the server's append-only file is unfinished",
             Self::SuccessorFile => "a replica's append-only file is unfinished",
+            Self::RecentVote => {
+                "this server has just restarted, and the cluster may not vote to replace it yet"
+            }
             Self::StaleSentinel => "a Sentinel has no current view of the replicas",
         })
     }
@@ -249,6 +256,11 @@ fn obstacle_to_failover(
         Obstacle::SuccessorFile
     } else if report.sentinels().iter().any(is_stale) {
         Obstacle::StaleSentinel
+    } else if !progress.time_to_vote.is_zero()
+        && progress.time_to_vote + TIME_FOR_CHECKS < progress.time_to_begin
+    {
+        // This is only an estimate, so without time to wait, the failover is worth a try.
+        Obstacle::RecentVote
     } else {
         return None;
     })
