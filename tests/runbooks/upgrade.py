@@ -9,7 +9,7 @@ from load import Load, connect
 from support import deployed, is_plain, redis_lock
 
 from testkit import MODULE, Proxy, runbook, wait_until
-from testkit.deployments import DURABLE, Installed, Quorum, Sharded
+from testkit.deployments import DURABLE, Installed, Quorum, Replicated, Sharded
 
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
 PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
@@ -91,6 +91,40 @@ def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
 
 def from_last_release(options, flavour, layout):
     return upgrade(options, flavour, layout, LAST)
+
+
+def slow_files(options, flavour):
+    """The script neither restarts nor promotes a server that is writing its first file."""
+
+    def begin_file(server):
+        server.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 2_000_000)
+        server.call("CONFIG", "SET", "appendonly", "yes")
+
+    def check_files():
+        for server in deployment.servers:
+            assert server.info("persistence")["aof_rewrite_in_progress"] == "0", str(server)
+
+    def restart(server):
+        check_files()
+        server.shut_down(save=False)
+        server.start_again()
+        server.wait_until_synced()
+        begin_file(server)
+
+    def move_clients(_):
+        check_files()
+        begin_file(deployment.servers[0])
+
+    with deployed(Replicated, flavour, is_secured=True, **PATIENT) as deployment:
+        primary, replica, _ = deployment.servers
+        primary.call("SET", "data", "kept")
+        wait_until("the replica has the key", lambda: replica.call("DBSIZE"))
+        begin_file(replica)
+        steps = ["1. Restart the replicas", runbook.program_step(deployment)]
+        steps += ["3. Move the clients", "4. Restart the old primary"]
+        runbook.run(deployment, steps, options.program, restart=restart, move_clients=move_clients)
+        check_files()
+        assert all(server.call("GET", "data") == b"kept" for server in deployment.servers)
 
 
 def restart_nodes_without_persistence(options, flavour):
