@@ -105,7 +105,7 @@ on_servers! {
         let before = state(&servers);
         for options in ["", "--dry-run"] {
             before_stop(&servers[0], options).fails(1, "clients would not follow");
-            before_stop(&servers[0], options).env("REDIS_LOCK_AUTH", "wrong").fails(1, "password");
+            before_stop(&servers[0], options).env("REDIS_LOCK_AUTH", "wrong").fails(1, "authentication failed");
         }
         servers[0].call("CONFIG SET min-replicas-to-write 0");
         assert!(before_stop(&servers[0], "").succeeds().contains("nothing to do"));
