@@ -5,9 +5,10 @@ import re
 import tempfile
 from pathlib import Path
 
+import hook
 import jobs
 from machine import ADDRESSES, hosts
-from reader import JOB_PASSWORD, QUOTED, Reader
+from reader import JOB_PASSWORD, QUOTED, Reader, primary_of
 
 from testkit import guide, wait_until
 
@@ -69,11 +70,6 @@ def finish_set_up(everybody):
         assert reader.follow("setup.md", "CONFIG REWRITE").endswith("OK")
 
 
-def primary_of(everybody):
-    (primary,) = (reader for reader in everybody if reader.info("role") == "master")
-    return primary
-
-
 def crash(everybody):
     """systemd has the primary back at once, and the replicas copy what it has loaded."""
     primary = primary_of(everybody)
@@ -99,6 +95,9 @@ def crash(everybody):
 
 
 def remove(everybody):
+    for reader in everybody:
+        reader.follow("install.md", "daemon-reload")
+        assert reader.host.unit("redis-server", "ExecStop") == ""
     # The replicas come first, since each restart of the primary makes them copy its data.
     for reader in sorted(everybody, key=lambda reader: reader.info("role") == "master"):
         reader.wait_for("aof_rewrite_in_progress", "0")
@@ -134,7 +133,7 @@ def one_server(options, has_tls):
         install_and_restart_no_server(reader, options.package)
         jobs.start_service(reader.host)
         jobs.wait_for_report(reader.host)
-        assert "lock_version" in reader.follow("upgrade.md", "systemctl restart")
+        assert "lock_version" in reader.follow("upgrade.md", "INFO lock")
         jobs.upgrade_program(reader.host)
         jobs.stop_service(reader.host)
         remove(everybody)
@@ -171,8 +170,6 @@ def await_sentinels(everybody):
 
 def load_with_replicas(everybody):
     old, *replicas = everybody
-    for reader in everybody:
-        reader.follow("setup.md", "CONFIG SET appendonly")
     for replica in replicas:
         replica.follow("setup.md", "master_link_status")
     old.follow("setup.md", "CONFIG SET masterauth")
@@ -191,17 +188,22 @@ def sentinel(options, has_tls):
     with readers(options, 3, has_tls) as everybody:
         start_under_sentinel(everybody)
         for reader in everybody:
-            install_and_restart_no_server(reader, options.package if has_tls else options.earlier)
+            # The earlier command lacks the check that this block begins with.
+            install_and_restart_no_server(reader, options.package)
+            reader.follow("setup.md", "CONFIG SET appendonly")
+            if not has_tls:
+                install_and_restart_no_server(reader, options.earlier)
         load_with_replicas(everybody)
         finish_set_up(everybody)
         await_sentinels(everybody)
-        everybody[0].follow("setup.md", "--dry-run")
+        everybody[0].follow("setup.md", "failover --dry-run")
 
         worker = everybody[0]
         urls = ",".join(reader.url(26379) for reader in everybody)
         jobs.prepare(worker, urls, has_sentinels=True)
         for reader in everybody:
             install_and_restart_no_server(reader, options.package)
+        hook.enable(everybody)
         jobs.start_service(worker.host)
         jobs.wait_for_report(worker.host)
         token = worker.host.shell("cat token")
@@ -210,6 +212,10 @@ def sentinel(options, has_tls):
         assert {reader.info("lock_version") for reader in everybody} == {worker.release()}
         assert token in primary_of(everybody).call("LOCK.INFO job:report")
         jobs.stop_service(worker.host)
+
+        hook.restart_and_reboot(everybody)
+        await_doctor(worker)
+        hook.break_command(next(one for one in everybody if one.info("role") == "slave"))
 
         jobs.run_as_service(worker.host, primary_of(everybody))
         crash(everybody)

@@ -44,15 +44,24 @@ class Host:
         (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
         (self.root / "etc/hostname").write_text(name)
         (self.root / "etc/machine-id").write_text(os.urandom(16).hex() + "\n")
-        self._boot(folder / "console", cleanup)
+        self._console, self._cleanup = folder / "console", cleanup
+        self._boot()
 
-    def _boot(self, console, cleanup):
-        # Each systemd manages all that is below its cgroup, so they cannot share one.
-        cgroup = CGROUPS / f"redis-lock-{os.getpid()}-{self.name}"
-        cgroup.mkdir()
-        cleanup.callback(run, "find", cgroup, "-depth", "-type", "d", "-delete")
+    def reboot(self):
+        """systemd stops all services in order. With --keep-unit, nspawn then exits."""
+        # The signal for `systemctl reboot`, whose own shell would be killed.
+        os.kill(self.pid, signal.SIGRTMIN + 5)
+        self.nspawn.wait(TIMEOUT_S)
+        self._boot()
+
+    def _boot(self):
+        console, cleanup = self._console, self._cleanup
         # The name of the interface has room for 12 characters of this.
         machine = os.urandom(4).hex()
+        # Each systemd manages all that is below its cgroup, so they cannot share one.
+        cgroup = CGROUPS / f"redis-lock-{os.getpid()}-{machine}"
+        cgroup.mkdir()
+        cleanup.callback(run, "find", cgroup, "-depth", "-type", "d", "-delete")
         command = ["systemd-nspawn", "--boot", "--register=no", "--keep-unit", "--resolv-conf=off"]
         command += [f"--directory={self.root}", f"--machine={machine}", "--link-journal=no"]
         with console.open("w") as log:
@@ -119,7 +128,7 @@ class Host:
         return self.shell(f"systemctl show --value --property {setting} {name}")
 
     def logs(self):
-        return self.shell("sudo sh -c 'journalctl -n 20; tail -n 20 /var/log/redis/*' || true")
+        return self.shell("sudo sh -c 'journalctl -n 40; tail -n 20 /var/log/redis/*' || true")
 
 
 @contextlib.contextmanager

@@ -13,6 +13,11 @@ QUOTED = '"' + PASSWORD.replace("\\", "\\\\").replace('"', '\\"') + '"'
 CONFIGURATION = "/etc/redis/redis.conf"
 
 
+def primary_of(everybody):
+    (primary,) = (reader for reader in everybody if reader.info("role") == "master")
+    return primary
+
+
 class Reader:
     """`certificates` is a folder with the files for TLS, or None."""
 

@@ -1,0 +1,76 @@
+"""The stop hook under Debian's hardened unit, with the documented rights of a maintainer."""
+
+import shlex
+
+import jobs
+from reader import JOB_PASSWORD, primary_of
+
+from testkit import guide
+from testkit.access import documented_rules
+
+UNIT = "redis-server"
+
+
+def enable(everybody):
+    rules = shlex.join([f">{JOB_PASSWORD}", *documented_rules("maintainer")])
+    login = f"export REDIS_LOCK_USER=maintainer REDIS_LOCK_AUTH={shlex.quote(JOB_PASSWORD)}\n"
+    for reader in everybody:
+        assert reader.host.unit(UNIT, "ExecStop") == "", "the package has enabled the hook"
+        reader.call(f"ACL SETUSER maintainer on {rules}")
+        reader.call("CONFIG REWRITE")
+    for reader in everybody:
+        reader.type(login + guide.block("setup.md", "before-stop.conf"))
+        if reader.has_tls:
+            reader.follow("setup.md", "/etc/redis-lock/")
+        assert "can take over" in reader.follow("setup.md", "systemd-run")
+        assert reader.host.shell("find /etc/redis-lock* -type f -readable") == ""
+        assert "AUTH" not in reader.host.shell(f"systemctl show {UNIT}")
+
+
+def restart_and_reboot(everybody):
+    """A job holds its lock throughout, and no primary has a quiet time."""
+
+    def check():
+        primary = primary_of(everybody)
+        assert primary.info("lock_quiet_ms") == "0"
+        assert token in primary.call("LOCK.INFO job:report")
+
+    def restart(reader):
+        reader.host.shell(f"sudo systemctl restart {UNIT}")
+        reader.wait_for("role", "slave")
+        check()
+
+    worker = everybody[0]
+    jobs.start_service(worker.host)
+    jobs.wait_for_report(worker.host)
+    token = worker.host.shell("cat token")
+
+    for reader in sorted(everybody, key=lambda reader: reader.info("role") == "master"):
+        before = reader.info("run_id")
+        reader.follow("upgrade.md", "redis-lock doctor")
+        assert reader.info("run_id") != before
+        assert reader.info("master_link_status") == "up"
+        check()
+
+    # Without the page's waits. The job's host comes last, so that it is not the one to reboot.
+    for reader in reversed(everybody):
+        restart(reader)
+
+    old = primary_of(everybody)
+    old.host.reboot()
+    old.wait_for("master_link_status", "up")
+    check()
+    jobs.stop_service(worker.host)
+
+
+def break_command(reader):
+    """A command that fails or is missing prevents neither the stop nor the start."""
+    for file in ("/etc/redis-lock.env", "/usr/bin/redis-lock"):
+        reader.wait_for("aof_rewrite_in_progress", "0")
+        before = reader.info("run_id")
+        reader.host.shell(f"sudo mv {file} {file}.away; sudo systemctl stop {UNIT}")
+        assert reader.host.unit(UNIT, "Result") == "success"
+        reader.host.shell(f"sudo systemctl start {UNIT}; sudo mv {file}.away {file}")
+        reader.wait_for("master_link_status", "up")
+        assert reader.info("run_id") != before
+    assert "cannot prepare the stop" in reader.host.shell(f"sudo journalctl -u {UNIT}")
