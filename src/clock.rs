@@ -1,9 +1,9 @@
-//! The server's clocks, as the engine takes them.
+//! Reads the server's clocks into the engine's time types.
 
 use lock::time::{Now, SteadyMicros, UnixMicros};
 use module_api::{monotonic_clock, wall_clock as wall_micros};
 
-/// The present moment on the wall clock. Leases and tokens go by it, since they outlive the process.
+/// The current wall clock time. Leases and tokens use it, since they outlive the process.
 pub(crate) fn wall_clock() -> UnixMicros {
     UnixMicros(wall_micros())
 }

@@ -1,16 +1,16 @@
-//! The errors that a command answers with.
+//! The commands' error replies.
 
 use arguments::Printable;
 use lock::failover::Rejection;
 use lock::refusal::Refusal;
 use module_api::Failure;
 
-/// An error answer. Its text is the reply, and the first word of that its code.
+/// A command's error. The `Display` text is the reply, and starts with the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
     Argument(#[from] arguments::Error),
-    /// In the server's own words.
+    /// The same text as the server's own error.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
     #[error("NOTHELD the token does not hold this lock")]
@@ -21,13 +21,13 @@ pub(crate) enum Error {
     Unguardable(Printable, &'static str),
     #[error("ERR command '{0}' failed, and the server does not say why")]
     Unanswered(Printable),
-    /// What the server says of a command that failed, with its code.
+    /// A guarded command's error, passed on with its code.
     #[error("{0}")]
     OfServer(String),
-    /// In the server's own words.
+    /// The same text as the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
-    /// In the server's own words, by which clients know to look for the primary.
+    /// The same text as the server's own error, which makes clients look for the primary.
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
     #[error("ERR unknown message '{0}'")]
@@ -50,7 +50,7 @@ pub(crate) enum Error {
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]
     NoProof(#[from] Rejection),
-    /// What came of a request for a lock.
+    /// An error from the engine.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }

@@ -1,40 +1,38 @@
-//! What the module hears of: keys that somebody else changed, and connections that end.
+//! Manages the module's subscriptions to key changes, disconnects and other server events.
 
 use module_api::{Context, EventClass, KeyChange, Module, Subscription, Topic};
 use std::ffi::CStr;
 
-/// What the module listens to while it has a use for it. Each event costs every command that causes one, and each
-/// that the server looks through to find who listens to another.
+/// The subscriptions that are active only while needed. Each one slows down the commands that cause its events, and
+/// lengthens the subscriber list that the server scans for all other events.
 ///
-/// Servers that cannot end a subscription to events of keys keep it, and then an event that nobody waits
-/// for costs a branch.
+/// Some servers cannot unsubscribe from keyspace events. There the subscription stays, and unneeded events are ignored.
 ///
-/// Some versions of Valkey leave a client in the database of an event that a module is told of. Then a
-/// `MOVE`, or a `COPY` to another database, is replicated as if it had been sent there, which loses what
-/// it did. There the module is told by other events, which say when a key goes away or is written over,
-/// and not that its deadline is another one.
+/// Some Valkey versions leave the client in the database of an event that a module receives. A `MOVE`, or a `COPY` to
+/// another database, is then replicated in the wrong database and lost. On those versions the module uses `Topic::Keys`
+/// instead, which reports removed and overwritten keys, but not TTL changes.
 pub(crate) struct Listening {
-    /// What happens to the keys of locks.
+    /// Events that can free a lock or change its TTL.
     locks: Subscription,
-    /// Connections that end: telling it costs every connection that begins or ends.
+    /// Client disconnects. This adds overhead to every connect and disconnect.
     clients: Subscription,
-    /// Each key that goes away or is written over. The server tells of it only from 7.2 on.
+    /// Removed and overwritten keys. Available since Redis 7.2.
     changes: Subscription,
-    /// Each turn of the event loop.
+    /// Each iteration of the event loop.
     sleeps: Subscription,
-    /// Whether the module hears of locks by the events of keys that the server has for modules alone.
+    /// Whether this Valkey version has the wrong-database bug, so that `changes` replaces most keyspace events.
     pub(crate) has_event_db_bug: bool,
 }
 
-/// What the module has a use for.
+/// Which subscriptions the module currently needs.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Needs {
-    /// It matters if somebody else changes the key of a lock.
+    /// Waiters or quorum votes depend on changes to lock keys.
     pub(crate) changes: bool,
-    /// Holds or places depend on connections.
+    /// Watchdog leases or `QUEUE` waiters depend on open connections.
     pub(crate) clients: bool,
-    /// Messages wait for the append-only file.
+    /// Grant messages are waiting for the AOF to be written.
     pub(crate) sleeps: bool,
     /// Locks can be evicted.
     pub(crate) evictions: bool,
@@ -52,7 +50,7 @@ impl Default for Listening {
     }
 }
 
-/// What the module listens to for as long as it is loaded.
+/// The topics that stay subscribed while the module is loaded.
 const ALWAYS: [Topic; 6] = [
     Topic::Role,
     Topic::PrimaryLink,
@@ -62,7 +60,7 @@ const ALWAYS: [Topic; 6] = [
     Topic::Loading,
 ];
 
-/// What can free a lock: events of its key, and what changes many keys at once.
+/// The topics that can free a lock: keyspace events and bulk changes.
 const LOCKS: [Topic; 4] = [
     Topic::KeyEvents(&CLASSES),
     Topic::Flushes,
@@ -70,7 +68,7 @@ const LOCKS: [Topic; 4] = [
     Topic::Slots,
 ];
 
-/// The same where only some classes are of the database that the client has selected.
+/// Like `LOCKS`, but only with sorted set events, which always occur in the client's own database.
 const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
     Topic::KeyEvents(&[EventClass::SortedSet]),
     Topic::Flushes,
@@ -78,10 +76,8 @@ const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
     Topic::Slots,
 ];
 
-/// The classes of events by which a key can go away or change its deadline. The class of strings
-/// is not among them, because a `SET` over a lock leaves it taken; if the `SET` has a TTL, that
-/// comes with an event of the generic class. That of sorted sets is, because a `ZREM` can end a
-/// share. So is a change of type, where the server tells it.
+/// The event classes that can remove a lock or change its deadline. Sorted sets are included because `ZREM` can remove
+/// a share. Strings are not: a lock overwritten by `SET` is still held, and a new TTL also emits a generic event.
 const CLASSES: [EventClass; 5] = [
     EventClass::Generic,
     EventClass::Expired,
@@ -90,10 +86,10 @@ const CLASSES: [EventClass; 5] = [
     EventClass::TypeChanged,
 ];
 
-/// The versions of Valkey with the bug: from the first on, and before the other (valkey#4024).
+/// The first Valkey version with the wrong-database bug, and the first without it (valkey#4024).
 const WITH_EVENT_DB_BUG: [[u32; 3]; 2] = [[8, 1, 0], [9, 1, 2]];
 
-/// Whether a version of Valkey, as `major.minor.patch`, has it.
+/// Whether Valkey `major.minor.patch` has the wrong-database bug.
 fn has_event_db_bug(version: &str) -> bool {
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
     let version = [(); 3].map(|()| parts.next().unwrap_or(0));
@@ -102,7 +98,7 @@ fn has_event_db_bug(version: &str) -> bool {
 }
 
 impl Listening {
-    /// Begins with what the module always listens to, and finds out which events this server tells rightly.
+    /// Subscribes to the permanent topics, and enables the Valkey workaround if needed.
     pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");
         if version.is_some_and(|version| has_event_db_bug(&version)) {
@@ -115,7 +111,7 @@ impl Listening {
         }
     }
 
-    /// Starts listening to what there is a use for.
+    /// Starts the subscriptions that `needs` requires.
     pub(crate) fn start<M: Module>(&mut self, ctx: Context<'_>, needs: Needs) {
         for (subscription, is_needed) in self.all(needs) {
             if is_needed {
@@ -129,7 +125,7 @@ impl Listening {
         self.idle(needs).next().is_some()
     }
 
-    /// Stops listening to what there is no use for. Not to be called in the middle of an event.
+    /// Stops the subscriptions that are no longer needed. Must not be called from an event handler.
     pub(crate) fn stop_idle<M: Module>(&mut self, ctx: Context<'_>, needs: Needs) {
         self.idle(needs).for_each(|idle| idle.stop::<M>(ctx));
     }
@@ -140,7 +136,7 @@ impl Listening {
             .map(|(subscription, _)| subscription)
     }
 
-    /// All that the module does not always listen to, and whether there is a use for it.
+    /// Each optional subscription, and whether it is needed.
     fn all(&mut self, needs: Needs) -> [(&mut Subscription, bool); 4] {
         let needs_changes = needs.evictions || needs.changes && self.has_event_db_bug;
         [
@@ -152,18 +148,18 @@ impl Listening {
     }
 }
 
-/// What somebody else did to a key.
+/// How a key was changed outside the module.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A person or a program took it away.
+    /// A client deleted, renamed or moved the key.
     Deleted,
-    /// The server took it away for want of memory, or somebody took members out.
+    /// The key was evicted, or members were removed from its sorted set.
     Lost,
     Other,
 }
 
 impl Change {
-    /// What a keyspace event says.
+    /// Classifies a keyspace event by its name.
     pub(crate) fn of_event(event: &CStr) -> Self {
         match event.to_bytes() {
             b"del" | b"rename_from" | b"move_from" => Self::Deleted,

@@ -1,25 +1,22 @@
-//! Eviction: a server that may drop keys to free memory may drop locks, and with that let others in.
-//!
-//! The module says so in the log when a policy that can do this is in force, and counts the locks
-//! that are dropped.
+//! Warnings about eviction, which can delete a held lock and so let a second client acquire it.
 
 use super::clock::steady_clock;
 use lock::time::SteadyMillis;
 use module_api::Context;
 use std::mem;
 
-/// Whether the policy in force can drop locks.
+/// Tracks whether `maxmemory-policy` can evict locks, and rate-limits the log.
 #[derive(Default)]
 pub(crate) struct Eviction {
     is_possible: bool,
     last_logged: Option<SteadyMillis>,
 }
 
-/// At least this long passes from one line about dropped locks to the next.
+/// The minimum interval between warnings about evicted locks.
 const LOG_EVERY_MS: u64 = 60_000;
 
 impl Eviction {
-    /// Looks at the policy: when the module is loaded, and when the configuration changes.
+    /// Reads the eviction policy, and warns if it has become unsafe. Called at load time and after `CONFIG SET`.
     pub(crate) fn check(&mut self, ctx: Context<'_>) {
         let was_possible = mem::replace(&mut self.is_possible, ctx.may_evict());
         if was_possible || !self.is_possible {
@@ -30,12 +27,12 @@ impl Eviction {
         );
     }
 
-    /// Whether locks can be evicted, so that the module has to be told what happens to keys.
+    /// Whether locks can be evicted, in which case the module needs key events to count them.
     pub(crate) fn is_possible(&self) -> bool {
         self.is_possible
     }
 
-    /// Says now and then how many locks were evicted.
+    /// Logs the number of evicted locks, at most once per `LOG_EVERY_MS`.
     pub(crate) fn log(&mut self, ctx: Context<'_>, evicted: u64) {
         let now = steady_clock().as_millis();
         let is_recent = |last: SteadyMillis| now.0.saturating_sub(last.0) < LOG_EVERY_MS;

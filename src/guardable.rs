@@ -1,34 +1,36 @@
-//! Which commands `LOCK.GUARD` runs.
+//! Decides which commands may run under `LOCK.GUARD`.
 
 use super::error::Error;
 use arguments::Printable;
 use foldhash::HashMap;
 use module_api::{Arg, Args, Context, Module, Value, call, is_valkey};
 
-/// The command that stands in front of a guarded one. Under itself it would only nest.
+/// The guard's own name, for rejecting nested guards.
 const GUARD: &[u8] = b"LOCK.GUARD";
 
-/// Commands that may run under a guard, as clients write them. To ask the server takes longer than most of
-/// them do.
+/// A cache of guardable commands, keyed by the name as the client spelled it. `COMMAND INFO` takes longer than most
+/// guarded commands.
 #[derive(Default)]
 pub(crate) struct Guardable(HashMap<Vec<u8>, Guarded>);
 
-/// What matters of a command that may run under a guard.
+/// The cached properties of a guardable command.
 #[derive(Clone, Copy)]
 pub(crate) struct Guarded {
-    /// Whether a full server refuses it.
+    /// Whether the command has the `denyoom` flag.
     pub(crate) needs_memory: bool,
-    /// Whether it is another module's.
+    /// Whether the command belongs to another module.
     pub(crate) is_foreign: bool,
-    /// Whether it blocks on a primary with replicas, although it lacks the flag. Valkey's `CLUSTER SETSLOT` does.
+    /// Whether the command blocks on a primary with replicas despite lacking the `blocking` flag, as Valkey's
+    /// `CLUSTER SETSLOT` does.
     waits_for_replicas: bool,
 }
 
-/// Names can be written in upper and lower case. Nobody writes them in so many ways.
+/// The cache's size limit. Each upper- and lower-case spelling is a separate entry, so it would otherwise grow without
+/// bound.
 const MAX_KNOWN: usize = 1_000;
 
 impl Guardable {
-    /// A command that has passed [`check`](Self::check) before, by its name and its first argument.
+    /// Looks up a command in the cache, by its name and possible subcommand.
     pub(crate) fn known(&self, name: &[u8], first: Option<&[u8]>) -> Option<Guarded> {
         let by_name = self.0.get(name);
         by_name
@@ -36,11 +38,10 @@ impl Guardable {
             .copied()
     }
 
-    /// Refuses commands that make no sense under a guard, by what the server says of them: those that
-    /// would wait, and those that change or are about the connection. So does the server for most of
-    /// them when they come from a script, but not in words that a caller of `LOCK.GUARD` would expect.
+    /// Rejects commands that may block, act on the connection, or are not allowed in scripts. The server would reject
+    /// most of them too, but with an error about scripts that would confuse a `LOCK.GUARD` user.
     ///
-    /// `args` begin with the command, and `M` is this module.
+    /// `args` starts with the command's name, and `M` is this module.
     pub(crate) fn check<M: Module>(
         &mut self,
         ctx: Context<'_>,
@@ -59,7 +60,7 @@ impl Guardable {
         Ok(guarded)
     }
 
-    /// Asks the server about a command, and remembers it if it may be guarded.
+    /// Checks a command with `COMMAND INFO`, and caches it if it is guardable.
     fn look_up<M: Module>(
         &mut self,
         ctx: Context<'_>,
@@ -120,33 +121,33 @@ impl Guardable {
             }
             self.0.insert(known_as.clone(), guarded);
         } else if first.is_some_and(|first| first.contains(&0)) {
-            // As with names, the server may still find a subcommand for it, which has not been checked.
+            // The server compares only up to the NUL, so it might run a subcommand that we have not checked.
             return refuse("its subcommand is unknown");
         }
         Ok(guarded)
     }
 }
 
-/// No name has this byte, but the server takes a name to pieces by it: a key of millions of them, which is no
-/// subcommand, would keep it busy for seconds.
+/// Whether `name` contains the subcommand separator `|`. `COMMAND INFO` splits names on it, so an argument with
+/// millions of them would block the server for seconds.
 fn is_divided(name: &[u8]) -> bool {
     name.contains(&b'|')
 }
 
-/// The name of the subcommand, if the first argument can be one.
+/// Builds `name|subcommand`, if the first argument could be a subcommand.
 fn full_name(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
     first
         .filter(|first| first.len() <= MAX_SUBCOMMAND && !is_divided(first))
         .map(|first| [name, b"|", first].concat())
 }
 
-/// Where a command's name stands in the answer of `COMMAND INFO`.
+/// The index of the name in a `COMMAND INFO` entry.
 const NAME: usize = 0;
-/// Where its flags stand.
+/// The index of the flags in a `COMMAND INFO` entry.
 const FLAGS: usize = 2;
-/// Where its ACL categories stand.
+/// The index of the ACL categories in a `COMMAND INFO` entry.
 const CATEGORIES: usize = 6;
-/// Where its subcommands stand.
+/// The index of the subcommands in a `COMMAND INFO` entry.
 const SUBCOMMANDS: usize = 9;
 
 /// No subcommand has a longer name.

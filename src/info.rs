@@ -1,4 +1,4 @@
-//! `INFO lock`: what happened since the module was loaded, and what is now.
+//! The counters and gauges of `INFO lock`.
 
 use super::clock::clocks;
 use super::locks::Locks;
@@ -94,7 +94,7 @@ const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
     c"hold_ms_le_600000",
 ];
 
-/// The lines on how long locks are waited for and held. They leave out `lock.long-held-keys`.
+/// The fields for wait and hold times, which exclude `lock.long-held-keys`.
 pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);

@@ -1,13 +1,17 @@
-//! Native lock commands for Redis and Valkey: a server module.
+//! A server module that adds the `LOCK.*` commands to Redis and Valkey.
 //!
-//! What a lock means is in the crate `lock`, and the server is reached through the crate `module-api`. Here is what
-//! brings them together:
+//! This crate connects the locking logic in `lock` with the server bindings in `module-api`. Its state is `Locks`,
+//! which contains the `Engine`. A handler in `commands/` parses its arguments into a request, and calls the engine with
+//! the time and a `Keys`, through which the engine reads and writes the lock. The handler then converts the outcome
+//! into a reply. A blocked client gets its reply later, through `waiter.rs`.
 //!
-//! * `commands/`: one file per command: arguments, request, reply.
-//! * `deprecated/`: names of earlier releases.
-//! * `keys/`: how locks are written in keys.
-//! * `module.rs`: what the module does when the server calls it.
-//! * `events.rs`, `eviction.rs`, `quiet/`: what the server tells, and what follows.
+//! - `commands/`: one file per command.
+//! - `keys/`: storage of locks in the server's keys.
+//! - `module.rs`: the handlers for loading, the timer and server events.
+//! - `events.rs`: the subscriptions to those events.
+//! - `quiet/`: the pause in granting after a restart or failover.
+//! - `doctor/`: the checks of `LOCK.DOCTOR`.
+//! - `deprecated/`: aliases for names of earlier releases.
 
 #![forbid(unsafe_code)]
 

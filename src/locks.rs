@@ -1,4 +1,4 @@
-//! What the module remembers. Everything else is in the keyspace.
+//! The module's in-memory state. The locks themselves are in the keyspace.
 
 use super::deprecated::state::Deprecated;
 use super::events::Listening;
@@ -15,32 +15,31 @@ use quorum::node::Node;
 /// The module's state.
 #[derive(Default)]
 pub(crate) struct Locks {
-    /// Locks, and everybody who waits for one.
+    /// The lock engine, with all waiters and watchdog leases.
     pub(crate) engine: Engine<Waiter>,
-    /// The longest ttl, in milliseconds; 0 for any. The engine keeps the former one too.
+    /// `lock.max-ttl`, or 0 for no limit. The engine's copy also remembers the previous value.
     pub(crate) max_ttl_ms: u64,
-    /// The most bytes for remembering requests. The engine gets less where `maxmemory` is small.
+    /// `lock.max-request-memory`, the size limit of the replay cache. A small `maxmemory` lowers it further.
     pub(crate) max_request_bytes: u64,
-    /// The most keys that one command may name.
+    /// `lock.max-keys`, the maximum number of keys in one command.
     pub(crate) max_keys: u64,
-    /// The longest time, in milliseconds, for which a place in a queue is kept.
+    /// `lock.max-keep`, the maximum keep time of a `QUEUE` request.
     pub(crate) max_keep_ms: u64,
-    /// The longest ttl, in milliseconds, that a lock over a quorum can have here.
+    /// `lock.quorum-max-ttl`, the maximum TTL of a quorum lock on this node.
     pub(crate) quorum_max_ttl_ms: u64,
     /// How many entries of each kind the slow log keeps.
     pub(crate) slowlog_max_len: u64,
-    /// The patterns of locks that are waited for on purpose, as they were set. The engine has them parsed.
+    /// `lock.long-held-keys` as text. The engine's monitor has the parsed patterns.
     pub(crate) long_held_keys: String,
     pub(crate) quiet: QuietTimes,
-    /// What this server remembers as a node of a quorum.
+    /// This server's state as a quorum node.
     pub(crate) node: Node,
-    /// Whether more of the node's promises are over than the cron had time to forget.
+    /// Whether expired records of quorum votes are left for the timer to free.
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
     pub(crate) listening: Listening,
-    /// Whether the alarm is to end subscriptions that there is no use for, because that cannot be done in the middle of
-    /// an event.
+    /// Whether the timer should stop unneeded subscriptions, which cannot be done from an event handler.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,
     pub(crate) full: FullServer<Self>,

@@ -1,7 +1,7 @@
-//! A file that tells the next start of this server that its append-only file may lack locks.
+//! A marker file that tells the server, at its next start, that its append-only file (AOF) may lack locks.
 //!
-//! The marker is a file of its own because module data in an RDB would stop a server without the module from loading
-//! it. It lies beside the append-only file, so that a copy of that folder includes it.
+//! It is a separate file because module data in an RDB would keep a server without the module from loading it. It is
+//! stored next to the AOF, so that a copy of that folder includes it.
 
 use module_api::Context;
 use std::fs::{self, File};
@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Write};
 use std::mem;
 use std::path::{Path, PathBuf};
 
-/// See the [module](self).
+/// A marker file's path, and whether it is believed to exist.
 #[derive(Default)]
 pub(crate) struct Marker {
     path: PathBuf,
@@ -17,13 +17,13 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Looks for the marker. One that cannot be looked for counts as present.
+    /// Checks whether the marker exists. To be safe, an I/O error counts as present.
     pub(crate) fn find(path: PathBuf) -> Self {
         let is_on_disk = path.try_exists().unwrap_or(true);
         Self { path, is_on_disk }
     }
 
-    /// Notices if somebody else has deleted the file.
+    /// Updates the cached state in case the file was deleted externally.
     pub(crate) fn look_again(&mut self) {
         self.is_on_disk &= self.path.try_exists().unwrap_or(true);
     }
@@ -32,12 +32,13 @@ impl Marker {
         self.is_on_disk
     }
 
-    /// Whether there is a folder for append-only files, which may be left from when the server wrote one.
+    /// Whether the AOF folder exists, possibly from a time when the AOF was enabled.
     pub(crate) fn has_folder(&self) -> bool {
         self.path.parent().is_some_and(Path::is_dir)
     }
 
-    /// Creates and syncs the file. The main thread waits for that once, at a start or a change of role or settings.
+    /// Creates and syncs the file, unless it exists. This blocks the main thread, but only at a start or a change of
+    /// role or settings.
     pub(crate) fn write(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.is_on_disk, true)
             && let Err(error) = write_synced(&self.path, b"")
@@ -63,7 +64,7 @@ impl Marker {
     }
 }
 
-/// The file with this extension beside the append-only file. Relative to the server's `dir`, the working directory.
+/// The path of a file next to the AOF, with this extension. It is relative to the server's working directory, `dir`.
 pub(crate) fn beside_aof(ctx: Context<'_>, extension: &str) -> PathBuf {
     let setting = |name, default: &str| {
         let value = Some(ctx.setting(name)).filter(|value| !value.is_empty());
@@ -76,7 +77,8 @@ pub(crate) fn beside_aof(ctx: Context<'_>, extension: &str) -> PathBuf {
     PathBuf::from(setting("appenddirname", "appendonlydir")).join(name)
 }
 
-/// Writes over the beginning of a file, so that a crash leaves the old bytes or the new ones, and never none.
+/// Overwrites the start of a file and syncs it. The file is not truncated, so a crash cannot leave an existing file
+/// empty.
 pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = path.parent().ok_or(ErrorKind::NotFound)?;
     let is_new = !path.exists();

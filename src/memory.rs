@@ -1,10 +1,10 @@
-//! Whether a full server refuses a request.
+//! Decides whether to refuse a request when memory is full.
 //!
-//! The server never cuts a transaction or a script in half: it refuses a transaction as a whole, and a script only
-//! before its first write. It does that by a command's flag `deny-oom`, which the commands that decide for themselves
-//! lack. So these have to do the same. The server does not tell them where a script begins or what a transaction
-//! contains, so a command filter finds out while the server is full. Whatever the filter has not seen is let through:
-//! lost data is worse than a passed limit.
+//! The server never aborts a transaction or script halfway: it refuses a transaction as a whole, and a script only
+//! before its first write. That relies on the `deny-oom` flag, which `LOCK.ACQUIRE`, `LOCK.RACQUIRE` and `LOCK.GUARD`
+//! lack, so they must give the same guarantee themselves. The module API does not reveal where a script begins or what
+//! a transaction contains, so a command filter tracks that while memory is full. Anything that the filter has not seen
+//! is allowed, since losing data is worse than exceeding the limit.
 
 use crate::error::Error;
 use crate::guardable::Guardable;
@@ -13,22 +13,24 @@ use foldhash::HashMap;
 use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
-/// Commands that may stand between guards that are refused: they carry no data, so nothing is left half done.
-/// A release is not among them, since its client could not repeat the refused write without the lock.
+/// A transaction's guards may be refused only if its other commands are among these, which write no data. Releases are
+/// excluded, since the client could not retry a refused write without its lock.
 const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
-/// Clients that disconnect leave their entries behind.
+/// The maximum number of tracked transactions. A limit is needed because disconnected clients leave their entries
+/// behind.
 const MAX_TRANSACTIONS: usize = 10_000;
 
-/// What is known of scripts and transactions while the server is full.
+/// Tracks scripts and transactions while memory is full.
 #[derive(Default)]
 pub(crate) struct FullServer<M> {
     filter: Filter,
     /// The module that the filter reports to.
     module: PhantomData<fn(M)>,
-    /// How many changes the server had made at a moment outside of any script.
+    /// The server's write counters, last sampled outside any script. A difference means that the running script may
+    /// have written.
     changes: Option<[u64; 2]>,
-    /// By client, the last transaction if all of its writes are guarded.
+    /// Each client's latest transaction, if it contains only guards and `HARMLESS` commands.
     transactions: HashMap<u64, Transaction>,
 }
 
@@ -37,14 +39,15 @@ enum Transaction {
     Queued {
         needs_memory: bool,
     },
-    /// The first guard decides for all, since the memory in use changes in between.
+    /// `EXEC` is running. The first guard's decision applies to all, since memory use changes between them.
     Running {
         is_refused: bool,
     },
 }
 
 impl<M: Module> FullServer<M> {
-    /// To be called now and then, between commands.
+    /// Samples the write counters, or stops the filter once memory is available. Call it periodically, between
+    /// commands.
     pub(crate) fn review(&mut self, ctx: Context<'_>) {
         self.changes = ctx.is_out_of_memory().then(count_changes);
         if self.changes.is_none() {
@@ -53,7 +56,7 @@ impl<M: Module> FullServer<M> {
         }
     }
 
-    /// A client has sent a command.
+    /// Updates the tracked scripts and transactions for a command that the filter has seen.
     pub(crate) fn on_command(&mut self, command: Incoming<'_>, guardable: &Guardable) {
         if command.starts_script() {
             self.changes = Some(count_changes());
@@ -88,7 +91,8 @@ impl<M: Module> FullServer<M> {
         self.is_full(ctx, key) && !ctx.is_in_transaction() && !self.may_have_written(ctx)
     }
 
-    /// Refuses a guard, or says whether the server is to check the memory for its command.
+    /// Decides how `maxmemory` applies to a guard: fails with `OOM`, or returns whether the server should check the
+    /// guarded command.
     pub(crate) fn admit_guard(&mut self, ctx: Context<'_>, key: &[u8]) -> Result<Memory, Error> {
         if ctx.is_in_transaction() {
             let is_full = self.is_full(ctx, key);
@@ -104,7 +108,8 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // A script that has freed memory is no longer seen as full, and must finish all the same.
+        // A script that has freed memory no longer looks full. Skip the check then too, since it has written and must
+        // finish.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {
@@ -114,7 +119,8 @@ impl<M: Module> FullServer<M> {
         })
     }
 
-    /// Asks the server. The filter starts only here, so a cache that evicts at its limit never pays for it.
+    /// Probes whether memory is full, and starts the filter if so. A cache that stays at its limit by evicting never
+    /// pays for the filter.
     fn is_full(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         let is_full = is_out_of_memory(ctx, key);
         if is_full {
@@ -123,13 +129,13 @@ impl<M: Module> FullServer<M> {
         is_full
     }
 
-    /// Whether the request comes from a script that has to run to its end. Any change since the count may be its own.
+    /// Whether the request comes from a script that may already have written, and so must not be aborted.
     fn may_have_written(&self, ctx: Context<'_>) -> bool {
         ctx.is_in_script() && self.changes.is_none_or(|before| before != count_changes())
     }
 }
 
-/// A snapshot resets the first number, and raises the second.
+/// Reads the server's write counter. A snapshot resets it, so the number of snapshots is included.
 fn count_changes() -> [u64; 2] {
     info_numbers(
         c"persistence",

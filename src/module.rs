@@ -1,4 +1,4 @@
-//! What the module does when the server calls it.
+//! The module's callbacks for loading, the timer, server events and blocked clients.
 
 use super::clock::{clocks, steady_clock};
 use super::commands::{COMMANDS, node};
@@ -108,7 +108,7 @@ impl Module for Locks {
                 self.on_loading(ctx, begins_aof);
                 self.engine.waits.mark_all();
             }
-            // The server itself unblocks those who wait with the same error.
+            // The server also unblocks blocked clients itself, with the same `UNBLOCKED` code.
             Event::BecameReplica => {
                 self.keep_proof(ctx);
                 self.engine.demote();
@@ -156,7 +156,7 @@ impl Module for Locks {
     }
 
     fn on_answered(&mut self, ctx: Context<'_>, message: Message) -> bool {
-        // A replica writes nothing: whoever is the primary now lets the lease run out.
+        // A replica must not write, so an undelivered grant is left to expire on the new primary.
         match message.answer {
             Answer::Granted(grant) => self.engine.delivered(grant, || !ctx.is_replica()),
             _ => false,
@@ -182,19 +182,19 @@ impl Module for Locks {
     }
 }
 
-/// After how many microseconds no further slice begins.
+/// The time budget for a batch of timer work. No new slice starts after it is used up.
 const AT_ONCE_US: u64 = 1_000;
 
-/// How many messages are published in one go: a millisecond's work at most.
+/// The number of coordinator wake-ups published in one batch, chosen to take at most a millisecond.
 const CALLS_AT_ONCE: usize = 1_000;
 
 impl Locks {
-    /// Does what is due for locks, slice by slice. False if the server accepts no writes now.
+    /// Runs the engine's due work in slices, until the time budget is used up. Returns false if the server refuses
+    /// writes.
     ///
-    /// The busier others keep the server, the less often the timer goes off. With one slice each time, leases would be
-    /// renewed too late.
+    /// One slice per run would not be enough: the timer fires less often on a busy server, and renewals would be late.
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
-        // A write during a pause would break the promise that the server is giving to its replicas. Leases run on.
+        // The replication offset must not change during a pause, so write nothing. Leases still expire.
         let mut keys = if ctx.is_paused() {
             self.engine
                 .waits
@@ -202,7 +202,7 @@ impl Locks {
                 .writes_paused(now.steady.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
-            // Its waiters arrived before `lock.max-ttl` was set.
+            // A writable replica can still have waiters from before `lock.max-ttl` was set.
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)
@@ -223,7 +223,7 @@ impl Locks {
         }
     }
 
-    /// Frees what this node remembers of expired locks, for a millisecond. The alarm goes on with the rest.
+    /// Frees the records of expired quorum votes, for up to a millisecond. The timer continues with the rest.
     fn forget_expired_promises(&mut self, now: Now) {
         let end = now.steady.0.saturating_add(AT_ONCE_US);
         loop {
@@ -234,7 +234,7 @@ impl Locks {
         }
     }
 
-    /// Looks at the settings, those of the server too.
+    /// Applies the current module and server settings.
     fn settings_changed(&mut self, ctx: Context<'_>) {
         let now = steady_clock().as_millis();
         self.engine.max_ttl.set(self.max_ttl_ms, now);
@@ -246,8 +246,8 @@ impl Locks {
         self.check_replicas(ctx);
     }
 
-    /// With every turn of the server's cron: what ends and begins again whenever a lock changes hands is left alone
-    /// until then.
+    /// Periodic housekeeping. Spare memory and idle subscriptions are released from here, to avoid recreating them at
+    /// every hand-over.
     fn on_cron(&mut self, ctx: Context<'_>) {
         let now = clocks();
         if ctx.is_paused() {
@@ -260,7 +260,8 @@ impl Locks {
         self.forget_expired_promises(now);
         self.full.review(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
-        // Without replicas that it needs, it would notice nothing in that time.
+        // Pausing after a stall helps only with `min-replicas-to-write`. Without it, the server would not notice being
+        // replaced.
         let can_be_replaced = self.engine.max_ttl.millis() > 0
             && self.quiet.replicas == Replicas::Needed
             && !ctx.is_replica();
@@ -269,7 +270,7 @@ impl Locks {
         self.has_idle_subscriptions = self.listening.has_idle(self.needs());
     }
 
-    /// A key goes away or is written over.
+    /// Handles a key that is being removed or overwritten. Returns whether to reschedule the timer.
     fn on_key(
         &mut self,
         ctx: Context<'_>,
@@ -284,9 +285,10 @@ impl Locks {
         self.listening.has_event_db_bug && self.look_again(ctx, name, change.into())
     }
 
-    /// Has the lock of a key looked at as soon as the server is done, if somebody waits for it, and says whether
-    /// somebody does. The key itself is left alone: Redis 7.0 would delete one that has just been given a deadline in
-    /// the past, and replicate that before the command which did.
+    /// Schedules a recheck of a changed key that has waiters. Returns whether the timer has new work.
+    ///
+    /// The key must not be opened here. If it was just given a past expiry, Redis 7.0 would delete it, and replicate
+    /// the deletion before the command that caused it.
     fn look_again(&mut self, ctx: Context<'_>, key: Str<'_>, change: Change) -> bool {
         let lock = Lock {
             db: ctx.db(),
@@ -304,8 +306,8 @@ impl Locks {
         self.node.has_calls()
     }
 
-    /// Tells coordinators that a lock may be free for those who wait there: the place and the key. If they are very
-    /// many, the alarm tells the rest.
+    /// Publishes wake-ups to coordinators whose waiters may now get their lock. Each message names the queue position
+    /// and the key. The timer sends any beyond `CALLS_AT_ONCE`.
     pub(crate) fn publish_calls(&mut self, ctx: Context<'_>) {
         for call in self.node.take_calls(CALLS_AT_ONCE) {
             let since = call.place.since.get().to_string();
@@ -315,20 +317,18 @@ impl Locks {
         }
     }
 
-    /// Whether it matters here if somebody else changes the key of a lock: somebody waits for one, or this
-    /// server has promised one to a quorum.
+    /// Whether the module needs key events, because it has waiters or active quorum votes.
     fn minds_keys(&self) -> bool {
         !self.engine.waits.is_empty() || !self.node.is_idle()
     }
 
-    /// Takes note of how many clients the server has room for. Some is left for those who do not wait: a holder has
-    /// to be able to connect, or nobody could release what all others wait for.
+    /// Limits blocked clients to 90 % of `maxclients`, so that a holder can still connect to release its lock.
     fn note_max_clients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.engine.limits.blocked = max - max / 10;
     }
 
-    /// Limits the memory of requests to an eighth of `maxmemory`: it counts there, and the server cannot evict it.
+    /// Caps the replay cache at an eighth of `maxmemory`, since it counts towards that limit and cannot be evicted.
     fn note_max_memory(&mut self, ctx: Context<'_>) {
         let bytes = match ctx.setting("maxmemory").parse::<u64>() {
             Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),
@@ -337,7 +337,7 @@ impl Locks {
         self.engine.replays.max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Passes on the settings that the monitor does not keep as plain numbers.
+    /// Applies the slow log's length and `lock.long-held-keys` to the monitor.
     fn configure_monitor(&mut self) {
         let monitor = &mut self.engine.monitor;
         let max_len = usize::try_from(self.slowlog_max_len).unwrap_or(usize::MAX);
@@ -349,7 +349,7 @@ impl Locks {
         }
     }
 
-    /// What the module has to hear of now.
+    /// The subscriptions that the module currently needs.
     fn needs(&self) -> Needs {
         Needs {
             changes: self.minds_keys(),

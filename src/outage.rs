@@ -4,7 +4,7 @@ use crate::keys::{is_out_of_memory, write_error};
 use crate::locks::Locks;
 use module_api::{Context, call};
 
-/// Any key will do: the server is asked by commands that change nothing.
+/// The key for write probes. Any name works, since the probes change nothing.
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
 /// The doctor's line for a server that accepts no acquire.

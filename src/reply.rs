@@ -1,14 +1,14 @@
-//! What commands answer that is about locks.
+//! Replies that several lock commands share.
 
 use lock::fence::Token;
 use lock::record::Owner;
 use lock::rules::Done;
 use module_api::Reply;
 
-/// The request stands in the queue.
+/// The reply to a `QUEUE` request that is still waiting.
 pub(crate) const QUEUED: Reply = Reply::Integer(0);
 
-/// What came of a release or a renewal.
+/// The reply to a release or renewal: 1, 0 or -1.
 pub(crate) fn done(done: Done) -> Reply {
     Reply::Integer((done as i8).into())
 }
@@ -18,7 +18,7 @@ pub(crate) fn token(token: Token) -> Reply {
     Reply::unsigned(token.get())
 }
 
-/// A grant, with its owner where the server made that.
+/// The reply to a grant: the token, or `[token, owner]` if the server generated the owner.
 pub(crate) fn grant(grant: Token, made_owner: Option<Owner<'_>>) -> Reply {
     match made_owner {
         None => token(grant),

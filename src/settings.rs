@@ -5,7 +5,7 @@ use lock::lease::MAX_TTL_MS;
 use lock::monitor::KeyPatterns;
 use module_api::Setting;
 
-/// The most that a limit of numbers can be set to: far more than a server has connections.
+/// The upper bound for settings that limit a count. It is far above any server's number of connections.
 const MAX_WAITERS: i64 = 10_000_000;
 
 /// A day in milliseconds.

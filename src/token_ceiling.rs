@@ -1,7 +1,7 @@
-//! A file with a number that is above every token that this node has voted for.
+//! A file that stores an upper bound on all tokens that this node has voted for.
 //!
-//! A vote takes its token from the clock of a coordinator, which may be ahead of this one. The append-only file forgets
-//! the token with the lock, so a node that restarts without a quiet time would go on below it.
+//! A vote's token comes from a coordinator's clock, which may be ahead of this node's. The AOF loses the token when the
+//! lock is released, so a node that restarts without a quiet time could otherwise vote with a lower one.
 
 use crate::marker::write_synced;
 use module_api::Context;
@@ -9,10 +9,10 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// How far above the highest token the number is put: a second, so that it is written about once in a second.
+/// How far the ceiling is set above the highest token: one second's worth, so the file is written about once a second.
 const HEADROOM: u64 = 1_000_000;
 
-/// See the [module](self).
+/// The ceiling file's path, and the value last written to it.
 #[derive(Default)]
 pub(crate) struct TokenCeiling {
     path: PathBuf,
@@ -20,7 +20,7 @@ pub(crate) struct TokenCeiling {
 }
 
 impl TokenCeiling {
-    /// Also returns the number: 0 without a file, and `None` if there is one that cannot be read.
+    /// Loads the file. Also returns the ceiling, which is 0 if the file is missing, and `None` if it is unreadable.
     pub(crate) fn read(ctx: Context<'_>, path: PathBuf) -> (Self, Option<u64>) {
         let number = match fs::read_to_string(&path) {
             Ok(text) => text.trim().parse().ok(),
@@ -36,7 +36,8 @@ impl TokenCeiling {
         (Self { path, stored }, number)
     }
 
-    /// Only for servers with `appendfsync always`, whose main thread syncs each vote too.
+    /// Raises and syncs the ceiling if `token` exceeds it. This blocks, so use it only with `appendfsync always`, where
+    /// each vote waits for a sync anyway.
     #[inline]
     pub(crate) fn raise_above(&mut self, ctx: Context<'_>, token: u64) {
         if token > self.stored {

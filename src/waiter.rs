@@ -1,4 +1,4 @@
-//! Clients as the engine sees them: the one whose command runs, and those who are blocked.
+//! Implements the engine's `Caller` and `Client` traits for the server's clients.
 
 use super::error::Error;
 use super::locks::Locks;
@@ -9,15 +9,14 @@ use lock::queue::Client;
 use lock::watchdog::ClientId;
 use module_api::{Blocked, Context, Handle, Reply};
 
-/// The client whose command runs.
+/// The client that sent the current command.
 pub(crate) struct Asker<'c> {
     ctx: Context<'c>,
-    /// Whether a grant has to tell the owner too, because the server made it.
+    /// Whether the reply must include the owner, because the server generated it.
     tells_owner: bool,
 }
 
 impl<'c> Asker<'c> {
-    /// The client of a command.
     pub(crate) fn new(ctx: Context<'c>, tells_owner: bool) -> Self {
         Self { ctx, tells_owner }
     }
@@ -51,16 +50,17 @@ impl Caller for Asker<'_> {
     }
 }
 
-/// A client that is blocked until it has its answer.
+/// A client that is blocked while it waits for a lock.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     client: Blocked<Locks>,
-    /// As with an [`Asker`].
+    /// Whether the reply must include the generated owner.
     tells_owner: bool,
 }
 
 impl Waiter {
-    /// Blocks the client of a command. `None` when the server would not, and has told the client.
+    /// Blocks the current command's client. Returns `None` if the server refused, in which case it has already sent an
+    /// error.
     pub(crate) fn new(ctx: Context<'_>, tells_owner: bool) -> Option<Self> {
         let client = Blocked::new(ctx)?;
         Some(Self {
@@ -69,7 +69,7 @@ impl Waiter {
         })
     }
 
-    /// Lets a client go that is gone.
+    /// Frees the handle of a client that has disconnected or was unblocked.
     pub(crate) fn release(self) {
         self.client.release();
     }
@@ -90,15 +90,15 @@ impl Client for Waiter {
     }
 }
 
-/// An answer on its way to a blocked client.
+/// A pending reply to a blocked client.
 pub(crate) struct Message {
     pub(crate) answer: Answer,
-    /// As with an [`Asker`].
+    /// Whether the reply must include the generated owner.
     tells_owner: bool,
 }
 
 impl Message {
-    /// What the client is told, which it is now.
+    /// Builds the reply, and marks a grant as delivered.
     pub(crate) fn tell(&self) -> Result<Reply, Error> {
         match &self.answer {
             Answer::Granted(granted) => {

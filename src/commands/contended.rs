@@ -8,7 +8,7 @@ use lock::name::Lock;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 use std::rc::Rc;
 
-/// Shows the locks that most clients wait for.
+/// Lists the locks with the most waiters.
 pub(crate) struct Contended;
 
 impl Command<Locks> for Contended {
@@ -42,11 +42,11 @@ impl Command<Locks> for Contended {
     }
 }
 
-/// Keeps the `count` longest queues of both kinds.
+/// Merges the queues of quorum locks into `locks`, and keeps the `count` longest.
 fn add_those_of_quorum(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
     let of_quorum = module.node.contended().take(count);
     locks.extend(of_quorum.map(|(key, waiters)| (Rc::clone(key), waiters)));
-    // A key that is used in both ways is one line.
+    // A key with both local and quorum waiters gets one entry with the total.
     for (key, waiters) in locks.iter_mut() {
         *waiters = waiting_for(module, Lock { db: DB, key });
     }

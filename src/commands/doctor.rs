@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use arguments::{Printable, end};
 use module_api::{ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 
-/// Says what is wrong with a server for locks.
+/// Reports problems with the server's configuration and state.
 pub(crate) struct Doctor;
 
 impl Command<Locks> for Doctor {

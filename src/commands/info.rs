@@ -56,12 +56,11 @@ impl Command<Locks> for Info {
     }
 }
 
-/// How many holders are shown if nobody says otherwise.
+/// The number of holders listed without `COUNT`.
 const SHOWN: usize = 100;
 
-/// The same fields in the same order for every lock, so that nobody has to look whether one is
-/// there. `ttl` follows `PTTL`: -1 without a TTL, -2 without a key. Where several share the lock,
-/// the token and the age are those of the last grant, and the ttl that of the longest lease.
+/// Builds the reply, which always has the same fields in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2
+/// without a key. For a shared lock, `token` and `age` describe the latest grant, and `ttl` the longest lease.
 fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
     let some = &holders.some;
     let is_held = holders.is_held;

@@ -5,7 +5,7 @@ use crate::locks::Locks;
 use module_api::{Args, Command, Context, Reply, Spec};
 use std::marker::PhantomData;
 
-/// A command that writes, refused as a read-only replica refuses it.
+/// Wraps a write command, so that a replica with `lock.max-ttl` refuses it with `READONLY`.
 pub(crate) struct OnPrimary<C>(PhantomData<C>);
 
 impl<C: Command<Locks>> Command<Locks> for OnPrimary<C> {

@@ -40,14 +40,14 @@ impl Command<Locks> for Queue {
         let now = steady_clock().as_millis();
         let own = module.engine.waits.queue_of(lock);
         let own = own.map(|waiter| describe(waiter, now));
-        // A node gives no vote while its own clients wait.
+        // Local waiters come first, because a node does not vote while it has any.
         let lines = own.chain(queue_lines(module, lock));
         let count = options.count.unwrap_or(DEFAULT_COUNT);
         Ok(Reply::Array(lines.take(count).collect()))
     }
 }
 
-/// The line of one waiter.
+/// Builds the reply entry for one waiter.
 fn describe(waiter: &Waiter<BlockedClient>, now: SteadyMillis) -> Reply {
     let owner = waiter.owner.as_owner().bytes().to_vec();
     let waited = now.0.saturating_sub(waiter.since.0);

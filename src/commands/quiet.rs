@@ -15,7 +15,7 @@ const END: ArgSpec = ArgSpec::block(
     ],
 );
 
-/// Ends the time in which a server that was started or promoted grants nothing.
+/// Ends a quiet time, or returns the proof for ending one after a planned failover.
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {

@@ -7,7 +7,7 @@ use crate::locks::Locks;
 use arguments::Word;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Takes the lock when nobody holds it, or once more when the owner does.
+/// Acquires a lock, or re-enters it if the owner already holds it.
 pub(crate) struct ReentrantAcquire;
 
 impl Command<Locks> for ReentrantAcquire {

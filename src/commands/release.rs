@@ -10,7 +10,7 @@ use arguments::{Options, Word, owner, required};
 use lock::rules::Done;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Ends one hold of the owner's.
+/// Releases one hold of a lock.
 pub(crate) struct Release;
 
 impl Command<Locks> for Release {

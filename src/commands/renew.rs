@@ -10,7 +10,7 @@ use arguments::{Options, Word, owner, required, ttl};
 use lock::engine::Lease;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Replaces what is left of the owner's lease.
+/// Resets the TTL of a lock.
 pub(crate) struct Renew;
 
 impl Command<Locks> for Renew {

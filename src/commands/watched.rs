@@ -40,7 +40,7 @@ impl Command<Locks> for Watched {
     }
 }
 
-/// The line of one watch.
+/// Builds the reply entry for one watch.
 fn describe(key: &[u8], client: ClientId, watch: &Watch, now: SteadyMillis) -> Reply {
     let owner = watch.owner.as_owner().bytes().to_vec();
     Reply::fields([

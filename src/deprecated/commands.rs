@@ -1,8 +1,8 @@
-//! `LOCK.QVOTE` and its five relatives: one command for each message of `LOCK.NODE`.
+//! `LOCK.QVOTE` and five other deprecated aliases of `LOCK.NODE` messages.
 //!
-//! They are commands of their own, so ACL rules that name them keep their meaning. Their replies differ from those of
-//! the messages in two points. `LOCK.QEXTEND` tells the wall clock, and `LOCK.QRELOCK` gets that time back. And
-//! `LOCK.QEXTEND` answers 0 beside other readers.
+//! They are separate commands, so that ACL rules which name them still work. They differ from the messages in two ways.
+//! `LOCK.QEXTEND` and `LOCK.QRELOCK` use the wall clock instead of the monotonic clock. And `LOCK.QEXTEND` replies 0 if
+//! only other readers hold the lock.
 
 use crate::commands::node::{end, extend, relock, settle, unvote, vote};
 use crate::commands::{FIRST, OnPrimary};
@@ -15,7 +15,6 @@ use module_api::{ArgKind, ArgSpec, Args, Command, Context, Entry, KeySpec, KeyUs
 use quorum::node::Window;
 use std::ffi::CStr;
 
-/// The aliases.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
     Entry::of::<OnPrimary<Vote>>(FIRST),
     Entry::of::<OnPrimary<Settle>>(FIRST),
@@ -145,7 +144,7 @@ impl Command<Locks> for Relock {
     );
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        // A wall clock can be set back, so a distance in either direction counts as time that has passed.
+        // The wall clock can be set back, so count a difference in either direction as elapsed time.
         relock::run_with_window(ctx, args, module, |at, within, now| Window {
             at: now.steady.as_millis(),
             within: within.saturating_sub(wall_ms(now).abs_diff(at)),

@@ -1,4 +1,4 @@
-//! Tells the operator of an old configuration that the coordinator is a module of its own.
+//! Warns if an old configuration sets `lock.quorum-nodes` without loading the coordinator module.
 
 use super::state::Deprecated;
 use module_api::{Context, Value, call, is_module_loaded};
@@ -13,7 +13,8 @@ pub(super) const MODULE: &CStr = c"quorum";
 const PACKAGED: &str = "/usr/lib/redis/modules/libredis_lock.so";
 
 impl Deprecated {
-    /// Names the line to add, if the configuration has quorum nodes and no module that uses them.
+    /// Returns advice with the missing `loadmodule` line, if quorum nodes are configured but the coordinator module is
+    /// not loaded.
     pub(crate) fn missing_coordinator(&self, ctx: Context<'_>) -> Option<String> {
         if self.settings.nodes.is_empty() || is_module_loaded(MODULE) {
             return None;
@@ -27,7 +28,7 @@ impl Deprecated {
         ))
     }
 
-    /// Logs that advice once. The cron calls this, because only then has the server loaded all modules.
+    /// Logs the advice of `missing_coordinator` once. Called from the cron, when all modules have been loaded.
     pub(crate) fn warn_of_missing_coordinator(&mut self, ctx: Context<'_>) {
         if !self.has_warned
             && let Some(advice) = self.missing_coordinator(ctx)
@@ -48,7 +49,7 @@ fn own_path(ctx: Context<'_>) -> Option<PathBuf> {
     field(own, "path").map(PathBuf::from)
 }
 
-/// A text in a list of names and values.
+/// Looks up a string in a flat list of name-value pairs.
 fn field<'v>(list: &'v Value, name: &str) -> Option<&'v str> {
     list.items().chunks(2).find_map(|pair| match pair {
         [found, value] if found.text() == name.as_bytes() => str::from_utf8(value.text()).ok(),
@@ -56,7 +57,7 @@ fn field<'v>(list: &'v Value, name: &str) -> Option<&'v str> {
     })
 }
 
-/// A path as one word of a configuration file.
+/// Quotes a path for a configuration file, if necessary.
 fn quoted(path: &str) -> String {
     let escaped = path.as_bytes().escape_ascii().to_string();
     if escaped == path && !path.contains(' ') {

@@ -5,7 +5,7 @@ use crate::locks::Locks;
 use module_api::info_numbers;
 use std::ffi::CStr;
 
-/// Fields of `INFO quorum`. The server puts `lock_` before them here, which gives their former names.
+/// The `INFO quorum` fields that are repeated in `INFO lock`. The server's `lock_` prefix restores their old names.
 const OF_COORDINATOR: [&CStr; 7] = [
     c"quorum_grants",
     c"quorum_refusals",

@@ -11,7 +11,6 @@ use quorum::settings::{
 };
 use std::ffi::CStr;
 
-/// The aliases.
 pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::number(
         c"quorum-node-timeout",
@@ -50,7 +49,7 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::switch(c"quorum-tls", |locks| &mut locks.deprecated.settings.tls),
 ];
 
-/// Gives both names of each setting the same value, when a setting has changed or a module was loaded.
+/// Synchronizes each alias with the coordinator's setting, after a `CONFIG SET` or a module load.
 pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     let is_loading = match event {
         Event::ModuleLoaded => true,
@@ -75,7 +74,8 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     }
 }
 
-/// The name that was set last counts. While a module is loading there is no such order, and the present name counts.
+/// Synchronizes one alias. The most recently set value wins. At load time the order is unknown, so `quorum.NAME` wins
+/// if both are set.
 fn sync(
     ctx: Context<'_>,
     locks: &mut Locks,

@@ -4,14 +4,14 @@ use quorum::settings::Settings;
 use std::collections::HashMap;
 use std::ffi::CStr;
 
-/// The values of the deprecated settings, and how far the coordinator module has them.
+/// The deprecated settings, and the state of their synchronization with the coordinator module.
 #[derive(Default)]
 pub(crate) struct Deprecated {
     pub(super) settings: Settings,
-    /// Whether any of them has ever had another value than its default.
+    /// Whether any deprecated setting has ever had a non-default value.
     pub(super) is_used: bool,
-    /// The value that each had in both modules when they were last compared.
+    /// Each setting's value at the last synchronization.
     pub(super) synced: HashMap<&'static CStr, String>,
-    /// Whether the log says that the coordinator module is missing.
+    /// Whether the warning about the missing coordinator module has been logged.
     pub(super) has_warned: bool,
 }

@@ -1,6 +1,6 @@
-//! What the key of a lock says, and writing to it.
+//! Reads and writes a lock's key.
 //!
-//! Shared locks are sorted sets: what is special about those is in [`super::share_set`].
+//! Shared locks are sorted sets, which [`super::share_set`] handles.
 
 use super::share_set::{self, is_share_set};
 use lock::fence::Token;
@@ -11,28 +11,28 @@ use lock::rules::{Asker, Hold, Layout, LockState, Put, Write};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey};
 
-/// One of those who hold a lock.
+/// One holder of a lock, as `LOCK.INFO` shows it.
 pub(crate) struct Holder {
-    /// Foreign layouts know no limit of its length. Then it is the beginning.
+    /// Truncated to `MAX_OWNER_LEN`, since other software may write longer names.
     pub(crate) owner: Vec<u8>,
     pub(crate) holds: u64,
     pub(crate) token: Option<Token>,
     pub(crate) deadline: Option<Deadline>,
 }
 
-/// All that hold a lock.
+/// A summary of a lock's holders, for `LOCK.INFO`.
 #[derive(Default)]
 pub(crate) struct Holders {
     pub(crate) is_held: bool,
     pub(crate) number: usize,
-    /// The longest lease.
+    /// The latest deadline of any holder.
     pub(crate) deadline: Option<Deadline>,
     /// The token of the last grant.
     pub(crate) token: Option<Token>,
-    /// Some of them.
+    /// The holders selected by `COUNT` or `TOKEN`.
     pub(crate) some: Vec<Holder>,
     pub(crate) is_shared: bool,
-    /// Who wrote the key, in a word.
+    /// The storage format: `module`, `plain` or `hash`.
     pub(crate) layout: &'static str,
 }
 
@@ -41,8 +41,7 @@ pub(super) fn deadline(key: &KeyView<'_>) -> Option<Deadline> {
     key.deadline().map(Deadline)
 }
 
-/// What a key says to one who asks; an error when it is no lock. If it `drops` any, it removes some of the shares whose
-/// lease has expired.
+/// Reads a lock's state, or fails with `WRONGTYPE`. With `drops`, also removes a batch of expired shares.
 pub(super) fn state<'k>(
     key: &'k mut Key<'_>,
     asker: Asker<'_>,
@@ -55,13 +54,13 @@ pub(super) fn state<'k>(
     }
 }
 
-/// What a key of this kind says that is not shared. A sorted set is no such lock.
+/// Reads an exclusive lock from a string or hash key. Other types give `WRONGTYPE`.
 fn exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'k>, Refusal> {
     let hold = match kind {
         None => return Ok(LockState::Free),
         Some(Kind::String) => Hold::of_string(key.string(), deadline(key)),
         Some(Kind::Hash) => key
-            // One byte more, and the name is nobody's.
+            // Read one extra byte, so that a truncated name cannot match a valid owner.
             .only_field::<{ MAX_OWNER_LEN + 1 }>()
             .and_then(|(owner, count)| Hold::of_hash(owner, &count, deadline(key)))
             .ok_or(Refusal::WrongType)?,
@@ -70,7 +69,7 @@ fn exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'
     Ok(LockState::Exclusive(hold))
 }
 
-/// Those who hold a lock, up to `count` of them by name; an error when it is none.
+/// Summarizes a lock's holders and lists up to `count` of them, or fails with `WRONGTYPE`.
 pub(crate) fn holders(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
@@ -104,7 +103,7 @@ pub(crate) fn holders(
     })
 }
 
-/// The same, with only the holder of a token by name.
+/// Like [`holders`], but lists only holders with this token.
 pub(crate) fn holders_with_token(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
@@ -119,7 +118,7 @@ pub(crate) fn holders_with_token(
     Ok(holders)
 }
 
-/// Whether somebody holds a lock by a token; an error when it is no lock.
+/// Whether the lock is held with `token`. Fails with `WRONGTYPE` for other data.
 pub(super) fn is_held_by(
     key: &mut Key<'_>,
     token: Token,
@@ -135,7 +134,7 @@ pub(super) fn is_held_by(
     })
 }
 
-/// When a hold of a lock expires next, if anything is known of that.
+/// The earliest deadline among the lock's holders, if there is one.
 pub(super) fn next_expiry(key: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
     match key.kind()? {
         Kind::SortedSet => share_set::next_expiry(key, now),
@@ -144,7 +143,7 @@ pub(super) fn next_expiry(key: &KeyView<'_>, now: UnixMillis) -> Option<Deadline
     }
 }
 
-/// Writes what makes `owner` a holder.
+/// Stores a new grant to `owner`.
 pub(super) fn grant(
     key: &mut Key<'_>,
     owner: Owner<'_>,

@@ -1,4 +1,4 @@
-//! Locks as the server keeps them: what the engine asks for, done to keys.
+//! Implements the engine's `Keyspace` trait over the server's keys.
 
 mod key;
 mod redirection;
@@ -26,7 +26,7 @@ use std::ffi::CStr;
 use std::ptr;
 use writes::{Answer, ask};
 
-/// The name of an event of this module's own.
+/// The keyspace notification name for a lock event.
 fn name_of(event: LockEvent) -> &'static CStr {
     match event {
         LockEvent::Acquired => c"lock.acquired",
@@ -41,30 +41,30 @@ fn name_of(event: LockEvent) -> &'static CStr {
     }
 }
 
-/// The server's keys, for one command or one callback.
+/// Access to the server's keys during one command or callback.
 ///
-/// The key that was used last stays open, since most commands use only one, and is closed before another one is
-/// opened and before the server does anything that could use it.
+/// The last key used stays open, since most commands use only one. It is closed before another key is opened or a
+/// server command is called.
 pub(crate) struct Keys<'c> {
     ctx: Context<'c>,
-    /// The key that the command names. Using the server's own string of it is cheaper than making one.
+    /// The command's key argument. Reusing the server's string avoids an allocation.
     named: Option<(Str<'c>, &'c [u8])>,
     open: Option<Key<'c>>,
-    /// The database that is selected now, and the one that the client finds again.
+    /// The currently selected database. `client_db` is restored on drop.
     db: i32,
     client_db: i32,
-    /// Whether the server accepts writes, once it was asked. All reasons to refuse are about the whole server.
+    /// The cached result of the write probe. One probe is enough, since the server refuses writes for all keys alike.
     accepts_writes: Option<bool>,
-    /// How many more looks at locks may remove shares whose lease has expired.
+    /// How many more reads may remove expired shares.
     tidying: u32,
 }
 
-/// How many looks at locks remove expired shares in one command or callback, which may look at hundreds. Shares that
-/// are left do not count, and go with later commands.
+/// The number of reads per command or callback that also remove expired shares. This bounds the work when hundreds of
+/// locks are read. Remaining expired shares are ignored until a later command removes them.
 const TIDYING: u32 = 4;
 
 impl<'c> Keys<'c> {
-    /// For a callback, or a command that names several keys.
+    /// Creates the keyspace for a callback or a multi-key command.
     pub(crate) fn new(ctx: Context<'c>) -> Self {
         let db = ctx.db();
         Self {
@@ -78,7 +78,7 @@ impl<'c> Keys<'c> {
         }
     }
 
-    /// For the timer of a paused server, which must not write.
+    /// Creates the keyspace for a timer run that must not write, as during a pause.
     pub(crate) fn read_only(ctx: Context<'c>) -> Self {
         let mut keys = Self::new(ctx);
         keys.accepts_writes = Some(false);
@@ -86,7 +86,7 @@ impl<'c> Keys<'c> {
         keys
     }
 
-    /// For a command that names one key, whose lock is returned too.
+    /// Creates the keyspace for a single-key command, and also returns that key's lock.
     pub(crate) fn with_named(ctx: Context<'c>, key: Str<'c>) -> (Self, Lock<'c>) {
         let mut keys = Self::new(ctx);
         let lock = Lock {
@@ -97,7 +97,7 @@ impl<'c> Keys<'c> {
         (keys, lock)
     }
 
-    /// Whether somebody holds the lock by this token.
+    /// Whether the lock is held with `token`.
     pub(crate) fn is_held_by(
         &mut self,
         lock: Lock<'_>,
@@ -107,7 +107,7 @@ impl<'c> Keys<'c> {
         key::is_held_by(self.key(lock), token, now)
     }
 
-    /// The request that an owner's share was granted to, if it had an id and the key is shared.
+    /// The request id stored with `owner`'s share, if any.
     pub(crate) fn request_of_share(
         &mut self,
         lock: Lock<'_>,
@@ -116,7 +116,7 @@ impl<'c> Keys<'c> {
         share_set::request_of_share(self.key(lock), owner)
     }
 
-    /// The key of a lock, open.
+    /// Opens the lock's key, or reuses it if it is already open.
     fn key(&mut self, lock: Lock<'_>) -> &mut Key<'c> {
         if !self
             .open
@@ -142,7 +142,7 @@ impl<'c> Keys<'c> {
         }
     }
 
-    /// Asks the server whether it would accept a write of a client for this lock.
+    /// Probes whether the server would accept a client's write to this lock.
     fn ask(&mut self, lock: Lock<'_>) -> Answer {
         self.open = None;
         self.select(lock.db);
@@ -255,7 +255,7 @@ impl Keyspace for Keys<'_> {
             self.accepts_writes = match self.ask(lock) {
                 Answer::Yes => Some(true),
                 Answer::NotNow => Some(false),
-                // This says nothing of others.
+                // This result concerns only this key, so do not cache it.
                 Answer::NotHere => None,
             };
         }

@@ -1,29 +1,28 @@
-//! Where a lock is that has moved to another server of the cluster.
+//! Builds cluster redirections for locks that have moved to another node.
 
 use super::slot::slot_of;
 use lock::refusal::Refusal;
 use module_api::{Context, call};
 use std::str::from_utf8;
 
-/// What a client that waits for a key is answered when this server does not serve the key any more: the same as
-/// if it had just sent a command for it.
+/// The error for waiters on a key that this node no longer serves: the `MOVED` or `ASK` that a new request would get.
 pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let slot = slot_of(key);
     let nodes = call(ctx, c"CLUSTER", c"", &[b"NODES"]);
     let nodes = from_utf8(nodes.text()).unwrap_or_default();
     let preferred = ctx.setting("cluster-preferred-endpoint-type");
-    // If nothing is found, the client sends the command again, and the server redirects it.
+    // If the target is unknown, `TRYAGAIN` makes the client resend, and the server itself redirects it.
     find(nodes, slot, &preferred).unwrap_or(Refusal::TryAgain)
 }
 
-/// Where a slot is, or goes, by the lines of `CLUSTER NODES`:
+/// Finds a slot's owner or migration target in the output of `CLUSTER NODES`, whose lines are
 /// `<id> <ip:port@cport[,hostname]> <flags> <primary> <ping> <pong> <epoch> <state> <slot> ...`
 fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     let fields = nodes.lines().map(|line| line.split(' ').collect());
     let nodes: Vec<Vec<&str>> = fields.collect();
     let is_own = |node: &&Vec<&str>| node.get(2).is_some_and(|flags| flags.contains("myself"));
     let own = nodes.iter().find(is_own)?;
-    // A slot that is moving away is among those of this server still: `[<slot>->-<id of the other>]`.
+    // A migrating slot is still listed under this node, as `[<slot>->-<target id>]`.
     let moving = format!("[{slot}->-");
     let target = own
         .iter()
@@ -42,7 +41,7 @@ fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     Some(Refusal::Moved(format!("{slot} {address}")))
 }
 
-/// The address that clients connect to, as the server words it for `cluster-preferred-endpoint-type`.
+/// Formats a node's client address according to `cluster-preferred-endpoint-type`.
 fn endpoint(address: &str, preferred: &str) -> Option<String> {
     let (ip, port) = address.split('@').next()?.rsplit_once(':')?;
     let hostname = address.split(',').nth(1).filter(|name| !name.is_empty());

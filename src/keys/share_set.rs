@@ -1,7 +1,7 @@
-//! The sorted set of a shared lock, see [`lock::share`] for its members.
+//! Reads and writes the sorted set of a shared lock. [`lock::share`] describes its members.
 //!
-//! Each change is the plain command that would make it: `ZADD`, `ZREM`, and `PEXPIREAT` so that the
-//! key's TTL is always the latest deadline. The set goes, by `DEL`, with the last share.
+//! Changes are replicated as plain `ZADD` and `ZREM`, with a `PEXPIREAT` that keeps the key's expiry at the latest
+//! deadline. Removing the last share deletes the key.
 
 use super::key::{Holder, Holders, deadline};
 use lock::fence::Token;
@@ -13,7 +13,7 @@ use lock::share::{self, MARK, MAX_DEADLINE, Member};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
-/// The deadlines of leases that last at `now`.
+/// The score range of shares that are still valid at `now`.
 fn lasting(now: UnixMillis) -> Scores {
     Scores {
         min: share::exact(now.0),
@@ -22,7 +22,7 @@ fn lasting(now: UnixMillis) -> Scores {
     }
 }
 
-/// The deadlines of leases that have expired at `now`.
+/// The score range of shares that have expired at `now`.
 fn expired(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
@@ -31,7 +31,7 @@ fn expired(now: UnixMillis) -> Scores {
     }
 }
 
-/// All that belongs to one token.
+/// The score range of the members that belong to `token`.
 fn of_token(token: Token) -> Scores {
     let score = share::exact(share::score_of_token(token));
     Scores {
@@ -41,14 +41,14 @@ fn of_token(token: Token) -> Scores {
     }
 }
 
-/// All tokens, the highest first.
+/// The score range of all tokens. They are negated, so the highest token comes first.
 const TOKENS: Scores = Scores {
     min: f64::NEG_INFINITY,
     max: 0.0,
     is_open: true,
 };
 
-/// All deadlines. What is above the latest possible one is none, and is nobody's.
+/// The score range of all valid deadlines. Scores above `MAX_DEADLINE` are ignored.
 fn deadlines() -> Scores {
     Scores {
         min: 0.0,
@@ -57,10 +57,10 @@ fn deadlines() -> Scores {
     }
 }
 
-/// How many shares are removed in one go, once their leases have expired.
+/// The maximum number of expired shares removed in one batch.
 const DROPPED_AT_ONCE: usize = 32;
 
-/// What the set says to one who asks. If it `drops` any, it removes some of the shares whose lease has expired.
+/// Reads a shared lock's state for one requester. With `drops`, also removes a batch of expired shares.
 pub(super) fn state<'k>(
     set: &'k mut Key<'_>,
     asker: Asker<'_>,
@@ -97,7 +97,7 @@ pub(super) fn state<'k>(
     }))
 }
 
-/// The highest token of any share, be it one that has expired.
+/// The highest token of any share, including expired ones.
 fn highest_token(set: &KeyView<'_>) -> Option<Token> {
     first(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
 }
@@ -107,7 +107,7 @@ pub(super) fn is_share_set(set: &KeyView<'_>) -> bool {
     set.score_of_constant(MARK) == Some(0.0)
 }
 
-/// An error when the set is no lock.
+/// Fails with `WRONGTYPE` unless the set has the lock marker.
 fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
     if is_share_set(set) {
         Ok(())
@@ -116,28 +116,28 @@ fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
     }
 }
 
-/// When the lease of an owner's share ends. `None` without one, or when it has expired.
+/// The deadline of `owner`'s share, or `None` if it is missing or expired.
 fn share_deadline(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<Deadline> {
     let deadline = share::deadline_of_score(set.score(&share::holder(owner))?)?;
     (!deadline.has_expired(now)).then(|| capped(set, deadline))
 }
 
-/// No share outlives the key.
+/// Caps a share's deadline at the key's own expiry.
 fn capped(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
     deadline(set).map_or(of_share, |of_key| of_key.min(of_share))
 }
 
-/// When the next share expires. `None` when all have.
+/// When the next share expires, or `None` if all have expired.
 pub(super) fn next_expiry(set: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
     deadline_of(set, first(set, lasting(now), Side::Lowest)?)
 }
 
-/// The deadline that a score stands for.
+/// Converts a score to a deadline, capped at the key's expiry.
 fn deadline_of(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
     share::deadline_of_score(score).map(|deadline| capped(set, deadline))
 }
 
-/// Whether the owner of a token has a share by it. Removes some of the shares whose lease has expired.
+/// Whether an unexpired share has this token. Also removes a batch of expired shares.
 pub(super) fn is_held_by(
     set: &mut Key<'_>,
     token: Token,
@@ -148,7 +148,7 @@ pub(super) fn is_held_by(
     Ok(!holders_of(set, token, now).is_empty())
 }
 
-/// Who shares the lock by a token now.
+/// The current holders whose share has this token.
 pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
     let holder = |member: &Member| {
         let owner = share::owner_of_token(member)?;
@@ -163,7 +163,7 @@ pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Ve
     members.iter().filter_map(holder).collect()
 }
 
-/// How many share the lock now: O(log n), by the server's own `ZCOUNT`.
+/// Counts the unexpired shares in O(log n), using `ZCOUNT`.
 pub(super) fn count_sharing(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
     let count = set.while_closed(|ctx, name| {
         let [from, to] = [now.0, MAX_DEADLINE.0].map(|at| at.to_string());
@@ -173,11 +173,11 @@ pub(super) fn count_sharing(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
             _ => None,
         }
     });
-    // A server whose ZCOUNT is renamed or switched off.
+    // Fall back to a scan if `ZCOUNT` is renamed or disabled.
     count.unwrap_or_else(|| members(set, lasting(now)).len())
 }
 
-/// Those who share the lock now, up to `count` of them by name: those whose leases end first.
+/// Summarizes the current holders, and lists the `count` whose leases end first.
 pub(super) fn holders(
     set: &mut OpenKey<'_>,
     now: UnixMillis,
@@ -218,7 +218,7 @@ pub(super) fn holders(
     })
 }
 
-/// The owners that share the lock now. `None` if they are more than `limit`.
+/// The current holders, or `None` if there are more than `limit`.
 pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
     let (mut owners, mut seen) = (Vec::new(), 0);
     set.walk(lasting(now), Side::Lowest, |member, _| {
@@ -229,8 +229,7 @@ pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Optio
     (seen <= limit).then_some(owners)
 }
 
-/// Gives an owner a share, like `ZADD`. What is no set of shares, a lock that was held alone
-/// until now, makes room for it.
+/// Adds a share for `owner`. If the key still contains a released exclusive lock, deletes that first.
 pub(super) fn add_share(
     set: &mut Key<'_>,
     owner: Owner<'_>,
@@ -244,7 +243,7 @@ pub(super) fn add_share(
     let by_token = share::score_of_token(token);
     let mut members: Vec<(i64, Member)> = Vec::new();
     if set.kind().is_some() {
-        // An earlier share that has expired may have a request that this one does not write over.
+        // Remove any request id left from the owner's expired share, since `ZADD` would not overwrite it.
         let request = request.map(|request| share::request(request, owner));
         let mut earlier = members_of(set, &[owner]);
         earlier.retain(|member| {
@@ -268,15 +267,14 @@ pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
     add(set, &[(deadline.0, share::holder(owner))]);
 }
 
-/// Takes the share of an owner out, like `ZREM`.
+/// Removes `owner`'s share, like `ZREM`.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
     let mut members = members_of(set, &[owner]);
     members.push(share::holder(owner));
     remove(set, &members);
 }
 
-/// Removes some of the shares whose lease has expired, and says when the next one expires. `None` when no share is
-/// left.
+/// Removes a batch of expired shares. Returns the next deadline, or `None` if no valid share is left.
 fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
     let earliest = first(set, deadlines(), Side::Lowest)?;
     if earliest >= share::exact(now.0) {
@@ -302,8 +300,8 @@ fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
         .and_then(share::token_of_score)
 }
 
-/// The members that go with the shares of these owners, except for those with the deadlines. Several can
-/// have shares under one token, if a quorum decided on it for all of them. Each token is looked for once.
+/// The token (`t:`) and request id (`r:`) members of these owners. On a quorum several owners can have the same token,
+/// so each token is looked up once and filtered by owner.
 fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     let mut tokens: Vec<Token> = owners
         .iter()
@@ -321,7 +319,7 @@ fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
         .collect()
 }
 
-/// The request that an owner's share was granted to, if it had an id and the key is shared.
+/// The request id stored with `owner`'s share, if any.
 pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
     members_of(set, &[owner])
         .iter()
@@ -329,13 +327,13 @@ pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Re
         .map(RequestIdBuf::from)
 }
 
-/// Adds members or moves their scores, and sets the key's deadline.
+/// Adds or updates members, and updates the key's expiry.
 fn add(set: &mut Key<'_>, members: &[(i64, Member)]) {
     set.add_members(members);
     move_deadline(set);
 }
 
-/// Removes members; the whole set when nobody shares the lock any more.
+/// Removes members, or deletes the whole key if no share would remain.
 fn remove(set: &mut Key<'_>, members: &[Member]) {
     let mut has_others = false;
     set.walk(deadlines(), Side::Lowest, |member, _| {
@@ -350,7 +348,7 @@ fn remove(set: &mut Key<'_>, members: &[Member]) {
     }
 }
 
-/// Sets the key's deadline to the latest of all shares, if it is another one.
+/// Sets the key's expiry to the latest deadline of any share, if it differs.
 fn move_deadline(set: &mut Key<'_>) {
     let latest = first(set, deadlines(), Side::Highest).and_then(share::deadline_of_score);
     if let Some(latest) = latest.filter(|latest| deadline(set) != Some(*latest)) {
@@ -358,7 +356,7 @@ fn move_deadline(set: &mut Key<'_>) {
     }
 }
 
-/// The first score in a range, from one side.
+/// The lowest or highest score in a range.
 fn first(set: &KeyView<'_>, range: Scores, side: Side) -> Option<f64> {
     let mut found = None;
     set.walk(range, side, |_, score| {

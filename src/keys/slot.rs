@@ -13,7 +13,7 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(hashed_part(key)) % SLOTS
 }
 
-/// The name of a key in the same slot that is not in use. `None` if the key's name cannot be a hash tag.
+/// Builds the name of an unused key in the same slot as `key`. `None` if `key` cannot be used as a hash tag.
 pub(crate) fn absent_neighbour(key: &[u8]) -> Option<Vec<u8>> {
     let name = [b"{", hashed_part(key), b"}\0redis-lock:absent"].concat();
     (slot_of(&name) == slot_of(key)).then_some(name)
@@ -63,7 +63,7 @@ pub(crate) fn check_served<'k>(
 mod tests {
     use super::*;
 
-    /// As `CLUSTER KEYSLOT` says.
+    /// The expected slots are those of `CLUSTER KEYSLOT`.
     #[test]
     fn a_key_is_in_the_slot_of_its_tag() {
         let slot = |key: &str| slot_of(key.as_bytes());

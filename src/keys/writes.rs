@@ -1,22 +1,24 @@
-//! Whether the module may write what no client has asked it to write. The server refuses clients that want to write
-//! while too few replicas follow it, while it cannot store on disk and while its cluster is down, and does not ask
-//! that when a module writes by itself. A primary that was cut off would go on to grant what its successor grants too.
+//! Probes whether the server currently accepts writes.
+//!
+//! The server refuses clients' writes while it has too few replicas, cannot write to disk, or its cluster is down. It
+//! does not check writes from a module's timer. Without the probe, a primary that was cut off would keep granting locks
+//! that its successor grants too.
 
 use module_api::{Context, Value, call};
 use std::io::ErrorKind;
 
-/// What the server says to a client that wants to write a key.
+/// Whether the server would accept a client's write to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Yes,
-    /// It writes no key at present.
+    /// The server currently refuses all writes.
     NotNow,
-    /// The key is another server's, or the server does not know the command that asks.
+    /// Another node serves the key, or the probe command is disabled.
     NotHere,
 }
 
-/// Asks the server, by a command that changes nothing: no deadline is as early as this one. In a cluster a key is
-/// another server's once its slot has moved away, and while it moves if the key is gone already.
+/// Probes with `PEXPIREAT key 1 GT`, a write that never changes anything. In a cluster the result is `NotHere` if the
+/// slot has moved, or if it is migrating and the key is already gone.
 pub(super) fn ask(ctx: Context<'_>, key: &[u8]) -> Answer {
     match probe(ctx, key) {
         Value::Error(_, kind) if is_about_server(kind) => Answer::NotNow,
@@ -37,7 +39,7 @@ fn probe(ctx: Context<'_>, key: &[u8]) -> Value {
     call(ctx, c"PEXPIREAT", c"SE", &[key, b"1", b"GT"])
 }
 
-/// ESPIPE, EROFS and ENETDOWN, as the server documents for `RM_Call`.
+/// Whether an `RM_Call` error means that all writes are refused: `ESPIPE`, `EROFS` or `ENETDOWN`.
 fn is_about_server(kind: ErrorKind) -> bool {
     matches!(
         kind,
@@ -45,8 +47,8 @@ fn is_about_server(kind: ErrorKind) -> bool {
     )
 }
 
-/// Whether the server would refuse a command that needs memory. Being over `maxmemory` is not enough, since it may
-/// still be evicting. So the server is asked, by such a command that changes nothing.
+/// Whether the server would refuse a command that needs memory. Being over `maxmemory` is not enough, since eviction
+/// may be in progress. So this probes with an empty `SETRANGE`, which changes nothing.
 pub(crate) fn is_out_of_memory(ctx: Context<'_>, key: &[u8]) -> bool {
     ctx.is_out_of_memory()
         && matches!(

@@ -1,4 +1,5 @@
-//! What a server leaves beside its append-only file, so that its next start knows how far to trust that.
+//! The files that a server keeps next to its append-only file (AOF), so that after a restart it knows whether the AOF
+//! has every lock.
 
 use super::settings::forgets_nothing;
 use super::state::SafeFile;
@@ -12,7 +13,7 @@ use lock::time::SteadyMillis;
 use module_api::Context;
 
 impl Locks {
-    /// Reads what the last run has left.
+    /// Reads the markers and the token ceiling that the previous run left.
     pub(super) fn find_files(&mut self, ctx: Context<'_>) {
         let quiet = &mut self.quiet;
         quiet.locks_marker = Marker::find(beside_aof(ctx, "quiet-locks"));
@@ -28,14 +29,15 @@ impl Locks {
         });
     }
 
-    /// Records on disk that the append-only file may lack locks. That is so for a file that is not kept up to date,
-    /// too: the next start may have other settings.
+    /// Writes the markers if the AOF may lack locks. That includes an AOF that is disabled or not synced, since the
+    /// next start may have settings that would trust it.
     pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
         self.quiet.is_durable = forgets_nothing(ctx);
         self.write_missing_markers(ctx);
     }
 
-    /// A start with `preload-file` replaces the folder of the append-only file after the module has written to it.
+    /// Rewrites deleted markers. With `preload-file`, the server replaces the AOF folder after the module has written
+    /// to it.
     pub(super) fn restore_markers(&mut self, ctx: Context<'_>) {
         for (marker, _) in self.markers() {
             marker.look_again();
@@ -66,13 +68,14 @@ impl Locks {
         }
     }
 
-    /// When the marker of plain locks is to be removed, so that a restart right after a grant has no pause.
+    /// When to remove the marker for non-quorum locks: right at the end of the quiet time, so that a restart just after
+    /// it needs no pause.
     pub(crate) fn marker_due(&self) -> Option<SteadyMillis> {
         let until = self.engine.quiet.until();
         until.filter(|_| self.quiet.locks_marker.is_on_disk())
     }
 
-    /// To be called before the reply to a vote leaves the server.
+    /// Persists the bound on voted tokens. Must be called before the reply to a vote is sent.
     pub(crate) fn store_token_ceiling(&mut self, ctx: Context<'_>) {
         if self.quiet.is_durable {
             let highest = self.engine.fence.highest_voted();
@@ -92,8 +95,8 @@ fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: Quiet) -> bool
     !is_durable || ctx.is_replica() || quiet.left(clocks()) > 0
 }
 
-/// After a full sync, or when it is switched on, the file stays the old one until a rewrite has succeeded. The server
-/// does not tell that rewrite from others.
+/// Whether the AOF may be outdated. After a full sync, or after being enabled, it is outdated until a rewrite succeeds.
+/// The server does not distinguish that rewrite, so any pending or failed rewrite counts.
 fn awaits_rewrite(ctx: Context<'_>) -> bool {
     let is = |field, value| {
         ctx.info(c"persistence", field)

@@ -1,15 +1,14 @@
-//! When this server grants nothing, because locks may be held that it does not know.
+//! Starts and ends the quiet times, in which this server grants nothing because it may not know all held locks.
 //!
-//! A server that starts may have forgotten locks. With `appendfsync always` it has forgotten none, if it finds its
-//! file. The settings are looked at while the module is loaded, since a setting that is changed later says nothing
-//! about what was on disk before. The file of a replica, of a server that was still quiet, or one that was not kept up
-//! to date is not enough: [a marker](files) says so.
+//! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. The settings are
+//! read at load time, since later changes say nothing about the file. [A marker](files) flags an AOF that cannot be
+//! trusted: that of a replica, of a server in a quiet time, or one that was not kept up to date.
 //!
-//! A server that is promoted has what its primary sent it. That may lack the last grants, and the primary may go on
-//! granting for a while. A primary that was without its [replicas], as after any restart, may have been replaced.
+//! A promoted replica may lack the last grants, and the old primary may keep granting for a while. A primary that lost
+//! contact with its [replicas], as in any restart, may have been replaced.
 //!
-//! So plain locks are granted again when all that were granted under `lock.max-ttl` have run out, and votes in a
-//! quorum when those under `lock.quorum-max-ttl` have. After a planned failover a [proof] ends the wait sooner.
+//! So ordinary grants resume once all leases allowed by `lock.max-ttl` have expired, and quorum votes once those
+//! allowed by `lock.quorum-max-ttl` have. After a planned failover, a [proof] resumes ordinary grants sooner.
 
 mod files;
 mod proof;
@@ -29,20 +28,19 @@ use settings::{has_needed_replicas, timing};
 use std::mem;
 
 impl Locks {
-    /// The module is loaded, in most cases while the server starts.
+    /// Starts the quiet times when the module is loaded, counting from the server's start.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
         if proof::is_linked(ctx) {
             self.quiet.failover.synced();
         }
-        // The server counts from the beginning of one second to that of another, and so can be
-        // nearly one second ahead.
+        // The uptime is a difference of whole seconds, so it can be almost one second too high.
         let uptime = ctx.info(c"server", c"uptime_in_seconds");
         let uptime: u64 = uptime.and_then(|text| text.parse().ok()).unwrap_or(0);
         self.begin_quiet(ctx, uptime.saturating_sub(1).saturating_mul(1_000));
     }
 
-    /// Begins the quiet times, of which so much has passed.
+    /// Starts the quiet times for locks and votes, of which `passed_ms` have already elapsed.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = steady_clock().as_millis();
         let votes = &mut self.quiet.votes;
@@ -60,7 +58,7 @@ impl Locks {
         self.write_markers(ctx);
     }
 
-    /// The server reads its files: it remembers what they have.
+    /// Ends the quiet times if the server is starting from an AOF that is known to be complete.
     pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
         if begins_aof && let Some(file) = self.quiet.safe_file.take() {
             if file.has_all_locks {
@@ -73,10 +71,10 @@ impl Locks {
         }
     }
 
-    /// Keeps the quiet times up to date, with every turn of the server's cron.
+    /// Updates the quiet times on each cron tick.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.quiet.is_start_over, true) {
-            // A file that is read later proves nothing.
+            // Startup is over. An AOF that is loaded later must not end the quiet time.
             self.quiet.safe_file = None;
             self.restore_markers(ctx);
         }
@@ -102,7 +100,7 @@ impl Locks {
         advice.chain(report.advice_on_votes(self.quiet.votes))
     }
 
-    /// For how many milliseconds this server does not vote.
+    /// Milliseconds until this node may vote again, or 0.
     pub(crate) fn votes_left_ms(&self) -> u64 {
         self.quiet.votes.left(clocks())
     }
@@ -113,8 +111,8 @@ impl Locks {
         }
     }
 
-    /// Warns when a quiet time could not protect anybody: a primary that is cut off from its replicas would go on
-    /// granting.
+    /// Updates the replica state after a change of settings or replicas. Warns if `min-replicas-to-write` is 0, since a
+    /// primary that is cut off would then keep granting.
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
@@ -136,7 +134,7 @@ impl Locks {
     }
 }
 
-/// Ends all quiet times: somebody knows that this server has forgotten nothing, and that no other one grants.
+/// Ends all quiet times, on an operator's assurance that no lock is missing and no other primary is granting.
 pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.quiet.failover.isolation.reset();
     locks.quiet.failover.isolation.vouched_for();
@@ -146,10 +144,10 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.remove_markers(ctx);
 }
 
-/// Makes sure that the server may vote.
+/// Fails with `NOVOTE` during the quiet time for votes.
 ///
-/// After a quiet time it begins with its clock as the highest token: it has forgotten the tokens of locks that are
-/// gone, and a coordinator's clock can be behind.
+/// The first call afterwards raises all tokens to this node's clock, since the node has forgotten earlier tokens and a
+/// coordinator's clock may be behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     locks.quiet.report.is_node = true;
     if locks.votes_left_ms() > 0 {
@@ -159,7 +157,7 @@ pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes sure that a ttl is one that a restarted node waits for.
+/// Rejects a TTL above `lock.quorum-max-ttl`, which would outlast a restarted node's quiet time.
 pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
     if ttl.millis() > locks.quorum_max_ttl_ms {
         return Err(Error::TtlOverMax(locks.quorum_max_ttl_ms));

@@ -26,7 +26,7 @@ impl Locks {
         self.quiet.report.log(ctx, self.engine.quiet);
     }
 
-    /// To be called before the engine forgets its quiet time.
+    /// Saves the state for a proof on demotion. Must be called before `Engine::demote` clears the quiet time.
     pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
         SyncRequests::flush(self);
         self.quiet.send_proof_until = None;
@@ -44,7 +44,7 @@ impl Locks {
         self.send_proof(ctx);
     }
 
-    /// Records that this primary has its majority, if it has. Where no replica is required, any one counts.
+    /// Records the time if this primary has enough replicas: `min-replicas-to-write`, and at least one.
     pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;
@@ -67,7 +67,7 @@ impl Locks {
         failover.proof(now)
     }
 
-    /// Looks for this server's successor, and in a cluster sends it the proof.
+    /// Records the new primary once this demoted server follows it. In a cluster, also sends it the proof.
     pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
         if let Ok(proof) = self.proof(ctx)
             && ctx.is_in_cluster()
@@ -80,12 +80,13 @@ impl Locks {
         }
     }
 
-    /// Returns whether the message was a proof, and this server grants locks now.
+    /// Handles a proof from the cluster bus. Returns false if it is malformed or rejected.
     pub(crate) fn on_cluster_message(&mut self, ctx: Context<'_>, message: &[u8]) -> bool {
         Proof::parse(message).is_some_and(|proof| self.end_quiet_on_proof(ctx, &proof).is_ok())
     }
 
-    /// Ends the quiet time of plain locks. That of votes goes on: what a node has promised is not replicated.
+    /// Verifies a proof, and ends the quiet time for ordinary locks. The one for votes continues, since a node's
+    /// in-memory vote state is not replicated.
     pub(crate) fn end_quiet_on_proof(
         &mut self,
         ctx: Context<'_>,
@@ -123,7 +124,7 @@ pub(super) fn is_linked(ctx: Context<'_>) -> bool {
         .is_some_and(|status| status == "up")
 }
 
-/// Where this server's history ends.
+/// This server's replication id and current offset.
 pub(super) fn position(ctx: Context<'_>) -> Position {
     Position {
         id: replication_id(ctx, c"master_replid"),

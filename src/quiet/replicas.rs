@@ -1,4 +1,4 @@
-//! Gives [`lock::failover::Isolation`] what this primary sees of its replicas.
+//! Feeds this primary's replication state to [`lock::failover::Isolation`].
 
 use super::proof::{number, position};
 use super::settings::timing;
@@ -10,7 +10,8 @@ use module_api::{Context, SyncRequests};
 use std::ffi::CString;
 
 impl Locks {
-    /// Looks whether this primary may have been replaced. Returns whether it has to hear from its replicas.
+    /// Checks whether this primary may have been replaced. Returns whether to request acknowledgements from the
+    /// replicas.
     pub(super) fn review_replicas(&mut self, ctx: Context<'_>) -> bool {
         SyncRequests::flush(self);
         let seen = self.replication(ctx);
@@ -19,7 +20,7 @@ impl Locks {
             let longest = self.engine.max_ttl.longest(now.steady.as_millis());
             isolation.review(seen, || timing(ctx, longest), now)
         } else {
-            // A demotion resets it, after it has looked at it.
+            // On a replica, leave the reset to `Failover::demoted`, which must read the state first.
             if !ctx.is_replica() {
                 isolation.reset();
             }
@@ -31,8 +32,8 @@ impl Locks {
         doubt.is_some() && seen.is_some_and(|seen| seen.has_enough_connections())
     }
 
-    /// A replica has sent `PSYNC id offset`, where the offset is that of the first byte that it lacks. After
-    /// `SYNC` both are empty, so that replica is a stranger.
+    /// Records a replica's `PSYNC id offset`, where `offset` is the first byte that it lacks. For `SYNC` both are
+    /// empty, so the replica is not trusted.
     pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
         let from = || {
             Some(Position {
@@ -44,7 +45,7 @@ impl Locks {
         isolation.asked_to_sync(from(), clocks());
     }
 
-    /// `None` unless this is a primary with the settings that promise one holder.
+    /// Reads the replication state. `None` unless this is a primary with `lock.max-ttl` and `min-replicas-to-write`.
     fn replication(&self, ctx: Context<'_>) -> Option<Replication> {
         let is_protected =
             self.quiet.replicas == Replicas::Needed && self.engine.max_ttl.millis() > 0;

@@ -6,7 +6,7 @@ use lock::quiet::{Doubt, Quiet};
 use module_api::Context;
 use std::mem::{self, discriminant};
 
-/// The numbers are those of `lock_quiet_reason`.
+/// Why the server is in a quiet time. The discriminant is reported as `lock_quiet_reason` in `INFO`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Reason {
     #[default]
@@ -23,9 +23,9 @@ pub(crate) struct Report {
     was_promoted: bool,
     /// Why the last proof since the promotion was refused.
     rejection: Option<Rejection>,
-    /// What the last line in the log says.
+    /// The reason that was last logged.
     logged: Reason,
-    /// Whether a coordinator has spoken to this server. No other server has a reason to mention votes.
+    /// Whether a coordinator has contacted this server. Messages about votes appear only if so.
     pub(super) is_node: bool,
     has_logged_no_votes: bool,
 }
@@ -117,7 +117,7 @@ impl Report {
         Some(format!("This node {}", self.no_votes(votes)?))
     }
 
-    /// Writes to the log when a node finds that it does not vote, and when it does again.
+    /// Logs when this node stops or resumes voting.
     pub(super) fn log_votes(&mut self, ctx: Context<'_>, votes: Quiet) {
         let no_votes = self.no_votes(votes);
         if mem::replace(&mut self.has_logged_no_votes, no_votes.is_some()) != no_votes.is_some() {
@@ -151,7 +151,7 @@ impl Report {
     }
 }
 
-/// Empty while only the replicas can tell how long it will take.
+/// Formats the remaining quiet time. Empty if it depends only on when the replicas respond.
 fn time_left(quiet: Quiet, suffix: &str) -> String {
     let now = clocks();
     if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_without_doubt(now) == 0 {

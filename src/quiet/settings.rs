@@ -1,20 +1,20 @@
-//! What the server's settings and its replicas mean for a quiet time.
+//! Reads the server settings that determine the quiet time.
 //!
-//! Where `CONFIG` is disabled or renamed, each answer is the one that makes the server wait longer.
+//! If `CONFIG` is disabled or renamed, the fallbacks err towards a longer wait.
 
 use crate::doctor::startup::Startup;
 use lock::failover::Timing;
 use module_api::Context;
 use std::sync::OnceLock;
 
-/// The server's own defaults.
+/// The server's defaults for `min-replicas-max-lag` and `cluster-node-timeout`.
 const DEFAULT_LAG_S: u64 = 10;
 const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
-/// The times for leases of up to `longest_ms`.
+/// Computes the quiet time for leases of up to `longest_ms`.
 ///
-/// The former primary may go on granting until it refuses writes: because its replicas have left it, which it looks at
-/// once a second, or because it has lost its cluster.
+/// It adds the time for which the old primary may keep granting: until it notices that its replicas have left, which it
+/// checks once a second, or that it has lost its cluster.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     let lag = number(ctx, "min-replicas-max-lag", DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
@@ -35,8 +35,8 @@ pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
     good_replicas(ctx).map_or(0, |_| number(ctx, "min-replicas-to-write", 1))
 }
 
-/// A setting. If the server does not tell, what its configuration says, but at least `assumed`: a renamed `CONFIG`
-/// may have changed it since.
+/// Reads a numeric setting. If `CONFIG` is unavailable, uses the startup configuration, but at least `assumed`, since a
+/// renamed `CONFIG` may have changed the value.
 fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     static STARTUP: OnceLock<Startup> = OnceLock::new();
     ctx.setting(name).parse().unwrap_or_else(|_| {
@@ -57,8 +57,8 @@ pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
     good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))
 }
 
-/// Whether every write of this server is on disk before it is answered, and a start reads it from there. With
-/// `preload-file` it reads a backup instead.
+/// Whether every write is synced to the AOF before its reply, and a restart loads that AOF. With `preload-file`, a
+/// restart loads a backup instead.
 pub(super) fn forgets_nothing(ctx: Context<'_>) -> bool {
     has_setting(ctx, "appendonly", "yes")
         && has_setting(ctx, "appendfsync", "always")
@@ -66,7 +66,7 @@ pub(super) fn forgets_nothing(ctx: Context<'_>) -> bool {
         && has_setting(ctx, "preload-file", "")
 }
 
-/// Whether a setting of the server has a value. One that the server does not tell is empty.
+/// Whether a server setting equals `value`. An unavailable setting counts as empty.
 fn has_setting(ctx: Context<'_>, name: &str, value: &str) -> bool {
     ctx.setting(name).eq_ignore_ascii_case(value)
 }

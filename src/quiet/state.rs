@@ -1,4 +1,4 @@
-//! What the module remembers about quiet times.
+//! The module's state for quiet times.
 
 use super::report::Report;
 use crate::marker::Marker;
@@ -8,26 +8,26 @@ use lock::quiet::Quiet;
 use lock::time::SteadyMillis;
 use module_api::SyncRequests;
 
-/// What is known of quiet times besides that of plain locks, which the engine keeps.
+/// All quiet time state, except the countdown for ordinary locks, which is in the engine.
 #[derive(Default)]
 pub(crate) struct QuietTimes {
-    /// Until when this server does not vote.
+    /// The quiet time for quorum votes.
     pub(super) votes: Quiet,
-    /// Set while the server starts, if an append-only file would have every write.
+    /// Set only during startup, and only if the settings make the AOF durable.
     pub(super) safe_file: Option<SafeFile>,
-    /// Set by the first turn of the server's cron, which comes after the data is loaded.
+    /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_start_over: bool,
-    /// Whether the settings have every write on disk before it is answered.
+    /// Whether every write is synced to disk before its reply.
     pub(super) is_durable: bool,
-    /// On disk while the append-only file may lack plain locks.
+    /// A file that exists while the AOF may lack ordinary locks.
     pub(super) locks_marker: Marker,
-    /// On disk while the append-only file may lack votes.
+    /// A file that exists while the AOF may lack quorum votes.
     pub(super) votes_marker: Marker,
     pub(super) token_ceiling: TokenCeiling,
     pub(super) failover: Failover,
     pub(super) sync_requests: SyncRequests,
     pub(super) send_proof_until: Option<SteadyMillis>,
-    /// Once set, the module cannot be unloaded.
+    /// Whether a cluster message receiver is registered, after which the module cannot be unloaded.
     pub(crate) listens_to_cluster: bool,
     pub(crate) report: Report,
     /// The setting `min-replicas-to-write`.
@@ -35,21 +35,21 @@ pub(crate) struct QuietTimes {
     pub(crate) replicas: Replicas,
 }
 
-/// The quiet times that were over when the server stopped.
+/// What the AOF is known to contain in full, and so which quiet times loading it may end.
 #[derive(Clone, Copy)]
 pub(super) struct SafeFile {
     pub(super) has_all_locks: bool,
     pub(super) has_all_votes: bool,
 }
 
-/// What its replicas are for a server.
+/// Whether this server depends on its replicas to accept writes.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) enum Replicas {
-    /// It has none, or no quiet time.
+    /// No replicas are required, and either none is connected or `lock.max-ttl` is unset.
     #[default]
     Irrelevant,
-    /// It grants locks without them, also when one of them has taken over.
+    /// There are replicas, but none is required. The server would keep granting after one has taken over.
     Unneeded,
-    /// It refuses writes when they have left it.
+    /// `min-replicas-to-write` is in force, so the server refuses writes without enough replicas.
     Needed,
 }

@@ -1,9 +1,9 @@
-//! What is wrong with arguments. The text is the reply, and its first word the code.
+//! Errors in command arguments.
 
-/// See the [module](self).
+/// An invalid argument. The `Display` text is the error reply, and starts with the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Answered in the server's own words.
+    /// Sent as the server's standard arity error instead of this text.
     #[error("ERR wrong number of arguments")]
     WrongArity,
     #[error("ERR {0} is not an integer or out of range{unit}", unit = unit_of(.0))]
@@ -38,7 +38,7 @@ pub enum Error {
     RepeatedKey(Printable),
 }
 
-/// Ends an error about a duration with its unit, since many commands of the server take seconds.
+/// Returns a hint about the unit for errors in durations, since many Redis commands take seconds.
 fn unit_of(argument: &str) -> &'static str {
     match argument {
         "ttl" | "timeout" | "QUEUE" => "; give it in milliseconds",
@@ -46,7 +46,7 @@ fn unit_of(argument: &str) -> &'static str {
     }
 }
 
-/// The start of some bytes from outside, with everything unprintable escaped.
+/// Untrusted bytes, truncated and escaped for use in an error or log message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Printable(String);
 

@@ -1,6 +1,10 @@
-//! The arguments of lock commands, read from bytes. All of them are checked before a key is looked at.
+//! Parses and validates the arguments of lock commands, for both server modules.
 //!
-//! A word is whatever can be had as bytes: a string of the server, or a slice.
+//! A command takes its positional arguments with [`required`], converts them with [`owner`], [`ttl`] or [`keys`], and
+//! passes the rest to [`Options::parse`]. It does so before it opens a key, so an [`Error`] never leaves a partial
+//! change.
+//!
+//! The parsers are generic over the argument type `W`, so they accept both the server's strings and byte slices.
 
 #![forbid(unsafe_code)]
 #![allow(
@@ -20,10 +24,10 @@ use std::collections::HashSet;
 use std::num::{NonZeroU32, NonZeroU64};
 use uuid::Uuid;
 
-/// How many lines a command shows that was not told.
+/// The number of entries that a listing command returns without `COUNT`.
 pub const DEFAULT_COUNT: usize = 10;
 
-/// The most lines that can be asked for: the largest integer that every client writes exactly.
+/// The maximum `COUNT`: the largest integer that every client language represents exactly.
 const MAX_COUNT: u64 = (1 << 53) - 1;
 
 /// The longest name of a channel, in bytes.
@@ -34,7 +38,7 @@ pub fn required<W>(args: &mut impl Iterator<Item = W>) -> Result<W, Error> {
     args.next().ok_or(Error::WrongArity)
 }
 
-/// Makes sure that nothing is left.
+/// Fails if any argument is left over.
 pub fn end(args: &mut impl Iterator) -> Result<(), Error> {
     match args.next() {
         None => Ok(()),
@@ -42,7 +46,7 @@ pub fn end(args: &mut impl Iterator) -> Result<(), Error> {
     }
 }
 
-/// An owner.
+/// Parses an owner, checking its length.
 pub fn owner(bytes: &[u8]) -> Result<Owner<'_>, Error> {
     Owner::new(bytes).ok_or(Error::BadLength {
         name: "owner",
@@ -50,12 +54,12 @@ pub fn owner(bytes: &[u8]) -> Result<Owner<'_>, Error> {
     })
 }
 
-/// A ttl in milliseconds.
+/// Parses a TTL in milliseconds.
 pub fn ttl(bytes: &[u8]) -> Result<Ttl, Error> {
     Ttl::from_millis(positive(bytes, "ttl")?).ok_or(Error::NotAnInteger("ttl"))
 }
 
-/// An integer as the server itself reads it: decimal, without plus sign, spaces or leading zeros.
+/// Parses an integer by Redis' rules: decimal, without plus sign, spaces or leading zeros.
 fn integer(bytes: &[u8]) -> Option<i64> {
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     if bytes != b"0" && !matches!(digits.first(), Some(b'1'..=b'9')) {
@@ -76,7 +80,6 @@ fn integer(bytes: &[u8]) -> Option<i64> {
     }
 }
 
-/// An integer above zero.
 fn positive(bytes: &[u8], name: &'static str) -> Result<i64, Error> {
     match integer(bytes) {
         Some(..=0) => Err(Error::NotPositive(name)),
@@ -84,12 +87,12 @@ fn positive(bytes: &[u8], name: &'static str) -> Result<i64, Error> {
     }
 }
 
-/// An integer of 64 bits that is not negative.
+/// Parses a `u64`. `name` identifies the argument in errors.
 pub fn unsigned(bytes: &[u8], name: &'static str) -> Result<u64, Error> {
     if let Some(value) = integer(bytes) {
         return u64::try_from(value).map_err(|_| Error::Negative(name));
     }
-    // The upper half of them are no signed integers.
+    // Values above `i64::MAX` need a separate parser.
     std::str::from_utf8(bytes)
         .ok()
         .filter(|text| !text.starts_with(['0', '+']))
@@ -97,7 +100,7 @@ pub fn unsigned(bytes: &[u8], name: &'static str) -> Result<u64, Error> {
         .ok_or(Error::NotAnInteger(name))
 }
 
-/// A moment or a duration in milliseconds.
+/// Parses a timestamp or duration in milliseconds, up to `i64::MAX`.
 pub fn millis(bytes: &[u8], name: &'static str) -> Result<u64, Error> {
     let ms = unsigned(bytes, name)?;
     if i64::try_from(ms).is_err() {
@@ -106,16 +109,16 @@ pub fn millis(bytes: &[u8], name: &'static str) -> Result<u64, Error> {
     Ok(ms)
 }
 
-/// The owner of an acquire.
+/// The `owner` argument of an acquire command.
 pub enum OwnerArg<'a> {
-    /// The client's own.
+    /// An owner that the client chose.
     Given(Owner<'a>),
-    /// One that the server made for `*`.
+    /// A random UUID, generated because the client passed `*`.
     Made([u8; uuid::fmt::Hyphenated::LENGTH]),
 }
 
 impl<'a> OwnerArg<'a> {
-    /// Reads the argument.
+    /// Parses the argument, generating a UUID for `*`.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
         if bytes != b"*" {
             return owner(bytes).map(Self::Given);
@@ -125,7 +128,7 @@ impl<'a> OwnerArg<'a> {
         Ok(Self::Made(text))
     }
 
-    /// The owner to write down.
+    /// Returns the owner to store in the lock.
     pub fn owner(&self) -> Result<Owner<'_>, Error> {
         match self {
             Self::Given(given) => Ok(*given),
@@ -133,14 +136,14 @@ impl<'a> OwnerArg<'a> {
         }
     }
 
-    /// Whether the server made it, so that the reply has to tell it.
+    /// Whether the owner was generated, in which case the reply must include it.
     pub fn is_made(&self) -> bool {
         matches!(self, Self::Made(_))
     }
 }
 
-/// What stands behind the mandatory arguments of a command: words in any order and any case, each
-/// at most once. A command allows those that it names.
+/// The options that follow a command's positional arguments. They are case-insensitive, may come in any order, and may
+/// not repeat.
 #[derive(Default)]
 pub struct Options<'a> {
     pub watchdog: bool,
@@ -148,19 +151,19 @@ pub struct Options<'a> {
     pub request: Option<RequestId<'a>>,
     pub token: Option<Token>,
     pub count: Option<usize>,
-    /// The only key to show.
+    /// `KEY`: restricts a listing to this key.
     pub key: Option<&'a [u8]>,
     /// The mode that `SHARED` or `LIMIT` stands for.
     pub shared: Option<Mode>,
-    /// For how many milliseconds a place in the queue is to be kept; 0 gives it up.
+    /// `QUEUE`: how long to keep the request's place in the queue. 0 leaves the queue.
     pub keep_ms: Option<u64>,
-    /// Where a grant is to be published.
+    /// `NOTIFY`: the Pub/Sub channel for announcing the grant.
     pub channel: Option<&'a [u8]>,
-    /// The place of a request that waits for a quorum.
+    /// `PLACE`: the queue position of a request for a quorum lock.
     pub place: Option<Place<'a>>,
 }
 
-/// `keep:since:id`: a place among those who wait for a quorum.
+/// A position in a quorum lock's queue, written as `keep:since:id`.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     pub keep_ms: u64,
@@ -168,7 +171,7 @@ pub struct Place<'a> {
     pub id: &'a [u8],
 }
 
-/// An option's word.
+/// The keyword of an option.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Word {
     Block,
@@ -186,7 +189,7 @@ pub enum Word {
 
 impl Word {
     fn is(self, arg: &[u8]) -> bool {
-        // All words are capital letters, and a small letter differs from its capital in this bit alone.
+        // Keywords are upper-case ASCII letters, and lower case differs only in this bit.
         const CASE_BIT: u8 = 0x20;
         let text = self.text().as_bytes();
         arg.len() == text.len()
@@ -214,13 +217,13 @@ impl Word {
 }
 
 impl<'a> Options<'a> {
-    /// Reads all that is left of the arguments.
+    /// Parses all remaining arguments, accepting only the `allowed` options.
     #[inline]
     pub fn parse<W: Into<&'a [u8]>>(
         args: &mut impl Iterator<Item = W>,
         allowed: &[Word],
     ) -> Result<Self, Error> {
-        // Most commands have none.
+        // Fast path: most requests have no options.
         if args.size_hint().1 == Some(0) {
             return Ok(Self::default());
         }
@@ -286,7 +289,7 @@ impl<'a> Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// What a request does that cannot have its lock at once.
+    /// Validates the waiting options, and returns how the request should wait if the lock is busy.
     pub fn wait(&self, max_keep_ms: u64) -> Result<Wait<'a>, Error> {
         let Some(keep_ms) = self.keep_ms else {
             return Ok(self.timeout.map_or(Wait::No, Wait::Block));
@@ -320,7 +323,6 @@ fn place(bytes: &[u8]) -> Option<Place<'_>> {
     Some(Place { keep_ms, since, id })
 }
 
-/// The name of a channel.
 fn channel(bytes: &[u8]) -> Result<&[u8], Error> {
     if (1..=MAX_CHANNEL_LEN).contains(&bytes.len()) {
         Ok(bytes)
@@ -332,7 +334,7 @@ fn channel(bytes: &[u8]) -> Result<&[u8], Error> {
     }
 }
 
-/// How long to wait, in milliseconds; 0 is for ever.
+/// Parses the `BLOCK` timeout in milliseconds. 0 means no timeout.
 fn timeout(bytes: &[u8]) -> Result<Timeout, Error> {
     let ms = unsigned(bytes, "timeout")?;
     if ms > MAX_TTL_MS.unsigned_abs() {
@@ -341,7 +343,6 @@ fn timeout(bytes: &[u8]) -> Result<Timeout, Error> {
     Ok(NonZeroU64::new(ms).map_or(Timeout::Forever, Timeout::Millis))
 }
 
-/// How many lines to show at most.
 fn count(bytes: &[u8]) -> Result<usize, Error> {
     usize::try_from(positive(bytes, "COUNT")?)
         .ok()
@@ -349,7 +350,7 @@ fn count(bytes: &[u8]) -> Result<usize, Error> {
         .ok_or(Error::NotAnInteger("COUNT"))
 }
 
-/// The most holders that a shared lock may have.
+/// Parses `LIMIT`, the maximum number of holders of a shared lock.
 fn limit_of(bytes: &[u8]) -> Result<NonZeroU32, Error> {
     u32::try_from(positive(bytes, "LIMIT")?)
         .ok()
@@ -357,20 +358,20 @@ fn limit_of(bytes: &[u8]) -> Result<NonZeroU32, Error> {
         .ok_or(Error::NotAnInteger("LIMIT"))
 }
 
-/// A fencing token, as an option or as the argument of this name.
+/// Parses a fencing token. `name` identifies the argument in errors.
 pub fn token(bytes: &[u8], name: &'static str) -> Result<Token, Error> {
     let value = positive(bytes, name)?.unsigned_abs();
     Token::new(value).ok_or(Error::NotAnInteger(name))
 }
 
-/// `numkeys key [key ...]`: several locks, none of them named twice, and no more than `max`.
+/// Parses `numkeys key [key ...]`. Rejects duplicate keys, and more than `max` keys.
 pub fn keys<'a, W: Copy + Into<&'a [u8]>>(
     args: &mut impl ExactSizeIterator<Item = W>,
     max: u64,
 ) -> Result<Vec<W>, Error> {
     let numkeys = positive(required(args)?.into(), "numkeys")?;
     let numkeys = usize::try_from(numkeys).unwrap_or(usize::MAX);
-    // Nothing is allocated for keys that are not there.
+    // Check before allocating, since `numkeys` is untrusted.
     if numkeys > args.len() {
         return Err(Error::TooManyKeys);
     }

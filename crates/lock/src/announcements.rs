@@ -1,10 +1,10 @@
-//! Messages that carry a grant: `id token span`.
+//! Pub/Sub messages that deliver a grant to a `QUEUE` waiter, in the form `id token span`.
 //!
-//! The lease lasts until `span` milliseconds after the request got its place. That stays true however late the
-//! message arrives, and the client knows that no place is older than its first request.
+//! The lease lasts until `span` milliseconds after the request joined the queue. That stays true however late the
+//! message arrives, so the client can safely count from when it first sent the request.
 //!
-//! A client acts on such a message as on a reply, so it must not leave before the grant is in the append-only file.
-//! The server holds back replies until then, but not the cluster bus or the backlog of a slow subscriber.
+//! A client trusts such a message like a reply, so it must not be sent before the grant is in the append-only file
+//! (AOF). The server delays replies until then, but not the cluster bus or the backlog of a slow subscriber.
 
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
@@ -14,24 +14,27 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// A client asks for these messages by a channel whose name ends so. An older module sends it the plain id.
+/// A client opts in to grant messages by ending its channel name with this suffix. Older modules ignore the suffix, and
+/// publish only the request id.
 pub(crate) const CHANNEL_SUFFIX: &[u8] = b"+grant";
 
-/// The longest lease that is announced, in keep times. A message grants the whole ttl, since work that blocks an event
-/// loop cannot renew a part of it. This limits for how long a waiter whose host has vanished leaves the lock idle.
+/// A grant is announced only if its TTL is at most this multiple of the `QUEUE` keep time.
+///
+/// A message must grant the whole TTL, since a client whose work blocks its event loop cannot renew in time. The cap
+/// limits how long a lock stays unused after being granted to a waiter whose host has died.
 pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
 
-/// When the timer looks again whether a grant is stored, in microseconds. At once would be in the same turn of the
-/// event loop, before the file is written.
+/// The delay before the timer retries held messages. Without a delay it would fire in the same event loop iteration,
+/// before the AOF is written.
 const RETRY_US: u64 = 20;
 
 type Message = SmallVec<[u8; 64]>;
 
-/// The messages that wait for the append-only file.
+/// Grant messages that are held back until their grants are in the AOF.
 #[derive(Debug, Default)]
 pub struct Announcements {
     held: VecDeque<(Rc<[u8]>, Message)>,
-    /// How many of the first may leave.
+    /// How many messages at the front of `held` are safe to publish.
     stored: usize,
     due: Option<SteadyMicros>,
 }
@@ -41,7 +44,7 @@ impl Announcements {
         self.held.is_empty()
     }
 
-    /// Notes that all grants so far will be in the file before the timer goes off next.
+    /// Records that all grants so far will be in the AOF before the timer next fires.
     pub fn mark_stored(&mut self) {
         self.stored = self.held.len();
     }
@@ -50,12 +53,12 @@ impl Announcements {
         self.stored > 0
     }
 
-    /// When the timer has to go off, in a later turn of the event loop.
+    /// When the timer should fire to publish the held messages.
     pub fn next_due(&self) -> Option<SteadyMicros> {
         self.due
     }
 
-    /// Publishes a message as soon as its grant is stored.
+    /// Publishes a message now, or holds it back if the server must write the AOF first.
     pub(crate) fn send(
         &mut self,
         keys: &mut impl Keyspace,
@@ -71,7 +74,7 @@ impl Announcements {
         }
     }
 
-    /// Publishes up to `count` messages whose grants are stored.
+    /// Publishes up to `count` messages whose grants are in the AOF.
     pub(crate) fn send_stored(
         &mut self,
         keys: &mut impl Keyspace,
@@ -87,7 +90,7 @@ impl Announcements {
     }
 }
 
-/// See the [module](self).
+/// Formats the message `id token span`.
 pub(crate) fn message(id: RequestId<'_>, token: Token, span_ms: u64) -> Message {
     let mut message = Message::from_slice(id.bytes());
     for number in [token.get(), span_ms] {

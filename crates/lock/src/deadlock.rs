@@ -1,17 +1,18 @@
-//! Deadlocks: owners that wait for one another in a cycle.
+//! Deadlock detection: a search for cycles in the wait-for graph.
 //!
-//! An owner that waits for a lock waits for its holders, and for requests for several locks that
-//! are ahead in the queue. (Other requests ahead wait for the same holders.) If a request would
-//! close a cycle of such waits, only an expiring lease could end it. So it is refused at once.
+//! A waiting owner depends on the lock's holders, and on multi-key requests ahead of it in the queue. (Other requests
+//! ahead depend on the same holders.) A request that would close a cycle is refused at once, since only an expiry or a
+//! timeout could break the cycle.
 //!
-//! The nodes of the wait-for graph are owners, whatever connections they use: an owner should be
-//! one thread of work. A search stays within one database and one ACL user. So the same name used
-//! by others causes no refusal, and no error shows their keys.
+//! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. A search stays
+//! within one database and one ACL user. Other applications can therefore reuse owner names, and errors never reveal
+//! their keys.
 //!
-//! Whatever is reported is a deadlock, but not every deadlock is reported:
-//! - A request with `LIMIT` waits for any one of several holders, and is not followed to them.
-//! - A cycle that closes by a grant, and not by a request, is not looked for.
-//! - The search ends without a verdict after [`MAX_STEPS`] steps.
+//! There are no false positives, but some deadlocks are missed:
+//!
+//! - A `LIMIT` request needs any one of several holders to release, so the search does not follow it.
+//! - A cycle that is closed by a grant, instead of a request, triggers no search.
+//! - The search gives up after [`MAX_STEPS`] steps.
 
 use super::delivery::Undelivered;
 use super::holders::Holder;
@@ -25,13 +26,13 @@ use super::time::UnixMillis;
 use super::users::User;
 use std::collections::{HashSet, VecDeque};
 
-/// The most keys and waits that a search visits.
+/// The maximum number of keys and waits that one search visits.
 pub(super) const MAX_STEPS: usize = 500;
 
-/// The most shared locks that are read to avoid a search.
+/// The maximum number of shared locks that `may_be_waited_for` reads to avoid a full search.
 const MAX_SHARED_CHECKED: usize = 2;
 
-/// The most steps of a cycle that an error shows.
+/// The maximum number of edges listed in a `DEADLOCK` error.
 const MAX_STEPS_SHOWN: usize = 8;
 
 /// The request that is about to wait.
@@ -42,18 +43,18 @@ pub(super) struct Asking<'a> {
     pub(super) now: UnixMillis,
 }
 
-/// One wait of an owner that others wait for.
+/// An entry of the search's work list: an owner and a lock that it waits for.
 struct Wait {
     owner: OwnerBuf,
     lock: LockName,
-    /// Its place in the queue. `None`: it is about to join at the end.
+    /// The queue position, or `None` for the new request, which would join at the end.
     place: Option<Ticket>,
     mode: Mode,
-    /// The number of the step that led here.
+    /// The index in `Search::steps` of the edge that led to this owner.
     after: Option<usize>,
 }
 
-/// `owner` waits for `lock`. `holder` holds it, or is ahead in its queue.
+/// An edge of the wait-for graph: `owner` waits for `lock`, and `holder` holds that lock or is ahead in its queue.
 struct Step {
     owner: OwnerBuf,
     lock: LockName,
@@ -99,8 +100,8 @@ pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
     format!("{owner} waits for {} held by {owner}", printable(lock))
 }
 
-/// False if the asker is known to hold no lock that somebody waits for. Among many shared locks, finding that out
-/// costs more than the search.
+/// A cheap pre-check. Returns false if the requester holds no contended lock, and so cannot close a cycle. With many
+/// shared locks the check would cost more than the search, so it returns true.
 fn may_be_waited_for<C: Client>(
     table: &WaitTable<C>,
     keys: &mut impl Keyspace,
@@ -122,7 +123,7 @@ struct Search<'a, C: Client> {
     undelivered: &'a [Undelivered],
     asking: &'a Asking<'a>,
     steps: Vec<Step>,
-    /// The owners whose waits are followed.
+    /// The owners that the search has already visited.
     seen: HashSet<OwnerBuf>,
     waits: VecDeque<Wait>,
     /// How many more keys and waits may be visited.
@@ -130,7 +131,7 @@ struct Search<'a, C: Client> {
 }
 
 impl<C: Client> Search<'_, C> {
-    /// Follows waits, breadth first, until one leads back to the asker.
+    /// Searches breadth first for a path back to the requester, and describes the cycle if it finds one.
     fn run(&mut self, keys: &mut impl Keyspace) -> Option<String> {
         while let Some(wait) = self.waits.pop_front() {
             self.left = self.left.checked_sub(1)?;
@@ -156,7 +157,7 @@ impl<C: Client> Search<'_, C> {
         None
     }
 
-    /// Whether the hold of an owner is about to be passed on, because its grant reached nobody.
+    /// Whether `owner`'s hold is about to be released because its client disconnected before the reply.
     fn is_returned(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
         let mut holds = self.undelivered.iter();
         holds.any(|hold| hold.place.is_none() && hold.lock == *lock && hold.owner == *owner)
@@ -177,8 +178,8 @@ impl<C: Client> Search<'_, C> {
                 .into_iter()
                 .collect(),
             Ok(LockState::Shared(shares)) => {
-                // A request with a limit needs only one of the holders to leave. Nor do holders
-                // block other sharers, unless an exclusive request is ahead.
+                // Shared holders count as blockers only for an exclusive request, or a request queued behind one. A
+                // `LIMIT` request needs just any one holder to release.
                 let is_kept = matches!(wait.mode, Mode::Exclusive { .. })
                     || self.table.is_behind_exclusive(&wait.lock, wait.place);
                 if !is_kept {
@@ -189,7 +190,7 @@ impl<C: Client> Search<'_, C> {
                 }
                 let known = self.table.take_sharers(&wait.lock, shares.highest);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
-                // Without steps left, nobody can be followed, and the note may still name holders that have released.
+                // If the step budget ran out, the cached list may still name holders that have released. Ignore it.
                 let owners = if self.left > 0 {
                     sharers.owners.clone()
                 } else {
@@ -202,8 +203,8 @@ impl<C: Client> Search<'_, C> {
         }
     }
 
-    /// Updates which holders of a shared lock wait. Goes through the shorter list: all holders, or those that were
-    /// known to wait and the requests that have arrived since.
+    /// Refreshes the cached list of a shared lock's holders that are themselves waiting. Scans whichever is shorter:
+    /// all holders, or the cached list plus the requests that have arrived since.
     fn waiting_sharers(
         &mut self,
         lock: &LockName,
@@ -243,8 +244,8 @@ impl<C: Client> Search<'_, C> {
         WaitingSharers { owners, next }
     }
 
-    /// Adds the step from a wait to the owner that causes it, and queues the waits of that owner.
-    /// Returns whether it is the asker.
+    /// Adds an edge from `wait` to `holder`, and puts `holder`'s own waits on the work list. Returns true if `holder`
+    /// is the requester, which closes a cycle.
     fn lead_to(&mut self, wait: &Wait, holder: &OwnerBuf, is_behind: bool) -> bool {
         let number = self.steps.len();
         let is_asker = *holder == *self.asking.owner;
@@ -300,7 +301,7 @@ impl<C: Client> Search<'_, C> {
     }
 }
 
-/// The start of untrusted bytes, escaped for printing.
+/// Truncates and escapes untrusted bytes for an error message.
 fn printable(bytes: &[u8]) -> String {
     bytes.get(..64).unwrap_or(bytes).escape_ascii().to_string()
 }

@@ -1,7 +1,7 @@
-//! Answers to blocked clients, and grants on their way to them.
+//! Replies to blocked clients, and tracking of grants until they are delivered.
 //!
-//! A connection can close after its request was granted and before it is told. Then the hold is
-//! returned, and goes to the next in line.
+//! A connection can close between the grant and the reply. The engine then undoes the grant, and the lock goes to the
+//! next waiter.
 
 use super::fence::Token;
 use super::name::{LockName, Locks};
@@ -11,14 +11,13 @@ use super::unclaimed::Rank;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// What a blocked client is answered.
+/// The reply to a blocked client.
 #[derive(Debug)]
 pub enum Answer {
-    /// It has the lock.
     Granted(Grant),
-    /// Its time is over.
+    /// The request timed out or was withdrawn, and has left the queue.
     InVain,
-    /// Its time is over, and its place in the queue is kept.
+    /// The client is unblocked without the lock, but its `QUEUE` request remains valid and can be retried.
     Queued,
     Refused(Refusal),
 }
@@ -30,36 +29,36 @@ pub struct Grant {
     pub token: Token,
     pub(super) locks: Locks,
     pub(super) request: Option<RequestIdBuf>,
-    /// For a request that may ask again: how many milliseconds its place is kept, and its rank.
+    /// For a `QUEUE` request: its keep time in milliseconds, and its queue position.
     pub(super) place: Option<(u64, Rank)>,
     pub(super) claim: Claim,
 }
 
 impl Grant {
-    /// The client has been told.
+    /// Records that the reply was sent to the client.
     pub fn was_told(&self) {
         self.claim.0.set(true);
     }
 }
 
-/// Whether any of the clients of a hold has been told. A request that was sent twice has one hold
-/// and two clients, and the hold is returned only when both are gone.
+/// A shared flag that records whether a grant reached any client. A request that was sent twice has one hold and two
+/// clients, and the grant is undone only if both have disconnected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claim(Rc<Cell<bool>>);
 
 impl Claim {
-    /// For a hold that a client may know of already, and that is therefore never returned.
+    /// Creates a flag that is already set, for a hold that a client may know about and that must never be undone.
     pub(super) fn told() -> Self {
         Self(Rc::new(Cell::new(true)))
     }
 
-    /// Whether this was the last client that could be told, and none was.
+    /// Whether no client received the grant, and no other reply is pending.
     fn is_void(&self) -> bool {
         Rc::strong_count(&self.0) == 1 && !self.0.get()
     }
 }
 
-/// A hold whose client disconnected before it was told.
+/// A hold whose client disconnected before receiving the grant.
 #[derive(Debug)]
 pub(super) struct Undelivered {
     pub(super) lock: LockName,
@@ -69,29 +68,29 @@ pub(super) struct Undelivered {
     pub(super) place: Option<(u64, Rank)>,
 }
 
-/// Grants whose clients have not been told yet. The server does so before it sleeps again.
+/// Tracks grants whose replies are pending. The server sends these before its event loop next sleeps.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     count: usize,
-    /// Requests that were sent again in the meantime, and were told of the grant.
+    /// Requests whose retry received the grant while replies were pending.
     repeated: Vec<(Token, RequestIdBuf)>,
 }
 
 impl InFlight {
-    /// One more grant is on its way.
+    /// Counts one more pending reply.
     pub(super) fn add(&mut self) {
         self.count += 1;
     }
 
-    /// A copy of a request was told of the grant. So the grant counts as delivered, even if the
-    /// first answer was on its way to a closed connection.
+    /// Records that a retry received the grant. The grant then counts as delivered, even if the original connection has
+    /// closed.
     pub(super) fn repeat(&mut self, token: Token, request: RequestId<'_>) {
         if self.count > 0 {
             self.repeated.push((token, request.into()));
         }
     }
 
-    /// A grant was delivered, or its client is gone. Returns the hold that must be returned.
+    /// Stops tracking a grant. Returns its holds if it reached no client, so that they can be undone.
     pub(super) fn remove(&mut self, grant: Grant) -> impl Iterator<Item = Undelivered> {
         let is_repeated = grant.request.as_ref().is_some_and(|request| {
             self.repeated

@@ -1,17 +1,15 @@
-//! Fencing tokens: a number with every grant that is higher than that of every earlier grant of
-//! the lock.
+//! Fencing tokens: each grant gets a number that is higher than that of every earlier grant of the lock.
 //!
-//! The formula is that of a hybrid logical clock,
-//! `token = max(now in microseconds since the Unix epoch, highest token minted or seen + 1)`:
-//! one integer for the whole server, and no key that would have to outlive its lock. Tokens go on
-//! rising over a restart, a failover and a lost write, because time does.
+//! Tokens come from a hybrid logical clock: `token = max(Unix time in microseconds, highest token minted or seen + 1)`.
+//! That needs one integer per server, and no key that outlives its lock. Because they follow the clock, tokens keep
+//! rising across restarts, failovers and lost writes.
 //!
-//! A node of a [quorum](Fence::mint_from) also keeps the highest token by lock. Were its whole traffic in the way
-//! of a coordinator whose clock is a little behind, the nodes would seldom agree on a token at once.
+//! A [quorum node](Fence::mint_from) also tracks the highest token per lock. With only a server-wide value, traffic on
+//! other locks would overtake the proposals of a coordinator whose clock is slightly behind, and nodes would rarely
+//! agree on the first try.
 //!
-//! What this cannot cover: a lock that one server freed and another server, whose clock is behind,
-//! grants again within the difference of their clocks.
-//! `docs/contributing/design/locks.md` says so to users.
+//! A token can still fall if one server frees a lock, and another whose clock is behind grants it before that clock has
+//! caught up. See `docs/contributing/design/locks.md`.
 
 use super::name::Lock;
 use super::time::{UnixMicros, UnixMillis};
@@ -27,7 +25,6 @@ impl Token {
     /// 2^53 - 1: `JavaScript` and `Lua` read every integer up to here exactly.
     pub const MAX: u64 = (1 << 53) - 1;
 
-    /// The lowest.
     pub const MIN: Self = Self(1);
 
     /// `None` when `value` is out of range.
@@ -35,13 +32,12 @@ impl Token {
         (1..=Self::MAX).contains(&value).then_some(Self(value))
     }
 
-    /// The number itself.
     pub fn get(self) -> u64 {
         self.0
     }
 
-    /// Milliseconds since the grant at `now`: a token is the moment of its grant, unless the
-    /// clock has been set back or more than one grant fell into a microsecond.
+    /// Milliseconds from the grant to `now`. A token is its grant's timestamp, unless the clock was set back or several
+    /// grants fell in one microsecond.
     pub fn age(self, now: UnixMillis) -> i64 {
         now.0
             .saturating_sub(UnixMicros(self.0).as_millis().0)
@@ -49,15 +45,14 @@ impl Token {
     }
 }
 
-/// How far ahead of the clock a token can be and still raise those to come: ten seconds, in
-/// microseconds. A clock that was set back by no more is made good.
+/// How far ahead of the clock a stored token may be and still raise later tokens: ten seconds, in microseconds. Tokens
+/// keep rising if the clock is set back by no more than this.
 ///
-/// Records are data that anybody with write access to one key can forge, and this is the source of the tokens of
-/// all locks. After a restart they fall back to the clock, and whoever checks tokens then refuses right writes
-/// for as long as they had been ahead.
+/// Without a limit, anyone with write access to one key could forge a record and push all tokens far ahead. After a
+/// restart tokens would fall back to the clock, and systems that check them would reject valid writes.
 const MAX_AHEAD: u64 = 10 * 1_000_000;
 
-/// How far ahead of the clock a coordinator's token can be for a node to take it: a day, in microseconds.
+/// How far ahead of a node's clock a coordinator's token may be: one day, in microseconds.
 const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The source of tokens: one for the whole server.
@@ -66,20 +61,20 @@ pub struct Fence {
     highest: u64,
     /// The highest token that a coordinator chose.
     highest_voted: u64,
-    /// Made with the first token of a quorum.
+    /// Created on first use, so only quorum nodes have it.
     by_lock: Option<ByLock>,
 }
 
-/// The highest token by lock. Locks are told apart by a number that is a hash of their names and the same on all
-/// nodes: those that share one then do so everywhere, and the nodes still agree.
+/// The highest token per lock, in buckets by key hash. The hash is the same on all nodes, so locks collide in the same
+/// way everywhere and the nodes still agree.
 #[derive(Clone, Debug, Default)]
 struct ByLock {
     highest: HashMap<u64, u64>,
-    /// The highest token of which the lock is not known.
+    /// A lower bound for all buckets, which covers tokens whose lock is unknown.
     floor: u64,
 }
 
-/// How many numbers there are. With so many, few locks that are in use at a time share one.
+/// The number of buckets, large enough that locks in use at the same time rarely collide.
 const NUMBERS: u64 = 4_096;
 
 impl ByLock {
@@ -92,7 +87,7 @@ impl ByLock {
         highest.map_or(self.floor, |highest| self.floor.max(*highest))
     }
 
-    /// One further ahead than any proposal can be is no token of a server.
+    /// Raises the lock's bucket to `token`, unless the token is so far ahead that it must be forged.
     fn note(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if !Fence::is_forged(token, now) {
             let highest = self.highest.entry(Self::number(lock)).or_default();
@@ -107,16 +102,16 @@ impl Fence {
         self.highest
     }
 
-    /// A token above all that were minted or seen. `None` once they are used up, which takes the
-    /// clock to stand beyond the year 2255.
+    /// Returns a token above all that were minted or seen. `None` if the range is exhausted, which happens in the year
+    /// 2255.
     pub fn mint(&mut self, now: UnixMicros) -> Option<Token> {
         let token = Token::new(now.0.max(self.highest.saturating_add(1)))?;
         self.highest = token.0;
         Some(token)
     }
 
-    /// The token `proposed`, or one above all that this lock had here if that is higher: for a vote, where a
-    /// coordinator proposes the token. `None` once they are used up.
+    /// Mints a token for a quorum vote: `proposed`, or this lock's highest token plus one if that is higher. `None` if
+    /// the range is exhausted.
     pub fn mint_from(&mut self, lock: Lock<'_>, proposed: Token, now: UnixMicros) -> Option<Token> {
         let above = self.by_lock().highest(lock).saturating_add(1);
         let token = Token::new(proposed.0.max(above))?;
@@ -124,7 +119,7 @@ impl Fence {
         Some(token)
     }
 
-    /// Takes note that a lock has a token that a coordinator chose.
+    /// Records a token that a coordinator chose for `lock`.
     pub fn voted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.observe(token, now);
         self.by_lock().note(lock, token, now);
@@ -138,7 +133,7 @@ impl Fence {
         self.highest_voted
     }
 
-    /// Makes all votes higher than those of before a restart.
+    /// Makes all later votes use tokens above `highest`, the bound that was saved before a restart.
     pub fn vote_above(&mut self, highest: u64) {
         if highest > 0 {
             let by_lock = self.by_lock();
@@ -153,8 +148,8 @@ impl Fence {
         })
     }
 
-    /// Takes note that a lock was granted under a token, wherever that came from: later votes for the lock get a
-    /// higher one. Costs nothing on a server that is no node.
+    /// Records any grant's token, so that later votes for the lock get a higher one. Does nothing unless this server is
+    /// a quorum node.
     #[inline]
     pub fn granted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if let Some(by_lock) = &mut self.by_lock {
@@ -162,8 +157,8 @@ impl Fence {
         }
     }
 
-    /// Takes the clock for the highest token of every lock, unless a higher one is known: for a server that may
-    /// have forgotten what it minted, and is about to mint by another clock than its own.
+    /// Raises every lock's highest token to at least `now`. A node needs this if it may have forgotten its tokens,
+    /// since a coordinator's clock can be behind its own.
     pub fn begin(&mut self, now: UnixMicros) {
         self.highest = self.highest.max(now.0);
         if let Some(by_lock) = &mut self.by_lock {
@@ -176,8 +171,8 @@ impl Fence {
         token.0 > now.0.saturating_add(MAX_PROPOSED_AHEAD)
     }
 
-    /// Takes note of a token that was found in a record: later grants get a higher one, unless it
-    /// is further ahead of `now` than the clocks of servers that take over from one another.
+    /// Records a token read from a stored lock, so that later grants get higher ones. Ignores a token more than
+    /// `MAX_AHEAD` ahead of `now`.
     pub fn observe(&mut self, token: Token, now: UnixMicros) {
         if token.0 > self.highest && token.0 <= now.0.saturating_add(MAX_AHEAD) {
             self.highest = token.0;
@@ -228,7 +223,7 @@ mod tests {
         assert_eq!(propose(&mut fence, 3), Some(token(9)));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(2)));
-        // A lock of this server alone is above all of them, and votes for it are above that.
+        // A local grant's token exceeds all earlier votes, and later votes for that lock exceed it in turn.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
         fence.granted(OTHER, token(10), UnixMicros(5));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
@@ -236,7 +231,7 @@ mod tests {
         assert_eq!(propose(&mut fence, 3), Some(token(10)));
         fence.begin(UnixMicros(20));
         assert_eq!(propose(&mut fence, 3), Some(token(21)));
-        // No lock follows one that no server can have minted.
+        // A forged token does not raise later tokens.
         assert_eq!(propose(&mut fence, Token::MAX), Some(token(Token::MAX)));
         assert_eq!(propose(&mut fence, 1), Some(token(22)));
     }
@@ -258,7 +253,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the clock does, and whatever is read in between.
+        /// Tokens rise under arbitrary clock jumps and observed tokens.
         #[test]
         fn tokens_rise(steps in prop::collection::vec((0..2_000u64, prop::option::of(1..3_000u64)), 1..100)) {
             let mut fence = Fence::default();

@@ -1,7 +1,7 @@
-//! The known holders of contended locks.
+//! An index of the known holders of contended locks.
 //!
-//! A cycle of waits can only close at a contended lock that the asker holds. Hardly anybody holds
-//! one, and this table tells that at once.
+//! A request can close a deadlock cycle only if its owner holds a contended lock. Few owners do, so this index lets
+//! most requests skip the search.
 
 use super::fence::Token;
 use super::name::LockName;
@@ -9,10 +9,10 @@ use super::record::{Owner, OwnerBuf};
 use super::rules::LockState;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who holds one lock.
+/// The cached holder of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Holder {
-    /// Nobody, or nobody that could wait for another lock.
+    /// The lock is free, or its holder is not a valid owner and so cannot be waiting.
     #[default]
     Unknown,
     /// One owner, exclusively, with its token unless other software wrote the lock.
@@ -25,8 +25,7 @@ impl Holder {
     /// The holder of a lock in this state.
     pub(super) fn of(state: &LockState<'_>) -> Self {
         match state {
-            // The value of a plain lock may be too long for an owner. Then nobody of that name can
-            // wait.
+            // A plain `SET` lock's value may be too long for an owner, in which case no waiter can have that name.
             LockState::Exclusive(hold) => Owner::new(&hold.owner)
                 .map_or(Self::Unknown, |owner| Self::One(owner.into(), hold.token())),
             LockState::Shared(_) => Self::Shared,
@@ -34,7 +33,7 @@ impl Holder {
         }
     }
 
-    /// The owner, if it is the only one.
+    /// The owner of an exclusively held lock.
     pub(super) fn owner(&self) -> Option<&OwnerBuf> {
         match self {
             Self::One(owner, _) => Some(owner),
@@ -42,7 +41,7 @@ impl Holder {
         }
     }
 
-    /// The holder of a lock in this state, unless it is this one.
+    /// Returns the holder in `state` if it differs from `self`.
     pub(super) fn changed(&self, state: &LockState<'_>) -> Option<Self> {
         let is_same = match (self, state) {
             (Self::One(owner, token), LockState::Exclusive(hold)) => {
@@ -55,7 +54,7 @@ impl Holder {
     }
 }
 
-/// See the [module](self).
+/// The holders of all contended locks.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
@@ -82,7 +81,7 @@ impl Holders {
         }
     }
 
-    /// Notes a change in the queue of a lock.
+    /// Updates whether a shared lock has an exclusive waiter.
     pub(super) fn note_waiters(
         &mut self,
         name: &LockName,

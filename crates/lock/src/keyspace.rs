@@ -1,4 +1,4 @@
-//! Where locks are kept, as the engine sees it: the server's keys, or a map in memory.
+//! The engine's interface to storage, implemented over the server's keys and, for tests, over a map.
 
 use super::fence::Token;
 use super::lease::Deadline;
@@ -9,35 +9,34 @@ use super::rules::{Asker, LockState, Put, Write};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 
-/// What can happen to a lock, as told to those who listen.
+/// An event on a lock, published as a keyspace notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockEvent {
-    /// It was free, and was granted to who asked for it.
+    /// The lock was granted without waiting.
     Acquired,
-    /// Its owner re-entered it.
+    /// The owner re-entered the lock.
     Reentered,
-    /// Its owner renewed the lease.
+    /// The owner renewed the lease.
     Renewed,
-    /// Its owner ended a hold.
+    /// The owner released one hold.
     Released,
-    /// It passed to the first of those who waited for it.
+    /// The lock was granted to its first waiter.
     HandedOver,
-    /// The lease expired while somebody waited for it.
+    /// The lease expired while the lock had waiters.
     Expired,
     /// A hold that the watchdog renews was found to be gone.
     Lost,
-    /// The watchdog renews a hold no longer, because it has done so for as long as it may.
+    /// The watchdog stopped renewing because `lock.watchdog-max-hold` was reached.
     Unwatched,
-    /// A request for it was refused because it would have closed a cycle of waits.
+    /// A request was refused because waiting would have deadlocked.
     Deadlock,
 }
 
-/// The locks as they are stored. Nothing that is written here may call back into the engine.
+/// Lock storage, and the other server facilities that the engine needs. No method may call back into the engine.
 pub trait Keyspace {
-    /// What the key of a lock says to one who asks; an error when it is no lock.
+    /// Reads a lock's state for one requester. Fails if the key holds something other than a lock.
     ///
-    /// Shares whose lease has expired are removed first, a limited number at a time. Those that are left do
-    /// not count.
+    /// First removes a bounded number of expired shares. Any remaining expired shares are ignored.
     fn state(
         &mut self,
         lock: Lock<'_>,
@@ -45,19 +44,19 @@ pub trait Keyspace {
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal>;
 
-    /// Whether a command can read the keys of other locks. In a cluster, newer servers look for them in the slot of
-    /// the command, and find none.
+    /// Whether the current command can read other locks' keys. In a cluster it cannot: newer servers look only in the
+    /// command's own slot.
     fn has_others_in_reach(&self) -> bool {
         true
     }
 
-    /// Whether the key holds a string: then one owner has the lock alone.
+    /// Whether the key holds a string, which means an exclusive lock.
     fn is_exclusive(&mut self, lock: Lock<'_>) -> bool;
 
-    /// The owners that share a lock whose state is shared. `None` if they are more than `limit`.
+    /// The holders of a shared lock, or `None` if there are more than `limit`.
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;
 
-    /// Writes what makes `owner` a holder.
+    /// Stores a new grant to `owner`.
     fn grant(
         &mut self,
         lock: Lock<'_>,
@@ -67,48 +66,48 @@ pub trait Keyspace {
         write: &Write,
     );
 
-    /// Writes a record over that of the same owner.
+    /// Overwrites the current holder's record, for example to change its hold count.
     fn put(&mut self, lock: Lock<'_>, put: &Put);
 
-    /// Writes the count of a hash of other software.
+    /// Sets the hold count in a hash lock that other software wrote.
     fn set_hash_count(&mut self, lock: Lock<'_>, owner: Owner<'_>, holds: u64);
 
-    /// Moves the end of an owner's lease.
+    /// Sets the deadline of `owner`'s lease.
     fn renew(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline);
 
-    /// Removes the share of an owner; the key goes with the last one.
+    /// Removes `owner`'s share, and deletes the key if that was the last share.
     fn remove_share(&mut self, lock: Lock<'_>, owner: Owner<'_>);
 
     /// Deletes the key.
     fn delete(&mut self, lock: Lock<'_>);
 
-    /// When a present hold of a lock expires next.
+    /// The earliest deadline among the lock's current holders.
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline>;
 
-    /// Tells those who listen, and the log, that a lease is not renewed any more.
+    /// Emits `event`, and logs that the watchdog has stopped renewing a lease.
     fn watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent);
 
     /// Closes a connection whose leases cannot be renewed any more, and logs the reason.
     fn disconnect(&mut self, client: ClientId, reason: &str);
 
-    /// Tells those who listen what happened to a lock.
+    /// Emits a keyspace notification for a lock.
     fn notify(&mut self, lock: Lock<'_>, event: LockEvent);
 
-    /// Publishes the id of a request whose client should ask again, or [its grant](crate::announcements).
+    /// Publishes a message to a `QUEUE` waiter: its request id to prompt a retry, or [its grant](crate::announcements).
     fn publish(&mut self, channel: &[u8], message: &[u8]);
 
-    /// Whether replies wait until what was written is in a file.
+    /// Whether the AOF is enabled, so that the server persists writes before it replies.
     fn has_append_only_file(&self) -> bool;
 
     /// Whether the server accepts writes for a lock now.
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool;
 
-    /// Where a lock is if it is another server's, as an error for those who wait for it here.
+    /// Returns the cluster redirection for a lock that another node now serves.
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal>;
 
     /// Whether a user can still log in.
     fn is_enabled(&mut self, user: &[u8]) -> bool;
 
-    /// Whether a user may still use a lock that it was allowed to wait for.
+    /// Whether the ACL still allows `user` to acquire `lock`.
     fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool;
 }

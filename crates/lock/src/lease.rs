@@ -1,10 +1,8 @@
-//! Leases: how long a hold lasts.
+//! Lease durations and deadlines.
 //!
-//! The server's rule for every key holds for a lease too: it has expired once the wall clock, in
-//! whole milliseconds, is *past* its deadline. A lease is therefore never shorter than its `ttl`,
-//! and less than one millisecond longer. One exception is the server's: the cycle in which newer
-//! versions look for expired keys can take a key within the millisecond of its deadline, and the
-//! lease is then less than one millisecond shorter.
+//! A lease expires like any key: once the wall clock, in whole milliseconds, is *past* its deadline. So it lasts for
+//! its TTL plus less than a millisecond. The exception is the active expiry of newer servers, which can delete a key
+//! during the millisecond of its deadline, and so shorten the lease by less than a millisecond.
 
 use super::time::{UnixMicros, UnixMillis};
 
@@ -22,12 +20,11 @@ impl Ttl {
         (1..=MAX_TTL_MS).contains(&ms).then_some(Self(ms))
     }
 
-    /// So many milliseconds, or the nearest there can be.
+    /// Creates a TTL from `ms`, clamped to the valid range.
     pub fn clamped(ms: u64) -> Self {
         Self(i64::try_from(ms).unwrap_or(MAX_TTL_MS).clamp(1, MAX_TTL_MS))
     }
 
-    /// Its length in milliseconds.
     pub fn millis(self) -> u64 {
         self.0.unsigned_abs()
     }
@@ -38,7 +35,7 @@ impl Ttl {
     }
 }
 
-/// The last moment of a lease.
+/// The last millisecond of a lease, in Unix time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(pub i64);
 

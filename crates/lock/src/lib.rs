@@ -1,5 +1,15 @@
-//! What a lock means. Pure: no server types, no clock, no I/O. The caller passes the time and a
-//! [`Keyspace`](keyspace::Keyspace), and gets back what to answer.
+//! The locking logic, independent of Redis: this crate has no server types, no clock and no I/O.
+//!
+//! [`Engine`](engine::Engine) is the entry point. Its caller supplies the time ([`Now`](time::Now)), the storage
+//! ([`Keyspace`](keyspace::Keyspace)) and the client ([`Caller`](engine::Caller)). Tests and fuzzers therefore run the
+//! same code as the server module.
+//!
+//! An acquire first runs any pending hand-over, and checks in [`replays`] whether it is a retry. It then reads the
+//! [`LockState`](rules::LockState), and the [`rules`] decide. A grant takes a token from the [`fence`], and is stored
+//! as a [`record`] or a [`share`]. Otherwise the request may join the lock's [`queue`], until a release or an expiry
+//! hands the lock over. [`quiet`] and [`failover`] pause grants while the server may not know every lock.
+//!
+//! `docs/contributing/design.md` explains the terms.
 
 #![forbid(unsafe_code)]
 #![allow(

@@ -11,10 +11,10 @@ use super::time::UnixMillis;
 use super::watchdog::ClientId;
 use std::collections::BTreeMap;
 
-/// What a key holds.
+/// The value of a key.
 #[derive(Clone, Debug)]
 pub enum Value {
-    /// A string, as it is, and when its key expires.
+    /// A string and its expiry.
     Text(Vec<u8>, Option<Deadline>),
     Shares(Vec<ShareRow>),
 }
@@ -28,25 +28,25 @@ pub struct ShareRow {
     deadline: Deadline,
 }
 
-/// See the [module](self).
+/// An in-memory keyspace that records its side effects for tests to inspect.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub keys: BTreeMap<(i32, Vec<u8>), Value>,
-    /// What was told to those who listen.
+    /// The keyspace notifications emitted so far.
     pub events: Vec<LockEvent>,
-    /// Channels and messages.
+    /// The published messages, as `(channel, message)`.
     pub published: Vec<(Vec<u8>, Vec<u8>)>,
     pub disconnected: Vec<ClientId>,
     pub refuses_writes: bool,
     pub has_append_only_file: bool,
-    /// Whether no user has a right to any lock.
+    /// Makes every ACL check on a lock fail.
     pub permits_nobody: bool,
-    /// The highest token that each lock was granted under. It outlives the lock.
+    /// The last token of each lock, kept after release to assert that tokens rise.
     tokens: BTreeMap<(i32, Vec<u8>), Token>,
 }
 
 impl Memory {
-    /// Deletes what has expired, as a server does by its own clock. A clock that is set back brings nothing back.
+    /// Deletes expired keys and shares, as a server would. Setting the clock back does not restore them.
     pub fn expire(&mut self, now: UnixMillis) {
         self.keys.retain(|_, value| match value {
             Value::Text(_, deadline) => deadline.is_none_or(|deadline| !deadline.has_expired(now)),

@@ -3,14 +3,14 @@
 use smallvec::SmallVec;
 use std::rc::Rc;
 
-/// Which lock: the number of its database, and its key.
+/// Identifies a lock by database number and key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock<'a> {
     pub db: i32,
     pub key: &'a [u8],
 }
 
-/// The same, kept. Clones share the bytes of the key.
+/// An owned [`Lock`]. Clones share the bytes of the key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LockName {
     pub db: i32,
@@ -21,7 +21,6 @@ pub struct LockName {
 pub type Locks = SmallVec<[LockName; 1]>;
 
 impl LockName {
-    /// The same lock, borrowed.
     pub fn as_lock(&self) -> Lock<'_> {
         Lock {
             db: self.db,

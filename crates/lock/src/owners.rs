@@ -1,4 +1,4 @@
-//! An index of places in queues by owner.
+//! An index of waiters by owner.
 
 use super::name::LockName;
 use super::queue::Ticket;
@@ -6,27 +6,24 @@ use super::record::OwnerBuf;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// The places of all waiting owners. See the [module](self).
+/// Has one entry for each waiter and each lock that it waits for.
 #[derive(Debug, Default)]
 pub(super) struct Owners(BTreeSet<(OwnerBuf, LockName, Ticket)>);
 
 impl Owners {
-    /// Adds a place.
     pub(super) fn insert(&mut self, owner: &OwnerBuf, lock: &LockName, ticket: Ticket) {
         self.0.insert((owner.clone(), lock.clone(), ticket));
     }
 
-    /// Removes a place.
     pub(super) fn remove(&mut self, owner: &OwnerBuf, lock: &LockName, ticket: Ticket) {
         self.0.remove(&(owner.clone(), lock.clone(), ticket));
     }
 
-    /// How many places there are.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The places of an owner.
+    /// The locks that `owner` waits for, each with the waiter's ticket.
     pub(super) fn of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
         let first_lock = LockName {
             db: 0,
@@ -38,7 +35,7 @@ impl Owners {
             .map(|(_, lock, ticket)| (lock, *ticket))
     }
 
-    /// The places of an owner in the queue of one lock, in order of arrival.
+    /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
     pub(super) fn at(&self, owner: &OwnerBuf, lock: &LockName) -> Vec<Ticket> {
         let place = |ticket| (owner.clone(), lock.clone(), ticket);
         let places = self.0.range(place(Ticket::FIRST)..=place(Ticket::LAST));

@@ -1,51 +1,50 @@
-//! The quiet time: a server that may not know all locks grants none until those have expired.
+//! The quiet time: a server that may have lost locks grants none until their leases have expired.
 //!
-//! A primary that stood still may have been replaced, and finds out when it looks at its replicas.
-//! It grants nothing until then.
+//! A primary that stalled may have been replaced meanwhile. It also grants nothing until it has had time to check its
+//! replicas.
 //!
-//! The quiet time is measured by the monotonic clock of this server, and the leases by other
-//! clocks. So it is longer by 1 %, because clocks run at different speeds, and by 2 ms, the
-//! precision of leases.
+//! The quiet time runs on this server's monotonic clock, but the leases ran on other clocks. So it is extended by 1 %
+//! for clock drift, and by 2 ms for the precision of leases.
 
 use super::lease::Ttl;
 use super::time::{Now, SteadyMillis, UnixMicros};
 use std::mem;
 
-/// A server that did nothing for more than this, in microseconds, was paused, moved to another
-/// machine, or out of memory. Sentinels take longer to replace one.
+/// A longer gap between heartbeats counts as a stall, as caused by a paused process, a live migration or memory
+/// pressure. Sentinels need longer than this to replace a primary.
 pub(crate) const STOOD_STILL_US: u64 = 2_000_000;
 
-/// For how many milliseconds it then grants nothing. Servers look at their replicas once a second,
-/// but one that has just been moved can be slow.
+/// How long grants are paused after a stall. Servers check their replicas once a second, but can be slow just after a
+/// migration.
 const LOOK_AROUND_MS: u64 = 5_000;
 
-/// Why a primary that was without its replicas grants nothing.
+/// Why a primary that lost contact with its replicas must not grant locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// It does not know that its replicas follow it now. It renews nothing either, since another primary may be waiting
-    /// for the leases to end.
+    /// The replicas have not confirmed that they still follow this primary. Renewals are refused too, since another
+    /// primary may be waiting for the leases to expire.
     Unconfirmed,
-    /// They follow it, but may have followed another primary, whose leases last until then.
+    /// The replicas are back, but may have followed another primary, whose leases can last up to `until`.
     Replaced { until: SteadyMillis },
 }
 
-/// Whether and until when a server grants nothing.
+/// The state of the quiet time, during which the server grants no locks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
     until: Option<SteadyMillis>,
     /// The length in milliseconds of a quiet time that does not count down yet, or 0.
     suspended_ms: u64,
-    /// When the server last said that it works, on the clock that ends leases.
+    /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
     worked_at: Option<UnixMicros>,
-    /// The end of the part that is due to standing still.
+    /// When the pause after the last stall ends.
     looks_around_until: Option<SteadyMillis>,
-    /// It lasts until it is set to `None`, whatever else ends.
+    /// Blocks grants until it is set to `None`, even after [`end`](Self::end).
     pub doubt: Option<Doubt>,
 }
 
 impl Quiet {
-    /// The server works. Call this several times a second. A server that nobody can replace may
-    /// stand still.
+    /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second.
+    /// Stalls are ignored unless a failover could replace this server.
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
         if self.stood_still(now) {
             let end = now.steady.as_millis().0.saturating_add(LOOK_AROUND_MS);
@@ -55,17 +54,17 @@ impl Quiet {
         self.worked_at = is_replaceable.then_some(now.wall);
     }
 
-    /// Whether the server stood still a moment ago, so that what it knows of its replicas may be stale.
+    /// Whether the server stalled recently, so that its view of its replicas may be stale.
     pub fn is_looking_around(self, now: Now) -> bool {
         self.stood_still(now) || Some(now.steady.as_millis()) < self.looks_around_until
     }
 
-    /// Whether the server's count of its replicas cannot be trusted, so that no lease may become longer.
+    /// Whether the server's replica count cannot be trusted, in which case no lease may be extended.
     pub fn is_unconfirmed(self, now: Now) -> bool {
         self.doubt == Some(Doubt::Unconfirmed) || self.stood_still(now)
     }
 
-    /// How many milliseconds ago the server last woke up from standing still.
+    /// Milliseconds since the last stall ended, or `None` if there was none.
     pub fn awake_for(self, now: Now) -> Option<u64> {
         if self.stood_still(now) {
             return Some(0);
@@ -105,7 +104,7 @@ impl Quiet {
         self.until = self.until.max(Some(SteadyMillis(end)));
     }
 
-    /// How many milliseconds are left. 0: it is over.
+    /// The remaining quiet time in milliseconds, or 0 if the server may grant. At least 1 while there is a [`Doubt`].
     pub fn left(self, now: Now) -> u64 {
         let of_doubt = match self.doubt {
             None => 0,
@@ -117,7 +116,7 @@ impl Quiet {
         self.left_without_doubt(now).max(of_doubt)
     }
 
-    /// The same, if there were no [`Doubt`].
+    /// Like [`left`](Self::left), but ignores any [`Doubt`].
     pub fn left_without_doubt(self, now: Now) -> u64 {
         let steady = now.steady.as_millis().0;
         let left = self.until.map_or(0, |until| until.0.saturating_sub(steady));
@@ -129,17 +128,17 @@ impl Quiet {
         }
     }
 
-    /// When to [end](Self::end) it.
+    /// When to call [`end`](Self::end). `None` if there is no quiet time, or it is open-ended.
     pub fn until(self) -> Option<SteadyMillis> {
         self.until.filter(|_| !self.is_open_ended())
     }
 
-    /// Whether something else than time has to end it.
+    /// Whether the quiet time's end depends on the replicas, and not only on time.
     pub fn is_open_ended(self) -> bool {
         self.is_suspended() || self.doubt.is_some()
     }
 
-    /// Ends it. Returns whether there was one to end.
+    /// Ends the quiet time. Returns whether one had been started.
     pub fn end(&mut self) -> bool {
         let was_suspended = mem::take(&mut self.suspended_ms) > 0;
         self.until.take().is_some() || was_suspended
@@ -151,20 +150,20 @@ pub(crate) fn with_drift(ms: u64) -> u64 {
     ms.saturating_add(ms / 100 + 2)
 }
 
-/// The longest ttl that is granted, a setting that can change.
+/// The `lock.max-ttl` setting.
 ///
-/// Locks granted before it was lowered may last as long as the old value allowed, and a server that
-/// takes over must wait for them.
+/// After it is lowered, existing leases can still be as long as the old value. That value is remembered until they
+/// expire, since a quiet time must outlast them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MaxTtl {
-    /// In milliseconds; 0 for any ttl.
+    /// The current limit, or 0 for no limit.
     ms: u64,
-    /// The old value after it was lowered, and when the last lock with such a ttl has expired.
+    /// The previous, higher limit, and when the last lease granted under it expires.
     former: Option<(u64, SteadyMillis)>,
 }
 
 impl MaxTtl {
-    /// The setting: milliseconds, or 0 for any ttl.
+    /// The limit in milliseconds, or 0 for no limit.
     pub fn millis(self) -> u64 {
         self.ms
     }
@@ -179,12 +178,12 @@ impl MaxTtl {
         self.ms = ms;
     }
 
-    /// Whether a lock may be granted for so long.
+    /// Whether `ttl` is within the limit.
     pub fn allows(self, ttl: Ttl) -> bool {
         self.ms == 0 || ttl.millis() <= self.ms
     }
 
-    /// The ttl, or the longest that is allowed.
+    /// Caps `ttl` at the limit.
     pub fn clamp(self, ttl: Ttl) -> Ttl {
         if self.allows(ttl) {
             ttl
@@ -193,7 +192,7 @@ impl MaxTtl {
         }
     }
 
-    /// The longest lease that a lock held now can have, in milliseconds. 0: unknown.
+    /// The longest TTL that a currently held lock can have, in milliseconds, or 0 if there is no limit.
     pub fn longest(self, now: SteadyMillis) -> u64 {
         match self.former(now) {
             Some((ms, _)) if self.ms > 0 => ms.max(self.ms),
@@ -201,7 +200,7 @@ impl MaxTtl {
         }
     }
 
-    /// The old value, if a lock from that time can still be held.
+    /// The previous limit, while a lease granted under it may still be running.
     fn former(self, now: SteadyMillis) -> Option<(u64, SteadyMillis)> {
         self.former.filter(|(_, end)| now < *end)
     }
@@ -218,7 +217,7 @@ mod tests {
         }
     }
 
-    /// By the wall clock: the monotonic one can stand still together with a virtual machine.
+    /// Stalls are detected by the wall clock, since the monotonic clock can stop while a virtual machine is paused.
     #[test]
     fn a_server_that_stood_still_grants_nothing_until_it_has_looked_around() {
         let mut quiet = Quiet::default();
@@ -233,7 +232,7 @@ mod tests {
             quiet.heartbeat(true, now(12_001 + ms, ms));
         }
         assert_eq!(quiet.left(later), 0);
-        // It makes no longer quiet time shorter.
+        // A stall does not shorten a longer quiet time.
         quiet.begin(100_000, 0, SteadyMillis(2_000));
         quiet.heartbeat(true, now(20_000, 2_000));
         assert_eq!(quiet.left(now(20_000, 2_000)), 101_002);

@@ -20,33 +20,32 @@ use std::rc::Rc;
 const MARKER: &[u8] = b"lk1:";
 const MARKER_WITH_REQUEST: &[u8] = b"lk1r:";
 
-/// The longest owner and the longest request, in bytes. Both are at least one byte long.
+/// The maximum length of an owner, in bytes.
 pub const MAX_OWNER_LEN: usize = 512;
-/// See [`MAX_OWNER_LEN`].
+/// The maximum length of a request id, in bytes.
 pub const MAX_REQUEST_LEN: usize = 64;
 
-/// The most holds that one owner can have of one lock.
+/// The maximum hold count of a re-entered lock.
 pub const MAX_HOLDS: u64 = u32::MAX as u64;
 
-/// With so many digits any number fits into 64 bits, and no number of a record has as many.
+/// Any number with this many digits fits in a `u64`. Valid records have only shorter numbers.
 const MAX_DIGITS: usize = 19;
 
 /// A record, or a member of a shared lock's set, as bytes. An owner of up to 100 bytes needs no allocation.
 pub type Encoded = SmallVec<[u8; 128]>;
 
-/// Who a lock is granted to: 1..=[`MAX_OWNER_LEN`] bytes of any value.
+/// The name of a lock's holder: 1..=[`MAX_OWNER_LEN`] arbitrary bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner<'a>(&'a [u8]);
 
 impl<'a> Owner<'a> {
-    /// `None` when `bytes` are too few or too many.
+    /// Returns `None` if `bytes` is empty or too long.
     pub fn new(bytes: &'a [u8]) -> Option<Self> {
         (1..=MAX_OWNER_LEN)
             .contains(&bytes.len())
             .then_some(Self(bytes))
     }
 
-    /// The bytes themselves.
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
@@ -57,7 +56,6 @@ impl<'a> Owner<'a> {
 pub struct OwnerBuf(Rc<[u8]>);
 
 impl OwnerBuf {
-    /// The owner.
     pub fn as_owner(&self) -> Owner<'_> {
         Owner(&self.0)
     }
@@ -69,20 +67,18 @@ impl From<Owner<'_>> for OwnerBuf {
     }
 }
 
-/// The id that a client gave to a request, to recognise copies of it: 1..=[`MAX_REQUEST_LEN`] bytes
-/// of any value.
+/// A client's `REQID`, by which retries are recognised: 1..=[`MAX_REQUEST_LEN`] arbitrary bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId<'a>(&'a [u8]);
 
 impl<'a> RequestId<'a> {
-    /// `None` when `bytes` are too few or too many.
+    /// Returns `None` if `bytes` is empty or too long.
     pub fn new(bytes: &'a [u8]) -> Option<Self> {
         (1..=MAX_REQUEST_LEN)
             .contains(&bytes.len())
             .then_some(Self(bytes))
     }
 
-    /// The bytes themselves.
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
@@ -95,7 +91,7 @@ impl<'a> RequestId<'a> {
         out.push(b':');
     }
 
-    /// Splits what [`write_to`](Self::write_to) writes off the front.
+    /// Parses a leading `<length>:<request>:`, and returns the id and the remaining bytes.
     pub(super) fn split_from(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (len, rest) = number(bytes)?;
         let (request, rest) = rest.split_at_checked(usize::try_from(len).ok()?)?;
@@ -108,7 +104,6 @@ impl<'a> RequestId<'a> {
 pub struct RequestIdBuf(Box<[u8]>);
 
 impl RequestIdBuf {
-    /// The name of the request.
     pub fn as_request(&self) -> RequestId<'_> {
         RequestId(&self.0)
     }
@@ -120,11 +115,11 @@ impl From<RequestId<'_>> for RequestIdBuf {
     }
 }
 
-/// What the value of a lock's key says.
+/// The parsed value of an exclusive lock's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub token: Token,
-    /// 1..=[`MAX_HOLDS`].
+    /// The hold count, in 1..=[`MAX_HOLDS`].
     pub holds: u64,
     pub request: Option<RequestId<'a>>,
     pub owner: Owner<'a>,
@@ -156,7 +151,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// The bytes of the record.
+    /// Serializes the record for storage.
     pub fn encode(&self) -> Encoded {
         let mut out = Encoded::new();
         let mut digits = itoa::Buffer::new();
@@ -178,7 +173,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Splits a canonical positive decimal and the colon after it off the front.
+/// Parses a positive decimal without leading zeros, followed by a colon. Returns it and the remaining bytes.
 fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0;
     for (index, byte) in bytes.iter().enumerate().take(MAX_DIGITS + 1) {
@@ -293,7 +288,7 @@ mod tests {
             prop_assert_eq!(Record::parse(&encoded), Some(record));
         }
 
-        /// No bytes make it panic, and a record has one spelling only.
+        /// Parsing never panics, and each record has exactly one encoding.
         #[test]
         fn what_parses_encodes_to_the_same_bytes(
             bytes in prop_oneof![

@@ -1,6 +1,6 @@
-//! Why a request gets no lock, in the words of the reply.
+//! The errors with which the engine refuses a request.
 
-/// A refusal. The first word of its text is the code that clients look at.
+/// An engine error. The `Display` text is the error reply, and starts with the code that clients match.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
@@ -17,18 +17,18 @@ pub enum Refusal {
     OwnerWaits,
     #[error("ENDED this request is over: its lock was released, or it gave up its place")]
     Ended,
-    /// Nobody is known to hold the lock, but somebody may.
+    /// The server is in a quiet time: the lock looks available, but its grant may have been lost.
     #[error(
         "QUIET {0} ms left: new locks are paused after a restart, failover, stall or loss of replicas; see LOCK.DOCTOR"
     )]
     Quiet(u64),
-    /// With the server's own code, which it has answered until a moment ago.
+    /// Uses the same code as the server does while replicas are missing, so clients treat both alike.
     #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
     Unconfirmed,
     /// Client packages read the limit from this text.
     #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]
     TtlOverMax(u64),
-    /// In the server's own words.
+    /// The same text as the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
     #[error("ERR too many WATCHDOG leases ({0} reached)")]
@@ -41,13 +41,13 @@ pub enum Refusal {
     WatchWithoutToken,
     #[error("NOPERM the user of this request may not use the lock any more")]
     NotPermitted,
-    /// The lock is another server's: its slot, and the address.
+    /// Another cluster node serves the lock. The value is the slot and that node's address.
     #[error("MOVED {0}")]
     Moved(String),
-    /// The same, while its slot is still moving.
+    /// Like `Moved`, but the slot is still migrating.
     #[error("ASK {0}")]
     Ask(String),
-    /// Cluster clients send such a request again.
+    /// Cluster clients retry on this code.
     #[error("TRYAGAIN some of these locks are moving to another server")]
     TryAgain,
     #[error("UNBLOCKED this server is a replica now, retry on the new primary")]

@@ -18,18 +18,18 @@ use super::fence::Token;
 use super::lease::Deadline;
 use super::record::{Encoded, Owner, RequestId};
 
-/// The member that says that a set is a lock. Its score is 0.
+/// The member that marks a sorted set as a lock. Its score is 0.
 pub const MARK: &[u8] = b"lk1s";
 
 const HOLDER: &[u8] = b"o:";
 const TOKEN: &[u8] = b"t:";
 const REQUEST: &[u8] = b"r:";
 
-/// The latest deadline of a share, in unix milliseconds: scores are floating-point numbers, which
-/// are exact up to here. A longer lease ends then.
+/// The cap on a share's deadline, in Unix milliseconds. Scores are doubles, which represent integers exactly up to this
+/// value.
 pub const MAX_DEADLINE: Deadline = Deadline((1 << 53) - 1);
 
-/// A member as bytes.
+/// An encoded member of the sorted set.
 pub type Member = Encoded;
 
 /// The member whose score is the owner's deadline.
@@ -42,7 +42,7 @@ pub fn token(owner: Owner<'_>) -> Member {
     join(TOKEN, owner)
 }
 
-/// The member that is there if the owner's grant was asked for by `request`.
+/// The member that records the `REQID` with which `owner` acquired its share.
 pub fn request(request: RequestId<'_>, owner: Owner<'_>) -> Member {
     let mut member = Member::from_slice(REQUEST);
     request.write_to(&mut member);
@@ -56,30 +56,29 @@ fn join(kind: &[u8], owner: Owner<'_>) -> Member {
     member
 }
 
-/// The owner that a holder's member names. `None` for every other member.
+/// Extracts the owner from an `o:` member. `None` for any other member.
 pub fn owner_of_holder(member: &[u8]) -> Option<Owner<'_>> {
     Owner::new(member.strip_prefix(HOLDER)?)
 }
 
-/// The owner that a token's member names. `None` for every other member.
+/// Extracts the owner from a `t:` member. `None` for any other member.
 pub fn owner_of_token(member: &[u8]) -> Option<Owner<'_>> {
     Owner::new(member.strip_prefix(TOKEN)?)
 }
 
-/// The request that a request's member names, if the member is one of this owner's.
+/// Extracts the request id from an `r:` member that belongs to `owner`.
 pub fn request_of<'m>(member: &'m [u8], owner: Owner<'_>) -> Option<RequestId<'m>> {
     parse_request(member)
         .filter(|(_, named)| *named == owner)
         .map(|(request, _)| request)
 }
 
-/// The owner of the grant that a member with a token's score belongs to. `None` for every other
-/// member.
+/// Extracts the owner from a `t:` or `r:` member. `None` for any other member.
 pub fn owner_of_grant(member: &[u8]) -> Option<Owner<'_>> {
     owner_of_token(member).or_else(|| parse_request(member).map(|(_, owner)| owner))
 }
 
-/// What a request's member names. `None` for what is not exactly as [`request`] writes it.
+/// Parses an `r:` member. `None` unless it has exactly the format that [`request`] writes.
 fn parse_request(member: &[u8]) -> Option<(RequestId<'_>, Owner<'_>)> {
     let (request, owner) = RequestId::split_from(member.strip_prefix(REQUEST)?)?;
     Some((request, Owner::new(owner)?))
@@ -90,16 +89,16 @@ pub fn score_of_token(token: Token) -> i64 {
     -i64::try_from(token.get()).unwrap_or(i64::MAX)
 }
 
-/// The token that a score stands for. `None` for every other score.
+/// Converts a score to a token. `None` unless it is a negated valid token.
 pub fn token_of_score(score: f64) -> Option<Token> {
     let value = whole(score).filter(|value| *value < 0)?;
     Token::new(value.unsigned_abs())
 }
 
-/// The deadline that a score stands for. `None` for every other score.
+/// Converts a score to a deadline. `None` if it is out of range.
 ///
-/// A fraction, which somebody wrote by hand, is over at the same millisecond as without it. To
-/// take it for no deadline would hide all those after it.
+/// A fractional score, which can only come from a manual edit, is truncated. Rejecting it would hide all shares with
+/// later deadlines.
 pub fn deadline_of_score(score: f64) -> Option<Deadline> {
     let value = whole(score.trunc())?;
     (1..=MAX_DEADLINE.0)
@@ -107,7 +106,7 @@ pub fn deadline_of_score(score: f64) -> Option<Deadline> {
         .then_some(Deadline(value))
 }
 
-/// A score as an integer of at most 53 bits, if it is one.
+/// Converts a score to an integer, if it is a whole number of at most 53 bits.
 fn whole(score: f64) -> Option<i64> {
     #[expect(
         clippy::cast_possible_truncation,
@@ -117,7 +116,7 @@ fn whole(score: f64) -> Option<i64> {
     (value.unsigned_abs() <= Token::MAX && exact(value).total_cmp(&score).is_eq()).then_some(value)
 }
 
-/// An integer of at most 53 bits as a score.
+/// Converts an integer of at most 53 bits to a score.
 pub fn exact(value: i64) -> f64 {
     #[expect(
         clippy::cast_precision_loss,

@@ -2,21 +2,21 @@
 
 use hdrhistogram::Histogram;
 
-/// Longer waits count as a day, in milliseconds.
+/// The histogram's upper bound, one day. Longer waits are clamped to it.
 const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// One counter for each line of `INFO lock`.
 #[derive(Debug, Default)]
 pub struct Stats {
-    /// Locks granted at once.
+    /// Locks granted without waiting.
     pub grants: u64,
     /// Holds added to a lock that the owner held.
     pub reentries: u64,
-    /// Copies of requests that got the first answer again.
+    /// Retries that got the original request's reply.
     pub repetitions: u64,
     /// Acquires answered with nil at once.
     pub refusals: u64,
-    /// Holds ended by their owner.
+    /// Holds released by their owner.
     pub releases: u64,
     /// Releases answered with 0 or -1.
     pub stale_releases: u64,
@@ -24,7 +24,7 @@ pub struct Stats {
     pub renewals: u64,
     /// Renewals answered with 0 or -1.
     pub stale_renewals: u64,
-    /// Stale renewals and releases that name a token which was not released: the holder had lost its lock.
+    /// Failed renewals and releases whose token the owner had not released, which means that it lost the lock.
     pub lost_leases: u64,
     /// Locks passed from a holder to a waiter, for whatever reason.
     pub handovers: u64,
@@ -36,17 +36,17 @@ pub struct Stats {
     pub deadlocks: u64,
     /// Requests refused because a queue was full.
     pub queue_full: u64,
-    /// Locks granted to a client that was gone, and passed on.
+    /// Grants whose client disconnected before the reply.
     pub undelivered: u64,
     /// Leases renewed by the watchdog.
     pub watchdog_renewals: u64,
-    /// Commands that ran because a token held its lock.
+    /// `LOCK.GUARD` calls whose token held the lock.
     pub guarded: u64,
-    /// Commands refused because a token did not hold its lock.
+    /// `LOCK.GUARD` calls refused with `NOTHELD`.
     pub stale_guards: u64,
     /// Locks granted here to coordinators of a quorum.
     pub votes: u64,
-    /// What coordinators asked for and was answered with nil.
+    /// Coordinators' vote requests that this node refused.
     pub refused_votes: u64,
     /// Watched holds that were lost.
     pub lost: u64,
@@ -63,7 +63,7 @@ pub struct Stats {
 pub struct WaitTimes(Option<Histogram<u64>>);
 
 impl WaitTimes {
-    /// Adds one. Times over a day count as a day.
+    /// Records one wait. Times over a day count as a day.
     pub fn record(&mut self, ms: u64) {
         if self.0.is_none() {
             self.0 = Histogram::new_with_bounds(1, LONGEST_WAIT_MS, 2).ok();

@@ -17,7 +17,7 @@ impl UnixMillis {
 }
 
 impl UnixMicros {
-    /// The millisecond that this moment lies in.
+    /// Rounds down to whole milliseconds.
     pub fn as_millis(self) -> UnixMillis {
         // A u64 divided by 1000 is below i64::MAX.
         UnixMillis(i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX))
@@ -36,20 +36,19 @@ impl SteadyMillis {
     }
 }
 
-/// The same clock in microseconds.
+/// A moment on the monotonic clock, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SteadyMicros(pub u64);
 
 impl SteadyMicros {
-    /// The millisecond that this moment lies in.
+    /// Rounds down to whole milliseconds.
     pub fn as_millis(self) -> SteadyMillis {
         SteadyMillis(self.0 / 1_000)
     }
 }
 
-/// One moment on both clocks. Leases and tokens use the wall clock, because they outlive the
-/// process and are compared with the deadlines of keys. Waits use the monotonic clock, so setting
-/// the clock ends none.
+/// The current time on both clocks. Leases and tokens use the wall clock, because they outlive the process and are
+/// compared with key expiry times. Waits use the monotonic clock, so that clock changes do not affect them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
     pub wall: UnixMicros,

@@ -1,12 +1,12 @@
-//! Grants to kept places whose clients have not asked again yet.
+//! Grants to `QUEUE` waiters that their clients have not yet claimed by retrying.
 //!
-//! Such a grant has a provisional lease: what is left of the place's keep time, capped by the longest ttl. The first
-//! claim replaces it by the ttl of the request. That may shorten it, which is safe only while no client was told of
-//! the lease. So a renewal, a re-entry or a release removes the entry. An [announced](crate::announcements) lease is
-//! the ttl of its request from the start, and is never shortened.
+//! Such a grant has a provisional lease: the remaining keep time, capped at `lock.max-ttl`. The first claim replaces it
+//! with the requested TTL. That may shorten the lease, which is safe only while no client relies on it. So a renewal, a
+//! re-entry or a release removes the entry. An [announced](crate::announcements) lease has the requested TTL from the
+//! start, and a claim never shortens it.
 //!
-//! A capped lease can expire before a polling client asks again. Its place then keeps its [`Rank`] here, outside of
-//! the queue, until the keep time ends.
+//! A capped lease can expire before a polling client retries. The waiter's [`Rank`] is then kept here until the keep
+//! time ends, so that the retry resumes its queue position.
 
 use crate::fence::Token;
 use crate::lease::Deadline;
@@ -17,10 +17,10 @@ use foldhash::quality::RandomState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 
-/// Where a request stands among all that wait.
+/// A waiter's queue position, saved so that a retry can resume it.
 #[derive(Clone, Copy, Debug)]
 pub struct Rank {
-    /// The number of its ticket.
+    /// The waiter's ticket number.
     pub(crate) number: u64,
     pub(crate) since: SteadyMillis,
 }
@@ -32,15 +32,15 @@ pub(crate) struct PlaceId(u64);
 /// One unclaimed grant.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Provisional {
-    /// `None` if it was announced.
+    /// The provisional deadline, or `None` if the grant was announced with its full lease.
     pub(crate) lease: Option<Deadline>,
     /// When the keep time ends.
     pub(crate) until: SteadyMillis,
-    /// Set if the lease ends before that.
+    /// The queue position to resume. Set only if the lease ends before the keep time does.
     pub(crate) capped: Option<(PlaceId, Rank)>,
 }
 
-/// See the [module](self).
+/// All unclaimed grants, indexed by token, request and expiry.
 #[derive(Debug, Default)]
 pub(crate) struct Unclaimed {
     hasher: RandomState,
@@ -63,7 +63,7 @@ impl Unclaimed {
     }
 
     pub(crate) fn insert(&mut self, token: Token, grant: Provisional, now: SteadyMillis) {
-        // More entries go than come, so the table cannot outgrow the periodic clean-up.
+        // Expire up to two entries per insert, so that the table cannot outgrow the periodic clean-up.
         self.expire(now, 2);
         self.remove(token);
         self.ends.insert((grant.until, token));
@@ -84,7 +84,8 @@ impl Unclaimed {
         Some(grant)
     }
 
-    /// Claims a grant whose lease ends at `lease`. True if that is still the provisional one.
+    /// Claims a grant. Returns true if `lease`, its current deadline, is still the provisional one and so may be
+    /// shortened.
     pub(crate) fn claim(
         &mut self,
         token: Token,
@@ -95,7 +96,7 @@ impl Unclaimed {
             .is_some_and(|grant| now < grant.until && lease.is_some() && grant.lease == lease)
     }
 
-    /// Returns the rank that a place kept, once.
+    /// Takes the saved queue position of a request, unless its keep time has expired.
     pub(crate) fn take_rank(
         &mut self,
         lock: Lock<'_>,

@@ -1,18 +1,18 @@
-//! What the clients of each ACL user use, for limits.
+//! Resource usage per ACL user, for enforcing limits.
 
 use foldhash::HashMap;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// An ACL user, and how much its clients use of what is limited.
+/// An ACL user and the resources that its clients use.
 #[derive(Debug)]
 pub struct User {
     name: Box<[u8]>,
-    /// Places in queues.
+    /// The number of queue entries.
     pub(super) places: Cell<usize>,
     /// Leases that the watchdog renews.
     pub(super) watches: Cell<usize>,
-    /// Their renewals in 1,000 seconds.
+    /// The combined renewal rate of the user's watches, per 1,000 seconds.
     pub(super) renewals: Cell<u64>,
 }
 
@@ -30,7 +30,7 @@ pub struct Users {
 }
 
 impl Users {
-    /// The user of this name.
+    /// Returns the user with this name, creating the entry if needed.
     pub fn named(&mut self, name: &[u8]) -> Rc<User> {
         if let Some(user) = self.named.get(name) {
             return Rc::clone(user);

@@ -1,8 +1,8 @@
-//! When something is due next, on the clock that it depends on.
+//! When the engine's timer must next fire.
 
 use super::time::{SteadyMicros, UnixMicros};
 
-/// The next due times. Comparing them with earlier ones needs no clock.
+/// The next deadline on each clock. They are absolute, so a change can be detected without reading a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
     /// Something is due at once.
@@ -14,7 +14,7 @@ pub struct Wakeup {
 }
 
 impl Wakeup {
-    /// The same, and at this moment too.
+    /// Adds a monotonic deadline, keeping whichever is earlier.
     #[must_use]
     pub fn and_at(mut self, steady: Option<SteadyMicros>) -> Self {
         self.steady = match (self.steady, steady) {

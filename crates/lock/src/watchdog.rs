@@ -1,11 +1,11 @@
-//! The watchdog: leases that the server renews for as long as a connection lives.
+//! The watchdog, which renews leases for as long as a connection stays open.
 //!
-//! A watch belongs to one hold of one lock, and to the connection that asked for it. Every third of
-//! `ttl` it extends the lease to at least `ttl` from then. It ends with the connection, with the
-//! last release, when the hold is lost, and when it is older than the server allows.
+//! A watch belongs to one hold of one lock, and to the connection that requested it. After each third of the TTL, it
+//! extends the lease to at least a full TTL. It ends when the connection closes, when the lock is released or lost, or
+//! after `lock.watchdog-max-hold`.
 //!
-//! The holder takes its open connection for proof of its lease. So when this server cannot go on renewing, the engine
-//! closes the connection before the lease ends.
+//! The holder treats its open connection as proof of its lease. So if this server cannot keep renewing, the engine
+//! closes the connection before the lease expires.
 
 use super::fence::Token;
 use super::lease::{Deadline, Ttl};
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-/// The number of a connection, which the server never reuses.
+/// A connection's `CLIENT ID`, which the server never reuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 
@@ -31,21 +31,21 @@ type WatchKey = (LockName, Token, ClientId);
 #[derive(Clone, Debug)]
 pub struct Watch {
     pub owner: OwnerBuf,
-    /// The grant. It distinguishes the hold from a later one of the same owner. Locks of other
-    /// software have no token and cannot be watched.
+    /// Distinguishes this hold from a later one of the same owner. Locks that other software wrote have no token, and
+    /// cannot be watched.
     pub token: Token,
     pub ttl: Ttl,
     /// When renewals end.
     pub until: SteadyMillis,
     user: Rc<User>,
-    /// The next renewal.
+    /// When the next renewal is due.
     due: SteadyMillis,
-    /// Whether that makes up for one that the server refused.
+    /// Whether the next renewal retries one that the server refused.
     is_retry: bool,
 }
 
 impl Watch {
-    /// Watches a hold of an owner for a client of this user.
+    /// Creates an unscheduled watch. [`WatchTable::watch`] starts it.
     pub fn new(owner: OwnerBuf, token: Token, ttl: Ttl, user: Rc<User>) -> Self {
         Self {
             owner,
@@ -58,13 +58,13 @@ impl Watch {
         }
     }
 
-    /// Whether its renewal is so late that the lease may have expired for that reason.
+    /// Whether the renewal is so late that the delay may have let the lease expire.
     pub fn is_overdue(&self, now: SteadyMillis) -> bool {
         self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
 
-    /// The deadline to write, given the state of the lock as read for the owner. `Err`: the watched
-    /// hold is gone. `Ok(None)`: the lease lasts longer anyway.
+    /// Returns the new deadline, `Ok(None)` if the lease already lasts longer, or `Err` if the hold is lost. `state`
+    /// must have been read for the watch's owner.
     pub fn renew(&self, state: &LockState<'_>, now: UnixMillis) -> Result<Option<Deadline>, Lost> {
         let own = state
             .own(self.owner.as_owner())
@@ -78,11 +78,11 @@ impl Watch {
     }
 }
 
-/// A watched hold is gone. It is never taken back.
+/// The watched hold no longer exists. The watchdog never reacquires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lost;
 
-/// The renewal after one at `now`: a third of the ttl later.
+/// When the next renewal is due: a third of the TTL after `now`.
 fn next_due(ttl: Ttl, now: SteadyMillis) -> SteadyMillis {
     SteadyMillis(now.0.saturating_add(period_ms(ttl)))
 }
@@ -91,43 +91,43 @@ fn period_ms(ttl: Ttl) -> u64 {
     (ttl.millis() / 3).max(1)
 }
 
-/// What a watch costs: its renewals in 1,000 seconds, so that long leases count too.
+/// A watch's renewal rate per 1,000 seconds. A rate per second would be too coarse for long leases.
 fn renewals(ttl: Ttl) -> u64 {
     1_000_000_u64.div_ceil(period_ms(ttl))
 }
 
-/// The keys of all watches over one hold of a lock.
+/// The key range of all watches on one hold.
 fn all_of(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
     let name = LockName::from(lock);
     (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
 }
 
-/// How many connections may watch one hold: its release ends all of these watches in one go.
+/// The maximum number of connections that may watch one hold, since a release removes all of their watches in one step.
 const MAX_WATCHERS: usize = 100;
 
-/// What a watch needs.
+/// The action for a watch that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// Its lease is to be renewed.
+    /// Renew the lease.
     Renewal,
-    /// It reached the time limit, and has ended.
+    /// The watch was removed because it reached `lock.watchdog-max-hold`.
     End,
-    /// Its connection has closed, and it has ended.
+    /// The watch was removed because its connection has closed.
     Gone,
 }
 
 /// Limits on watches.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WatchLimits {
-    /// Watches of one connection.
+    /// The maximum number of watches per connection.
     pub per_client: u64,
-    /// Watches of one user.
+    /// The maximum number of watches per ACL user.
     pub per_user: u64,
-    /// Renewals a second for one user.
+    /// The maximum number of renewals per second for one ACL user.
     pub renewals_per_user: u64,
-    /// The shortest ttl in milliseconds, since each third of it costs a renewal.
+    /// The minimum TTL, which bounds how often one lease is renewed.
     pub min_ttl_ms: u64,
-    /// How long one hold is renewed, in milliseconds.
+    /// The maximum time for which one hold is renewed.
     pub max_hold_ms: u64,
 }
 
@@ -145,17 +145,15 @@ pub struct WatchTable {
 }
 
 impl WatchTable {
-    /// Whether nothing is watched.
     pub fn is_empty(&self) -> bool {
         self.watches.is_empty()
     }
 
-    /// How many watches there are.
     pub fn len(&self) -> usize {
         self.watches.len()
     }
 
-    /// The watches in a database by key, with the connection of each.
+    /// The watches of a database in key order, each with its key and connection.
     pub fn in_db(&self, db: i32) -> impl Iterator<Item = (&[u8], ClientId, &Watch)> {
         let start_of = |db| {
             let first = LockName {
@@ -169,8 +167,7 @@ impl WatchTable {
             .map(|((lock, _, client), watch)| (&*lock.key, *client, watch))
     }
 
-    /// Checks the limits for a connection that wants to watch these locks with this ttl. Those that it watches already
-    /// need no more room.
+    /// Checks the limits before a connection watches `locks`. Locks that it already watches are not counted twice.
     pub fn check_room(
         &self,
         client: ClientId,
@@ -193,7 +190,7 @@ impl WatchTable {
         )
     }
 
-    /// Checks the limits for a connection that wants to watch so many locks more.
+    /// Checks the limits before a connection adds `more` watches.
     pub fn check_limits(
         &self,
         client: ClientId,
@@ -205,7 +202,7 @@ impl WatchTable {
         self.check_rate(user, renewals(ttl) * more as u64)
     }
 
-    /// The watch of a connection on the latest hold of a lock.
+    /// The connection's watch on `lock`. If it has several, returns the one with the highest token.
     fn latest(&self, client: ClientId, lock: Lock<'_>) -> Option<&Watch> {
         let watched = self.clients.get(&client)?;
         let name = LockName::from(lock);
@@ -241,7 +238,7 @@ impl WatchTable {
         }
     }
 
-    /// Checks whether one connection more may watch a hold.
+    /// Fails if the maximum number of other connections already watch this hold.
     pub fn check_watchers(
         &self,
         lock: Lock<'_>,
@@ -276,14 +273,13 @@ impl WatchTable {
         self.watches.insert(key, watch);
     }
 
-    /// Notes that the lease of a hold ends in `left_ms` milliseconds. Its watches renew it after a
-    /// third of that, if not earlier.
+    /// Reschedules a hold's watches after its lease changed, so that they renew within a third of `left_ms`.
     pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: SteadyMillis) {
         let soon = SteadyMillis(now.0.saturating_add((left_ms / 3).max(1)));
         self.renew_by(lock, token, soon, false);
     }
 
-    /// The server has refused to renew a hold. Its watches try again in so many milliseconds, if not earlier.
+    /// Schedules a retry within `in_ms`, after the server refused a renewal.
     pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: SteadyMillis) {
         let soon = SteadyMillis(now.0.saturating_add(in_ms.max(1)));
         self.renew_by(lock, token, soon, true);
@@ -315,18 +311,18 @@ impl WatchTable {
         }
     }
 
-    /// A connection closed. Nothing is renewed for it any more.
+    /// Stops renewing for a closed connection, and removes up to `steps` leftover watches.
     pub fn client_gone(&mut self, client: ClientId, steps: usize) {
         self.gone.extend(self.clients.remove_entry(&client));
         self.forget_gone(steps);
     }
 
-    /// Whether watches of closed connections are left, or connections to close.
+    /// Whether clean-up is pending: watches to remove, or connections to close.
     pub fn has_gone(&self) -> bool {
         !self.gone.is_empty() || !self.abandoned.is_empty()
     }
 
-    /// Ends up to so many watches of closed connections.
+    /// Removes up to `steps` watches of closed connections.
     pub fn forget_gone(&mut self, mut steps: usize) {
         while steps > 0
             && let Some((client, holds)) = self.gone.last_mut()
@@ -378,13 +374,12 @@ impl WatchTable {
         self.due.remove(&(watch.due, key));
     }
 
-    /// The next renewal. `None`: nothing is watched.
+    /// When the next renewal is due, or `None` if there are no watches.
     pub fn next_due(&self) -> Option<SteadyMillis> {
         self.due.first().map(|(due, _)| *due)
     }
 
-    /// Returns one of the watches that are due at `now`, and schedules its next renewal if it goes
-    /// on. It never extends a lease beyond the longest ttl that is allowed now.
+    /// Returns one watch that is due at `now`, and reschedules or removes it. Caps its TTL at the current `max_ttl`.
     pub fn take_due(
         &mut self,
         now: SteadyMillis,
@@ -572,7 +567,6 @@ mod tests {
         assert_eq!(room(&table, 4, 10, 2), Ok(()));
     }
 
-    /// Nothing is renewed for whoever is gone, however much is yet to be forgotten.
     #[test]
     fn what_a_lost_connection_had_goes_in_steps() {
         let mut table = table(1_000);
@@ -633,7 +627,6 @@ mod tests {
     }
 
     proptest! {
-        /// The lease is renewed at least once in every third of it, whatever the moment.
         #[test]
         fn a_renewal_comes_after_at_most_a_third(ttl in 1..100_000i64, now in 0..1_000_000u64) {
             let ttl_ms = Ttl::from_millis(ttl).expect("in range");
@@ -642,7 +635,7 @@ mod tests {
             prop_assert_eq!(due, now + third);
         }
 
-        /// Against a list of (lock, connection, next renewal).
+        /// Compares the table with a plain list of `(lock, connection, next renewal, TTL)`.
         #[test]
         fn the_table_does_what_a_list_does(
             ops in prop::collection::vec((0..5u8, 0..4u8, 0..4u64, 1..60i64), 1..60),

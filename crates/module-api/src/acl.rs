@@ -1,4 +1,4 @@
-//! What the server would let an ACL user do, asked where it does not ask itself.
+//! ACL checks for the cases that the server does not check by itself.
 
 use super::api::{ERR, OK, api, is_at_least_7_2};
 use super::context::Context;
@@ -9,10 +9,10 @@ use std::io::{self, ErrorKind};
 use std::ptr::NonNull;
 
 impl Context<'_> {
-    /// Runs `look` with the name of the ACL user whose command this is. The name is empty for a call of another module
-    /// that has no user, and that the server therefore allows everything.
+    /// Calls `look` with the name of the current command's ACL user. The name is empty if another module made the call
+    /// without a user, which the server treats as unrestricted.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
-        // SAFETY: the context is alive, and frees no strings by itself. This one is the caller's.
+        // SAFETY: the context is valid and has no automatic memory management, so we own the returned string.
         // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if there is one.
         let name = unsafe {
             let mut name = api!(RedisModule_GetClientUserNameById(
@@ -27,10 +27,13 @@ impl Context<'_> {
         look(name.as_ref().map_or(&[], |name| name.as_str().bytes()))
     }
 
-    /// Whether the client of a script or of a module's call has a user. A call "as the user" is the only way to ask:
-    /// without one it fails before the command is looked up. Redis before 7.0.6 looks it up first.
+    /// Whether the internal client of a script or module call has a user.
+    ///
+    /// The only way to find out is to call a nonexistent command with the `C` flag: without a user, that fails before
+    /// the command lookup. Redis before 7.0.6 looks the command up first, so there we assume that only scripts have a
+    /// user.
     fn internal_client_has_user(self) -> bool {
-        // SAFETY: the context is alive and the format takes no arguments. No command has this name, so no key is
+        // SAFETY: the context is valid and the format takes no arguments. No command has this name, so no key is
         // touched and there is no reply to free.
         unsafe {
             if api!(RedisModule_GetServerVersion()) < 0x0007_0006 {
@@ -47,14 +50,14 @@ impl Context<'_> {
 
     /// Whether the ACL lists a user. It does not list those that other modules create.
     pub fn is_in_acl(self, user: &[u8]) -> bool {
-        // The usual user cannot be deleted, and looking it up would add 3 % to each wait.
+        // The default user cannot be deleted, and looking it up would add 3 % to the cost of each wait.
         user == b"default" || with_acl_user(user, |_| OK).is_some()
     }
 
-    /// Whether an ACL user exists and is not `off`. Redis before 7.0.6 tells only the former.
+    /// Whether an ACL user exists and is not `off`. Before Redis 7.0.6, only its existence can be checked.
     pub fn is_enabled(self, user: &[u8]) -> bool {
-        // SAFETY: reading a pointer that the server set while loading the module, and calling it with a user that
-        // lives until this returns. The caller owns a reference to the string.
+        // SAFETY: the server set the function pointer at load time, and `user` is valid during the closure. We own a
+        // reference to the returned string.
         with_acl_user(user, |user| unsafe {
             let rules = raw::RedisModule_GetModuleUserACLString
                 .map(|describe| OwnedStr::from_raw(describe(user)));
@@ -70,7 +73,8 @@ impl Context<'_> {
         Self::may_use(user, key, flags).unwrap_or(false)
     }
 
-    /// Whether the user whose command this is may read a key, as the command `reader` does.
+    /// Whether the current command's `user` may read `key`. For a user that the ACL does not list, checks the command
+    /// `reader` on that key instead.
     pub fn may_read(self, user: &[u8], key: &[u8], reader: &CStr) -> bool {
         let key = OwnedStr::new(key);
         Self::may_use(user, key.as_str(), raw::REDISMODULE_CMD_KEY_ACCESS)
@@ -78,7 +82,7 @@ impl Context<'_> {
     }
 
     fn may_use(user: &[u8], key: Str<'_>, flags: u32) -> Option<bool> {
-        // SAFETY: `with_acl_user` passes a user that lives until this returns, and the key's name is alive.
+        // SAFETY: `with_acl_user` passes a user that lives until this returns, and the key's name is valid.
         with_acl_user(user, |user| unsafe {
             api!(RedisModule_ACLCheckKeyPermissions(
                 user,
@@ -88,12 +92,12 @@ impl Context<'_> {
         })
     }
 
-    /// Whether the user whose command this is may publish to a channel. The ACL has one list of channels for
-    /// publishers and subscribers.
+    /// Whether the current command's `user` may publish to `channel`. The fallback checks `SUBSCRIBE`, which uses the
+    /// same ACL channel patterns.
     pub fn may_publish(self, user: &[u8], channel: &[u8]) -> bool {
         let flags = raw::REDISMODULE_CMD_CHANNEL_PUBLISH;
         let channel = OwnedStr::new(channel);
-        // SAFETY: as above.
+        // SAFETY: `with_acl_user` passes a user that is valid during the closure, and `channel` is a live string.
         with_acl_user(user, |user| unsafe {
             api!(RedisModule_ACLCheckChannelPermissions(
                 user,
@@ -104,11 +108,11 @@ impl Context<'_> {
         .unwrap_or_else(|| self.may_run(c"SUBSCRIBE", channel.as_str()))
     }
 
-    /// Whether the client may run a command with one argument. That is the only way to ask about a user that the ACL
-    /// does not list, and there is none before Redis 7.2.
+    /// Checks by a dry run whether the client may run `command argument`. This is the only check for a user that the
+    /// ACL does not list. Always false before Redis 7.2.
     fn may_run(self, command: &CStr, argument: Str<'_>) -> bool {
-        // SAFETY: the context and the argument are alive, and the format has its string. "D" only checks the command,
-        // so no key is touched. A refusal is an error, and whatever reply there is gets freed here.
+        // SAFETY: the context and `argument` are valid, and match the format. The `D` flag makes it a dry run, so no
+        // key is touched. Any reply is freed here.
         is_at_least_7_2()
             && unsafe {
                 let reply = api!(RedisModule_Call(
@@ -126,10 +130,10 @@ impl Context<'_> {
     }
 }
 
-/// Whether the server says yes to a question about an ACL user. `None` if the ACL does not list the user.
+/// Looks up an ACL user, and returns whether `ask` returns `OK` for it. `None` if the ACL does not list the user.
 fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32) -> Option<bool> {
     let name = OwnedStr::new(name);
-    // SAFETY: the name is alive. The user is freed by the one who got it.
+    // SAFETY: `name` is a live string. The returned user is freed once, after its last use.
     unsafe {
         let user = api!(RedisModule_GetModuleUserFromUserName(
             name.as_str().as_raw()

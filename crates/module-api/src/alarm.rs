@@ -1,11 +1,10 @@
-//! The module's one timer. It exists only while something is due some time, and for a moment longer,
-//! because the server unloads no module that has a timer pending.
+//! The module's single timer. It is stopped soon after no work is scheduled, because the server refuses to unload a
+//! module with a pending timer.
 //!
-//! It is a timer of the server, with another one beside it that is more [`Precise`]: when that goes
-//! off, it has the server's go off at once. What is due is done in the callback of the server's,
-//! since the other's has no context in which one may write. The server's goes by the wall clock and
-//! is late when that is set back; the precise one goes by the monotonic clock and is late when the
-//! wall clock is set forward. Where the system has none, the server's does everything.
+//! It combines a server timer with a [`Precise`] one, where the system has that. The precise timer only makes the
+//! server timer fire immediately, since only the server timer's callback gets a context that may write. The server
+//! timer follows the wall clock, and is late if that is set back. The precise timer follows the monotonic clock, and is
+//! late for lease expiries if the wall clock is set forward.
 
 use super::api::api;
 use super::clock::{monotonic_clock, wall_clock};
@@ -22,32 +21,32 @@ use std::marker::PhantomData;
 use std::ptr;
 use std::time::Duration;
 
-/// The timer: not set, or set to go off at a moment.
+/// The state of the module's timer.
 #[derive(Default)]
 pub(crate) struct Alarm<M> {
     armed: Option<Armed>,
-    /// What it was set for last. While that is the same there is nothing to do.
+    /// The last requested wake-up, kept to skip rearming when it has not changed.
     set_for: Wakeup,
-    /// Whether the server refused something that is due.
+    /// Whether the last run could not finish because the server refused writes.
     is_held_up: bool,
-    /// Made when an alarm is set for the first time, and kept: a module that nobody waits for
-    /// opens nothing. `None` in it where there is none to be had.
+    /// Created on first use, so that an idle module opens no file descriptor. Contains `None` if no precise timer is
+    /// available.
     precise: OnceCell<Option<Precise>>,
     module: PhantomData<M>,
 }
 
-/// A timer that has not gone off.
+/// A pending server timer.
 struct Armed {
     timer: raw::RedisModuleTimerID,
-    /// By the monotonic clock, in microseconds.
+    /// The deadline on the monotonic clock, in microseconds.
     at: u64,
 }
 
 impl Armed {
-    /// Sets a timer of the server that goes off in `wait` microseconds, rounded up.
+    /// Starts a server timer that fires in `wait` microseconds, rounded up to milliseconds.
     fn new<M: Module>(ctx: Context<'_>, now: u64, wait: u64) -> Self {
         let period = i64::try_from(wait.div_ceil(1_000)).unwrap_or(i64::MAX);
-        // SAFETY: the context is alive and the callback has the signature of a timer's.
+        // SAFETY: the context is valid, and the callback has the signature of a timer callback.
         let timer = unsafe {
             api!(RedisModule_CreateTimer(
                 ctx.as_raw(),
@@ -62,11 +61,9 @@ impl Armed {
         }
     }
 
-    /// Stops the timer.
     fn stop(self, ctx: Context<'_>) {
-        // SAFETY: the timer was made by this module and has not gone off: when it does, it is taken
-        // out of the alarm before anything else. The server writes the timer's data only where
-        // there is a pointer to write to.
+        // SAFETY: this module created the timer, and it has not fired, since its callback first clears `armed`. The
+        // output pointer for the timer's data may be null.
         unsafe {
             api!(RedisModule_StopTimer(
                 ctx.as_raw(),
@@ -76,34 +73,33 @@ impl Armed {
         };
     }
 
-    /// Whether the timer should have gone off a while ago. The server counts by the wall clock, so
-    /// this is what happens when that is set back. It is looked at with every turn of the server's cron.
+    /// Whether the timer should have fired a while ago, as happens when the wall clock is set back. Checked on every
+    /// cron tick.
     fn is_overdue(&self, now: u64) -> bool {
         now > self.at.saturating_add(OVERDUE_US)
     }
 }
 
-/// So late, in microseconds, is only a timer whose clock was set back, or whose server stood still:
-/// in both cases it does no harm to set it anew.
+/// A timer is this late only after a clock change or a stall. Rearming is harmless in both cases.
 const OVERDUE_US: u64 = 50_000;
 
 impl<M: Module> Alarm<M> {
-    /// Makes sure that the alarm goes off when the `wakeup` comes. One that goes off
-    /// earlier is left alone, also when nothing will be due any more: whoever hears it sets the next.
+    /// Ensures that the timer fires by `wakeup`. An earlier timer is left running, since its callback schedules the
+    /// next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         if wakeup != self.set_for {
             self.arm(ctx, wakeup);
         }
     }
 
-    /// Does the same whatever the alarm was set for, and stops one that nothing needs. To be called now
-    /// and then: a clock that was set back makes a timer late.
+    /// Rearms the timer if it is late, and stops it if no work is scheduled. Call it periodically, since setting the
+    /// clock back delays a server timer.
     pub(crate) fn review(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         self.arm(ctx, wakeup);
         if wakeup == Wakeup::default()
             && let Some(armed) = self.armed.take()
         {
-            // The precise timer is left as it is: stopping it costs more than once going off.
+            // Leave the precise timer running: stopping it costs more than one spurious wake-up.
             armed.stop(ctx);
             self.is_held_up = false;
         }
@@ -119,8 +115,7 @@ impl<M: Module> Alarm<M> {
         let by_monotonic = wakeup.monotonic.map(|at| at.saturating_sub(now));
         let first = by_wall.into_iter().chain(by_monotonic).min();
         let wait = first.filter(|_| !wakeup.at_once).unwrap_or(0);
-        // Nothing can be done for keys before the server lets the module write again, and it does not
-        // tell when that is.
+        // The server does not report when it accepts writes again, so poll at a limited rate.
         let least = if self.is_held_up || ctx.is_paused() {
             POLL_US
         } else {
@@ -136,8 +131,8 @@ impl<M: Module> Alarm<M> {
             armed.stop(ctx);
         }
         self.armed = Some(Armed::new::<M>(ctx, now, wait));
-        // A timer of the server that is due is precise. In its own callback it goes off a
-        // millisecond later, so that what stays due does not keep the server busy.
+        // A zero delay needs no precise timer. If it is set from the timer's own callback, it fires a millisecond
+        // later, so work that stays due cannot cause a busy loop.
         if wait > 0
             && let Some(precise) = self
                 .precise
@@ -147,10 +142,8 @@ impl<M: Module> Alarm<M> {
         }
     }
 
-    /// Has the server's timer, if it is set, go off in this turn of the event loop: the server
-    /// looks at its timers after its file descriptors. There is nothing to do here about an alarm
-    /// that is early, because the clock was set or because another one had been wanted before: it
-    /// finds nothing due and sets the next.
+    /// Makes the pending server timer fire in this event loop iteration, since the server runs timers after file
+    /// events. Firing early is harmless: the callback finds nothing due, and rearms.
     #[cfg(target_os = "linux")]
     fn hurry(&mut self) {
         let Some(ctx) = self
@@ -166,7 +159,7 @@ impl<M: Module> Alarm<M> {
         }
     }
 
-    /// Takes note that the timer has gone off, and with that is gone.
+    /// Records that the timer has fired, after which the server frees it.
     fn fired(&mut self) {
         self.armed = None;
         self.set_for = Wakeup::default();
@@ -181,20 +174,20 @@ impl<M: Module> super::precise::WokenUp for Alarm<M> {
     }
 }
 
-/// How often the alarm looks whether the server writes again, in microseconds.
+/// The polling interval while the server refuses writes.
 const POLL_US: u64 = 10_000;
 
-/// The longest time that a timer is set for: a day, in microseconds. What is due later is looked at
-/// again then, so that no sum of the server's overflows.
+/// The maximum timer delay, one day, which keeps the server's arithmetic from overflowing. Later deadlines are reached
+/// by rearming.
 const MAX_WAIT_US: u64 = 24 * 60 * 60 * 1_000_000;
 
-/// The timer goes off.
+/// The server timer's callback.
 unsafe extern "C" fn ring<M: Module>(ctx: *mut raw::RedisModuleCtx, _data: *mut c_void) {
     guard(|| {
         // SAFETY: the context lives until this function returns.
         let ctx = unsafe { Context::from_raw(ctx)? };
         with_state::<M, _>(|shared| shared.alarm.fired());
-        // Whatever becomes of what is due, the alarm is set for the rest.
+        // A separate panic guard ensures that the timer is rearmed even if `on_timer` panics.
         guard(|| {
             with_state::<M, _>(|shared| shared.alarm.is_held_up = !shared.module.on_timer(ctx))
         });

@@ -4,34 +4,32 @@ use redis_module::alloc::RedisAlloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr;
 
-/// What the server's allocator aligns everything to, as every `malloc` does.
+/// The alignment that the server's allocator guarantees, like any `malloc`.
 const SERVER_ALIGN: usize = 2 * size_of::<usize>();
 
-/// Rust's memory, which comes from the server. That knows of no alignment beyond its own, which
-/// some types of other crates need: for those, more is taken, and the address of all of it stands
-/// before what is given out.
+/// A global allocator backed by the server's. Some types need more alignment than the server provides. For those it
+/// over-allocates, and stores the original pointer just before the aligned block.
 pub struct ServerAlloc;
 
-/// The layout of all that is taken for one that the server cannot align.
+/// The layout to request from the server for an over-aligned allocation.
 fn padded(layout: Layout) -> Option<Layout> {
     let size = layout.size().checked_add(layout.align())?;
     Layout::from_size_align(size, SERVER_ALIGN).ok()
 }
 
-// SAFETY: what is given out has the size and the alignment that were asked for, and is given back to
-// the server as it came from there.
+// SAFETY: every returned block has the requested size and alignment, and is freed with the pointer and layout that the
+// server allocated.
 unsafe impl GlobalAlloc for ServerAlloc {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.align() <= SERVER_ALIGN {
-            // SAFETY: as for the caller.
+            // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
             return unsafe { RedisAlloc.alloc(layout) };
         }
         let Some(padded) = padded(layout) else {
             return ptr::null_mut();
         };
-        // SAFETY: the size is not zero. The address given out is above the one that the server
-        // gave, by `SERVER_ALIGN` to `align` bytes, so the one before it fits in between and what was asked for
-        // after it.
+        // SAFETY: the size is not zero. `given` is between `SERVER_ALIGN` and `align` bytes past `all`, so the original
+        // pointer fits before it, and the requested size fits after it.
         unsafe {
             let all = RedisAlloc.alloc(padded);
             if all.is_null() {
@@ -48,8 +46,8 @@ unsafe impl GlobalAlloc for ServerAlloc {
     }
 
     unsafe fn dealloc(&self, given: *mut u8, layout: Layout) {
-        // SAFETY: as for the caller, and `alloc` has left the address of all before the one that it
-        // gave out.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`. For an over-aligned block, `alloc` stored
+        // the original pointer just before `given`.
         unsafe {
             if layout.align() <= SERVER_ALIGN {
                 RedisAlloc.dealloc(given, layout);

@@ -1,20 +1,18 @@
-//! Calls of the module API.
+//! Access to the module API's function pointers.
 //!
-//! The server fills in one function pointer for each name it knows. Those in the list
-//! below (`required!`) exist from Redis 7.0 on and are checked once, when the module is loaded;
-//! every other one has to be asked for where it is used.
+//! The server fills in a pointer for each function that it has. Those listed in `required!` exist since Redis 7.0, and
+//! are checked once at load time. Any other function must be checked where it is used.
 
 use redis_module::raw;
 use std::ffi::{c_int, c_void};
 use std::ptr;
 
-/// `REDISMODULE_OK`: the server did what it was asked to.
+/// `REDISMODULE_OK`, the API's status for success.
 pub(crate) const OK: c_int = 0;
-/// `REDISMODULE_ERR`: it did not.
+/// `REDISMODULE_ERR`, the API's status for failure.
 pub(crate) const ERR: c_int = 1;
 
-/// Calls a function of the list below. To be used in an `unsafe` block that says why its arguments
-/// are what the function expects.
+/// Calls a function listed in `required!`. Use it in an `unsafe` block whose comment justifies the arguments.
 macro_rules! api {
     ($name:ident($($argument:expr),* $(,)?)) => {
         match redis_module::raw::$name {
@@ -27,12 +25,10 @@ pub(crate) use api;
 
 macro_rules! required {
     ($($name:ident),* $(,)?) => {
-        /// The name of a function that this module cannot do without and that the server does not
-        /// have.
+        /// The name of the first required function that the server lacks.
         pub(crate) fn first_missing() -> Option<&'static str> {
             $(
-                // SAFETY: the server writes the pointer while it loads the module, on this very
-                // thread, and never again.
+                // SAFETY: the server writes the pointer only while it loads the module, on this thread.
                 if unsafe { raw::$name }.is_none() {
                     return Some(stringify!($name));
                 }
@@ -154,19 +150,18 @@ required! {
     RedisModule_ZsetScore,
 }
 
-/// Reports a function that is called without standing in the list: a mistake in this crate,
-/// which the guard of the callback turns into an error reply.
+/// Panics because the server lacks a function that should have been listed in `required!`. The callback's panic guard
+/// catches this.
 #[expect(clippy::panic, reason = "the guard of every callback catches it")]
 #[cold]
 pub(crate) fn missing(name: &'static str) -> ! {
     panic!("the server has no {name}")
 }
 
-/// Whether the server is Valkey, which has each function by a name of its own as well.
+/// Whether the server is Valkey, which also exports the API under `ValkeyModule_` names.
 pub fn is_valkey() -> bool {
     let mut function: *mut c_void = ptr::null_mut();
-    // SAFETY: reading a pointer that the server set while loading the module, and calling it with a
-    // name and with room for the pointer that it finds.
+    // SAFETY: the function pointer was set at load time. It gets a NUL-terminated name and a valid output pointer.
     unsafe {
         raw::RedisModule_GetApi.is_some_and(|find| {
             let name = c"ValkeyModule_SetModuleOptions";

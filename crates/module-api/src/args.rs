@@ -1,4 +1,4 @@
-//! The arguments of a command, and those of loading the module.
+//! Command arguments and module load arguments.
 
 use super::string::Str;
 use redis_module::raw;
@@ -9,7 +9,7 @@ use std::ptr::NonNull;
 /// One argument.
 pub type Arg<'a> = Str<'a>;
 
-/// Arguments, in order.
+/// An iterator over the server's `argv`.
 #[derive(Clone)]
 pub struct Args<'a> {
     next: NonNull<*mut raw::RedisModuleString>,
@@ -18,21 +18,21 @@ pub struct Args<'a> {
 }
 
 impl Args<'_> {
-    /// The arguments of a command.
+    /// Wraps a command's arguments, skipping the command name.
     ///
     /// # Safety
-    /// `argv` and `argc` are what the server passed to a command, and the command runs for `'a`.
+    /// `argv` and `argc` must come from the server's call of a command, and the result must not outlive that call.
     pub(crate) unsafe fn of_command(argv: *mut *mut raw::RedisModuleString, argc: c_int) -> Self {
-        // SAFETY: passed on to the caller.
+        // SAFETY: the caller guarantees that `argv` and `argc` are valid.
         let mut args = unsafe { Self::of_load(argv, argc) };
         args.next();
         args
     }
 
-    /// The arguments of a module being loaded.
+    /// Wraps the module's load arguments.
     ///
     /// # Safety
-    /// `argv` and `argc` are what the server passed for it, and loading takes for `'a`.
+    /// `argv` and `argc` must come from the server's call, and the result must not outlive that call.
     pub(crate) unsafe fn of_load(argv: *mut *mut raw::RedisModuleString, argc: c_int) -> Self {
         Self {
             next: NonNull::new(argv).unwrap_or(NonNull::dangling()),
@@ -47,8 +47,7 @@ impl Args<'_> {
 }
 
 impl Args<'_> {
-    /// Those that are left, as the server's functions take them: where they begin, and how many
-    /// there are.
+    /// The remaining arguments as a pointer and a count, for passing to the server.
     pub(crate) fn as_raw(&self) -> (*mut *mut raw::RedisModuleString, usize) {
         (self.next.as_ptr(), self.left)
     }
@@ -59,8 +58,8 @@ impl<'a> Iterator for Args<'a> {
 
     fn next(&mut self) -> Option<Arg<'a>> {
         self.left = self.left.checked_sub(1)?;
-        // SAFETY: at least one of the server's arguments is left, so `next` points at it and may
-        // be moved to its end; arguments neither change nor go away while their command runs.
+        // SAFETY: at least one argument remains, so `next` can be read and advanced by one. Arguments stay valid and
+        // unchanged while their command runs.
         unsafe {
             let arg = Str::from_raw(self.next.read());
             self.next = self.next.add(1);

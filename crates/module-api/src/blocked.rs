@@ -1,9 +1,8 @@
-//! Clients that wait for their answer.
+//! Blocked clients.
 //!
-//! The server's handle of a blocked client has to be given back exactly once,
-//! whatever became of the client: [`Blocked`] sees to that. The server's own time-out is not used:
-//! several versions lose the answer, or crash, when it runs out in the turn of the event loop in
-//! which the module unblocks the client. A module keeps the time itself.
+//! A blocked client's handle must be returned to the server exactly once, even after a disconnect. [`Blocked`] ensures
+//! that. Modules track timeouts themselves: several server versions lose the reply, or crash, if their own timeout
+//! fires in the event loop iteration in which the module unblocks the client.
 
 use super::api::{OK, api};
 use super::command::INTERNAL;
@@ -18,23 +17,24 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 
-/// A blocked client. Dropped without an answer, it answers that something went wrong.
+/// A blocked client. Dropping it without a reply sends an internal error.
 pub struct Blocked<M: Module> {
-    /// `None` once it is given back.
+    /// `None` once the handle has been returned to the server.
     raw: Option<NonNull<raw::RedisModuleBlockedClient>>,
     module: PhantomData<fn(M)>,
 }
 
-/// An answer on its way to a blocked client. Without one something went wrong.
+/// The private data passed to `UnblockClient`. `None` produces an internal error reply.
 struct Sent<M: Module>(Option<M::Message>);
 
 impl<M: Module> Blocked<M> {
-    /// Blocks the client of a command. `None` when the server would not, and has told the client.
+    /// Blocks the current command's client. Returns `None` if the server refused, in which case it has already sent an
+    /// error.
     ///
-    /// To be called only where the client may be blocked, see [`Context::may_block`].
+    /// Call it only if [`Context::may_block`] is true.
     pub fn new(ctx: Context<'_>) -> Option<Self> {
-        // SAFETY: the context is that of a command, and the callbacks have the signatures that the
-        // server calls them with. Without a time-out, the time-out callback serves CLIENT UNBLOCK.
+        // SAFETY: this is a command's context, and the callbacks have the expected signatures. With a timeout of 0,
+        // only `CLIENT UNBLOCK` invokes the timeout callback.
         unsafe {
             let raw = NonNull::new(api!(RedisModule_BlockClient(
                 ctx.as_raw(),
@@ -54,17 +54,17 @@ impl<M: Module> Blocked<M> {
         }
     }
 
-    /// What the server calls it by.
+    /// The handle that identifies this client in the server's callbacks.
     pub fn handle(&self) -> Handle {
         Handle(self.raw.map_or(0, |raw| raw.as_ptr() as usize))
     }
 
-    /// Answers the client.
+    /// Unblocks the client with a reply built from `message`.
     pub fn answer(mut self, message: M::Message) {
         self.unblock(Some(Sent(Some(message))));
     }
 
-    /// Gives the handle back for a client that is gone or has its answer.
+    /// Returns the handle without replying, for a client that has disconnected or already has its reply.
     pub fn release(mut self) {
         self.unblock(None);
     }
@@ -74,8 +74,8 @@ impl<M: Module> Blocked<M> {
             return;
         };
         let data = sent.map_or(ptr::null_mut(), |sent| Box::into_raw(Box::new(sent)));
-        // SAFETY: the handle came from the server, was not given back before, and `raw` is taken so
-        // that it will not be again. The message is freed by `on_free`.
+        // SAFETY: the handle came from the server, and taking `raw` ensures that it is returned only once. `on_free`
+        // frees the message.
         unsafe { api!(RedisModule_UnblockClient(raw.as_ptr(), data.cast())) };
     }
 }
@@ -92,7 +92,7 @@ impl<M: Module> Drop for Blocked<M> {
     }
 }
 
-/// The server is ready to answer a client that was unblocked.
+/// The reply callback, which the server calls after the module unblocks a client.
 unsafe extern "C" fn on_reply<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     _argv: *mut *mut raw::RedisModuleString,
@@ -115,7 +115,7 @@ unsafe extern "C" fn on_reply<M: Module>(
     OK
 }
 
-/// `CLIENT UNBLOCK` without an error: the client gets what it would have got after waiting in vain.
+/// The callback for `CLIENT UNBLOCK` without `ERROR`. The client gets the same reply as after a timeout.
 unsafe extern "C" fn on_unblock<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     _argv: *mut *mut raw::RedisModuleString,
@@ -135,7 +135,7 @@ unsafe extern "C" fn on_unblock<M: Module>(
     OK
 }
 
-/// The client is gone: killed, disconnected, or unblocked with an error.
+/// The callback for a blocked client that was killed, disconnected, or unblocked with an error.
 unsafe extern "C" fn on_disconnect<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     handle: *mut raw::RedisModuleBlockedClient,
@@ -147,7 +147,8 @@ unsafe extern "C" fn on_disconnect<M: Module>(
     });
 }
 
-/// A client waits no longer. One that was answered already is not there any more.
+/// Tells the module that a client has stopped waiting, and returns its timeout reply. The module may already have
+/// unblocked it.
 fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient) -> Reply {
     with_state::<M, _>(|shared| {
         let reply = shared.module.on_client_gone(Handle(handle as usize));
@@ -157,11 +158,11 @@ fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient
     .unwrap_or(Reply::Nil)
 }
 
-/// The server is done with an answer, whether it reached its client or not.
+/// The callback that frees a reply's private data, whether or not the reply was sent.
 unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mut c_void) {
     guard(|| {
-        // SAFETY: `data` is the message that `unblock` made a pointer of; the server passes it here
-        // once, after `on_reply`. The context lives until this function returns.
+        // SAFETY: `data` is the box that `unblock` leaked, and the server passes it here once, after any `on_reply`.
+        // The context is valid until this function returns.
         let (ctx, sent) = unsafe {
             (
                 Context::from_raw(ctx)?,

@@ -1,4 +1,4 @@
-//! Calling commands of the server, and reading what they answer.
+//! Calls server commands, and reads their replies.
 
 use super::api::api;
 use super::context::Context;
@@ -8,20 +8,20 @@ use redis_module::raw;
 use std::ffi::CStr;
 use std::io::{self, ErrorKind};
 
-/// An answer to a command that this module called.
+/// The reply to a command that the module called.
 #[derive(Debug)]
 pub enum Value {
     Integer(i64),
     Text(Vec<u8>),
     List(Vec<Value>),
-    /// The text, and the kind that the server has for modules, see `RM_Call`.
+    /// The error's text, and the `errno` that `RM_Call` set.
     Error(Vec<u8>, ErrorKind),
-    /// Nil, or no answer at all.
+    /// Nil, an unsupported reply type, or no reply at all.
     Nothing,
 }
 
 impl Value {
-    /// An element of a list.
+    /// The list element at `index`, or `Nothing` if there is none.
     pub fn item(&self, index: usize) -> &Self {
         match self {
             Self::List(items) => items.get(index).unwrap_or(&Self::Nothing),
@@ -29,7 +29,7 @@ impl Value {
         }
     }
 
-    /// The elements of a list.
+    /// The elements of a list. Empty for other types.
     pub fn items(&self) -> &[Self] {
         match self {
             Self::List(items) => items,
@@ -37,7 +37,7 @@ impl Value {
         }
     }
 
-    /// The bytes of a text.
+    /// The bytes of a string. Empty for other types.
     pub fn text(&self) -> &[u8] {
         match self {
             Self::Text(text) => text,
@@ -47,7 +47,7 @@ impl Value {
 }
 
 impl Context<'_> {
-    /// A setting of the server; empty if it does not tell.
+    /// Reads a server setting. Returns an empty string if it is unavailable.
     pub fn setting(self, name: &str) -> String {
         self.try_setting(name).unwrap_or_default()
     }
@@ -59,19 +59,18 @@ impl Context<'_> {
     }
 }
 
-/// Calls a command. No key of this module may be open, see [`Key`](crate::Key).
+/// Calls a server command. No [`Key`](crate::Key) may be open.
 ///
-/// `flags` are letters of `RM_Call`: "!" replicates, "S" and "M" have the server check what it checks of
-/// commands in scripts, and "E" makes refusals answers.
+/// `flags` are `RM_Call` flags: `!` replicates, `S` and `M` apply the checks for scripts and memory, and `E` returns
+/// refusals as error replies.
 pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> Value {
     assert_closed();
     let words: Vec<OwnedStr> = words.iter().map(|word| OwnedStr::new(word)).collect();
     let mut raw: Vec<_> = words.iter().map(|word| word.as_str().as_raw()).collect();
-    // All letters but the last stand for no argument.
+    // The flags consume no arguments. Only `v` does: a pointer and a count.
     let format = [flags.to_bytes(), b"v\0"].concat();
-    // SAFETY: the context, the name and the words are alive, and the format ends with a NUL; its vector has its
-    // two arguments. The error is read before anything else is called. The reply is read before it is freed,
-    // both by the one who got it.
+    // SAFETY: the context, `command` and `words` are valid, the format is NUL-terminated, and `v` gets its two
+    // arguments. `errno` is read before any other call. The reply is copied before it is freed.
     unsafe {
         let reply = api!(RedisModule_Call(
             ctx.as_raw(),
@@ -93,9 +92,9 @@ pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> 
 /// Copies a reply.
 ///
 /// # Safety
-/// `reply` is alive.
+/// `reply` must be valid.
 unsafe fn read(reply: *mut raw::RedisModuleCallReply, error: ErrorKind) -> Value {
-    // SAFETY: passed on to the caller. Elements belong to the reply.
+    // SAFETY: the caller guarantees that `reply` is valid, and its elements live as long as it does.
     unsafe {
         match api!(RedisModule_CallReplyType(reply)).try_into() {
             Ok(raw::REDISMODULE_REPLY_INTEGER) => {
@@ -118,14 +117,13 @@ unsafe fn read(reply: *mut raw::RedisModuleCallReply, error: ErrorKind) -> Value
     }
 }
 
-/// The bytes of a reply that is a text or an error.
+/// Copies the bytes of a string or error reply.
 ///
 /// # Safety
-/// `reply` is alive.
+/// `reply` must be valid.
 unsafe fn text(reply: *mut raw::RedisModuleCallReply) -> Vec<u8> {
     let mut len = 0;
-    // SAFETY: passed on to the caller. The server answers with a pointer to as many bytes as it says, or
-    // with null.
+    // SAFETY: the caller guarantees that `reply` is valid. The server returns null, or a pointer to `len` bytes.
     unsafe {
         let start = api!(RedisModule_CallReplyStringPtr(reply, &raw mut len));
         if start.is_null() {

@@ -1,4 +1,4 @@
-//! Commands that a client names in its arguments, and that are run in its name.
+//! Runs a command on a client's behalf, as `LOCK.GUARD` does.
 
 use super::api::{OK, api};
 use super::args::{Arg, Args};
@@ -13,20 +13,20 @@ use std::cell::Cell;
 use std::ffi::{CStr, c_int};
 use std::ptr;
 
-/// What came of [`Context::answer_by`].
+/// The result of [`Context::answer_by`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Called {
-    /// The client was answered what the command answers.
+    /// The command's reply was forwarded to the client.
     Answered,
-    /// The command failed with this error, of which the client was told nothing.
+    /// The command failed with this error. The caller must still reply.
     Failed(String),
-    /// The command failed, and the server does not say why. The client was told nothing.
+    /// The command failed without an error message. The caller must still reply.
     Unanswered,
-    /// The command was not run, because nothing would keep it from blocking. The client was told nothing.
+    /// The command was not run, because it could not be kept from blocking. The caller must still reply.
     MayBlock,
 }
 
-/// Whether a full server refuses a command that needs memory.
+/// Whether to enforce `maxmemory` for a called command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Memory {
     Checked,
@@ -39,15 +39,15 @@ impl<'c> Context<'c> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_LUA)
     }
 
-    /// Whether the command comes from a connection. One in a script does not, nor one of another module: then the
-    /// server makes up a client, and does not tell for which connection it runs.
+    /// Whether the command comes directly from a connection. Scripts and other modules use an internal client, and the
+    /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
-        // Some servers keep the clients of scripts and of modules among the connections, so a number
-        // alone does not tell. A connection may be blocked except in a transaction.
+        // Some servers list internal clients among the connections, so the client id is not enough. A real connection
+        // has `DENY_BLOCKING` only in a transaction.
         let is_made_up = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();
-        // SAFETY: without a struct to fill in, the server only says whether a connection with this number exists.
+        // SAFETY: with a null output pointer, the server only checks whether a client with this id exists.
         let exists = unsafe {
             let id = self.client_id();
             api!(RedisModule_GetClientInfoById(ptr::null_mut(), id)) == OK
@@ -55,12 +55,12 @@ impl<'c> Context<'c> {
         !is_made_up && exists
     }
 
-    /// Which of these arguments, which begin with a command, are its keys.
+    /// Returns the key arguments of a command. `args` starts with the command's name.
     pub fn keys_of(self, args: &Args<'c>) -> Vec<Arg<'c>> {
         let (words, count) = args.as_raw();
         let mut number = 0;
-        // SAFETY: the words are arguments of the command that runs. The server answers with a list of as many
-        // positions as it says, which is freed here, or with null.
+        // SAFETY: `words` are arguments of the running command. The server returns null, or an array of `number`
+        // positions, which is copied and then freed.
         let positions = unsafe {
             let found = api!(RedisModule_GetCommandKeysWithFlags(
                 self.as_raw(),
@@ -82,9 +82,8 @@ impl<'c> Context<'c> {
         positions.into_iter().filter_map(key_at).collect()
     }
 
-    /// Runs a command with these arguments, as the user that the client has, and answers with what it answers. Its
-    /// effects are replicated as those of the command itself. The state of the module must not be borrowed, because the
-    /// command can be one of its own: see [`Reply::After`](crate::Reply::After).
+    /// Runs a command as the client's ACL user, replicates it, and forwards its reply. The module's state must not be
+    /// borrowed, because the command may be one of the module's own. See [`Reply::After`](crate::Reply::After).
     pub fn answer_by(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         assert_closed();
         let format = match memory {
@@ -94,12 +93,11 @@ impl<'c> Context<'c> {
         let (words, count) = args.as_raw();
         let before = IS_RUNNING.0.replace(true);
         defer! { IS_RUNNING.0.set(before) }
-        // SAFETY: the context is that of a command, and the format's vector is the rest of its
-        // arguments. The reply is sent before it is freed, both by the one who got it.
+        // SAFETY: this is a command's context, and `v` gets that command's remaining arguments. The reply is sent
+        // before it is freed.
         //
-        // "!" replicates, "0" answers by the client's protocol, "C" checks the rights of its user, "S"
-        // and "M" check all that the server checks of a command in a script, and "E" makes errors
-        // replies.
+        // Flags: `!` replicates, `0` uses the client's protocol, `C` checks its ACL, `S` and `M` apply the checks for
+        // scripts and memory, and `E` returns refusals as error replies.
         unsafe {
             let reply = api!(RedisModule_Call(
                 self.as_raw(),
@@ -111,9 +109,8 @@ impl<'c> Context<'c> {
             if reply.is_null() {
                 return Called::Unanswered;
             }
-            // Valkey keeps the error of some commands back while a module listens to events: such a reply
-            // has no bytes. To pass it on would leave the client without an answer, and each answer after
-            // that would be taken for that of the command before.
+            // While a module subscribes to keyspace events, Valkey defers the errors of some commands and returns an
+            // empty reply. Forwarding that would send nothing, and shift all of the client's later replies by one.
             let mut len = 0;
             api!(RedisModule_CallReplyProto(reply, &raw mut len));
             let called = if len == 0 {
@@ -127,7 +124,8 @@ impl<'c> Context<'c> {
         }
     }
 
-    /// As [`answer_by`](Self::answer_by), for a command of another module, which may block whatever its flags say.
+    /// Like [`answer_by`](Self::answer_by), but for another module's command, which may try to block regardless of its
+    /// flags.
     pub fn answer_by_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         let answer = || self.answer_by(command, args, memory);
         if self.is_in_transaction() && !self.is_in_script() {
@@ -136,10 +134,8 @@ impl<'c> Context<'c> {
         in_script(self, answer).unwrap_or(Called::MayBlock)
     }
 
-    /// The error that the server kept back from the last command that was called. It stays in the client
-    /// that the server made up for the call, and would come out with whatever that client serves next: the
-    /// answer of another command, or that of somebody who is blocked. The next call is served by the
-    /// same one, and its reply begins with the error. `None` if it does not.
+    /// Retrieves an error that Valkey deferred in the previous call. It stays buffered in the internal client, and
+    /// would leak into that client's next reply. A `PING` reuses the same client, and so returns the error.
     fn kept_back(self) -> Option<String> {
         match call(self, c"PING", c"0", &[]) {
             Value::Error(text, _) => Some(String::from_utf8_lossy(&text).into_owned()),
@@ -148,5 +144,5 @@ impl<'c> Context<'c> {
     }
 }
 
-/// Whether such a command runs.
+/// Whether a command started by `answer_by` is running.
 pub(crate) static IS_RUNNING: MainThread<Cell<bool>> = MainThread(Cell::new(false));

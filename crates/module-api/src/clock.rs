@@ -6,17 +6,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The wall clock, in microseconds since the Unix epoch.
 ///
-/// The server looks at the clock now and then, and expires keys by what it saw last. When the clock
-/// is set back it is ahead until it looks again; a short deadline that counts from the clock itself would
-/// have passed already. So what the server saw last counts when it is later.
+/// Returns the later of the real time and the server's cached time, by which keys expire. Just after the clock is set
+/// back the cached time is ahead, and a short lease counted from the real time would expire immediately.
 pub fn wall_clock() -> u64 {
-    // SAFETY: reading pointers that the server set while loading the module, and calling them. The
-    // functions take no arguments.
+    // SAFETY: the server set these function pointers at load time, and they take no arguments.
     let told = unsafe {
         let functions = raw::RedisModule_Microseconds.zip(raw::RedisModule_CachedMicroseconds);
         functions.map(|(now, seen)| now().max(seen()).cast_unsigned())
     };
-    // Redis 7.0 tells neither.
+    // Redis 7.0 has neither function.
     told.unwrap_or_else(|| {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         u64::try_from(since_epoch.unwrap_or_default().as_micros()).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! Messages between the modules of a cluster's nodes.
+//! Module messages over the cluster bus.
 
 use super::api::{OK, api};
 use super::context::Context;
@@ -9,16 +9,17 @@ use redis_module::raw;
 use std::ffi::c_char;
 use std::{ptr, slice};
 
-/// All modules whose names do not have nine characters share one set of types, so this is not a low number.
+/// Message types are shared by all modules whose names are not nine characters long. A high number makes a collision
+/// unlikely.
 const MESSAGE_TYPE: u8 = 0xd7;
 
 const NODE_ID_LEN: usize = 40;
 
 impl Context<'_> {
-    /// Has messages delivered as [`Event::ClusterMessage`]. The module must refuse to be unloaded from then on: Redis
-    /// keeps the receiver of an unloaded module, and removing one leaves a dangling pointer in its list.
+    /// Subscribes to cluster messages, which arrive as [`Event::ClusterMessage`]. The module must refuse to unload
+    /// afterwards: Redis keeps an unloaded module's receiver, and unregistering one leaves a dangling pointer.
     pub fn listen_to_cluster<M: Module>(self) {
-        // SAFETY: the context is alive, and the callback has the signature that the server calls it with.
+        // SAFETY: the context is valid, and the callback has the expected signature.
         unsafe {
             api!(RedisModule_RegisterClusterMessageReceiver(
                 self.as_raw(),
@@ -33,10 +34,10 @@ impl Context<'_> {
         let Ok(length) = u32::try_from(message.len()) else {
             return;
         };
-        // The server hands out ids without a NUL, and expects them with one.
+        // The server returns node ids without a NUL terminator, but expects one in arguments.
         let mut own: [c_char; NODE_ID_LEN + 1] = [0; NODE_ID_LEN + 1];
         let mut primary = own;
-        // SAFETY: the context is alive. An id has `NODE_ID_LEN` bytes, outputs that are not wanted may be null, and the
+        // SAFETY: the context is valid. An id has `NODE_ID_LEN` bytes, outputs that are not wanted may be null, and the
         // server copies the message.
         unsafe {
             let id = api!(RedisModule_GetMyClusterID());

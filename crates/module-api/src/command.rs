@@ -1,4 +1,4 @@
-//! The way of a command from the server to its handler and back.
+//! Dispatches a command from the server to its handler, and sends the reply.
 
 use super::api::OK;
 use super::args::Args;
@@ -13,16 +13,16 @@ use redis_module::raw;
 use std::ffi::{CStr, c_int};
 use std::marker::PhantomData;
 
-/// A command of a module: what it says of itself, and what it does.
+/// A module command: its metadata and its handler.
 pub trait Command<M: Module> {
     const SPEC: &'static Spec;
 
-    /// Checks all arguments, decides, writes. An error is answered with nothing written.
+    /// Runs the command. It must validate before it writes, so that an error leaves the data unchanged.
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut M) -> Result<Reply, M::Error>;
 }
 
 impl<M: Module> Entry<M> {
-    /// The line of one command, and the version of the module that had it first.
+    /// Creates the command table entry for `C`. `since` is the module version that introduced it.
     pub const fn of<C: Command<M>>(since: &'static CStr) -> Self {
         Self {
             spec: C::SPEC,
@@ -33,12 +33,12 @@ impl<M: Module> Entry<M> {
     }
 }
 
-/// The answer when a panic ended a command or a request.
+/// The error reply after a panic.
 pub(crate) const INTERNAL: &CStr = c"ERR internal error, see the log of the server";
-/// The answer to a command that is called while the state is borrowed.
+/// The error reply to a nested command, which is called while the module's state is borrowed.
 const NESTED: &CStr = c"ERR lock commands can't run inside a lock keyspace notification";
 
-/// What the server calls.
+/// The C entry point of a command.
 unsafe extern "C" fn handle<M: Module, C: Command<M>>(
     ctx: *mut raw::RedisModuleCtx,
     argv: *mut *mut raw::RedisModuleString,
@@ -56,7 +56,7 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
             shared.set_alarm(ctx);
             outcome
         });
-        // The state is no longer borrowed, and no key is open.
+        // Notifications are safe to send now: the state is no longer borrowed, and no key is open.
         if news::are_pending() && news::tell(ctx) {
             with_state::<M, _>(|shared| {
                 shared.has_news = true;
@@ -65,7 +65,7 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
         }
         is_answered = true;
         match outcome {
-            // This may call a command of this module, and cause events that come here.
+            // The callback may re-enter this module, through a command or a keyspace event.
             Some(Ok(Reply::After(answer))) => answer(ctx, args),
             Some(Ok(reply)) => send(ctx, reply),
             Some(Err(error)) => send_error(ctx, &error),

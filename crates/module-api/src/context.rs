@@ -7,7 +7,7 @@ use std::ffi::CStr;
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
-/// The server, as seen from a callback that runs for `'c`.
+/// A `RedisModuleCtx` that is valid for `'c`, usually the duration of one callback.
 #[derive(Clone, Copy)]
 pub struct Context<'c> {
     raw: NonNull<raw::RedisModuleCtx>,
@@ -15,11 +15,11 @@ pub struct Context<'c> {
 }
 
 impl Context<'_> {
-    /// `None` for a null pointer.
+    /// Returns `None` for a null pointer.
     ///
     /// # Safety
-    /// `raw` is what the server passed to a callback, and the callback runs for `'c`; or it is a
-    /// context that the server made for this module, and not freed for `'c`.
+    /// `raw` must stay valid for `'c`. It is either the context of the running callback, or a detached context that
+    /// this module has not freed.
     pub(crate) unsafe fn from_raw(raw: *mut raw::RedisModuleCtx) -> Option<Self> {
         Some(Self {
             raw: NonNull::new(raw)?,
@@ -27,18 +27,17 @@ impl Context<'_> {
         })
     }
 
-    /// The context as the server's functions take it.
     pub(crate) fn as_raw(self) -> *mut raw::RedisModuleCtx {
         self.raw.as_ptr()
     }
 
     /// The number of the selected database.
     pub fn db(self) -> i32 {
-        // SAFETY: the context is alive.
+        // SAFETY: the context is valid.
         unsafe { api!(RedisModule_GetSelectedDb(self.as_raw())) }
     }
 
-    /// Runs `f` with another database selected. The client finds its own again, also after a panic.
+    /// Runs `f` with database `db` selected. Restores the previous selection afterwards, even after a panic.
     pub(crate) fn in_db<R>(self, db: i32, f: impl FnOnce() -> R) -> R {
         let before = self.db();
         defer! { self.select(before) }
@@ -46,28 +45,28 @@ impl Context<'_> {
         f()
     }
 
-    /// Selects a database. One that does not exist is refused, and changes nothing.
+    /// Selects a database. Does nothing if it does not exist.
     pub fn select(self, db: i32) {
-        // SAFETY: the context is alive.
+        // SAFETY: the context is valid.
         unsafe { api!(RedisModule_SelectDb(self.as_raw(), db)) };
     }
 
-    /// The number of the client whose command runs, as in `CLIENT ID`.
+    /// The `CLIENT ID` of the current command's client.
     pub fn client_id(self) -> u64 {
-        // SAFETY: the context is alive.
+        // SAFETY: the context is valid.
         unsafe { api!(RedisModule_GetClientId(self.as_raw())) }
     }
 
     /// Closes a connection, if it exists, before the server reads its next command.
     pub fn close_client(self, id: u64) {
-        // SAFETY: the context is alive. The server only marks the client here, and frees it later.
+        // SAFETY: the context is valid. The server only marks the client here, and frees it later.
         unsafe { api!(RedisModule_DeauthenticateAndCloseClient(self.as_raw(), id)) };
     }
 
     /// A field of a section of `INFO`, if the server has it.
     pub fn info(self, section: &CStr, field: &CStr) -> Option<String> {
-        // SAFETY: the context is alive, and names end with a NUL. The text, which does too, belongs to
-        // the data, and is copied before the one who got that frees it.
+        // SAFETY: the context is valid, and the names are NUL-terminated. The returned C string belongs to `data`, and
+        // is copied before `data` is freed.
         unsafe {
             let data = api!(RedisModule_GetServerInfo(self.as_raw(), section.as_ptr()));
             if data.is_null() {
@@ -102,8 +101,7 @@ impl Context<'_> {
         self.is_replica() && !self.has_flag(raw::REDISMODULE_CTX_FLAGS_READONLY)
     }
 
-    /// Whether nothing may be written at present, because clients are paused: by `CLIENT PAUSE`, or
-    /// for a failover or a shutdown that waits for replicas.
+    /// Whether writes are paused, by `CLIENT PAUSE`, a failover, or a shutdown that waits for replicas.
     pub fn is_paused(self) -> bool {
         // SAFETY: the function takes no arguments.
         unsafe { api!(RedisModule_AvoidReplicaTraffic()) != 0 }
@@ -124,13 +122,13 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_EVICT)
     }
 
-    /// Whether the server has no memory left for a command that takes some.
+    /// Whether memory use is above `maxmemory`.
     pub fn is_out_of_memory(self) -> bool {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_OOM)
     }
 
-    /// Whether the client can be blocked: not in a transaction or a script, and not when it is
-    /// another module that calls.
+    /// Whether the client can be blocked. It cannot in a transaction, a script, or an ordinary call from another
+    /// module.
     pub fn may_block(self) -> bool {
         !self.has_flag(
             raw::REDISMODULE_CTX_FLAGS_MULTI
@@ -141,7 +139,7 @@ impl Context<'_> {
 
     /// Whether the server sets any of these flags for this context.
     pub(crate) fn has_flag(self, flags: u32) -> bool {
-        // SAFETY: the context is alive.
+        // SAFETY: the context is valid.
         unsafe { api!(RedisModule_GetContextFlags(self.as_raw())) & flags.cast_signed() != 0 }
     }
 }

@@ -1,8 +1,7 @@
-//! What the server tells a module: keys that somebody else changed, and changes of the server
-//! itself.
+//! Subscriptions to keyspace notifications and server events.
 //!
-//! Nothing may be written inside of these callbacks. A module remembers what it has to look at, and has the alarm go
-//! off as soon as the server is done with what it is doing.
+//! These callbacks must not write. A module records what changed, and schedules its timer to act right after the
+//! current command.
 
 use super::api::{OK, api, is_valkey};
 use super::context::Context;
@@ -18,48 +17,48 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::mem;
 
-/// What a module can listen to. Each costs the server whenever it happens.
+/// An event source that a module can subscribe to. A subscription adds overhead to each such event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
-    /// Connections that end.
+    /// Client disconnects.
     Clients,
-    /// The server's cron, ten times a second or as `hz` says. Every module listens to it.
+    /// The server's cron, which runs `hz` times a second. Every module is subscribed at load time.
     Cron,
-    /// Each turn of the event loop.
+    /// Each iteration of the event loop.
     EventLoop,
     /// `FLUSHDB` and `FLUSHALL`.
     Flushes,
     /// Keyspace events of these classes.
     KeyEvents(&'static [EventClass]),
-    /// Keys that go away or are written over, from Redis 7.2 on.
+    /// Keys that are removed or overwritten. Available since Redis 7.2.
     Keys,
-    /// Files that the server reads.
+    /// The start and end of loading an RDB or AOF.
     Loading,
-    /// Modules that are loaded.
+    /// Another module being loaded.
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
-    /// Replicas that come and go.
+    /// Replicas going online or offline.
     Replicas,
-    /// Whether the server is a replica.
+    /// Role changes between primary and replica.
     Role,
     /// `CONFIG SET`.
     Settings,
-    /// Slots of a cluster that have moved away at once, from Redis 8.4 on. No event tells which keys they had.
+    /// Atomic slot migrations away from this node, since Redis 8.4. No event reports the individual keys.
     Slots,
     /// `SWAPDB`.
     Swaps,
 }
 
 impl Topic {
-    /// Whether the server lets a module stop listening to it.
+    /// Whether this server supports unsubscribing from the topic.
     fn can_be_ignored(self) -> bool {
-        // SAFETY: reading a pointer that the server set while loading the module.
+        // SAFETY: the server writes this function pointer only at load time.
         let unsubscribe = unsafe { raw::RedisModule_UnsubscribeFromKeyspaceEvents };
         unsubscribe.is_some() || !matches!(self, Self::KeyEvents(_))
     }
 
-    /// The server's number of it. `None` where it has none, or means another by that number.
+    /// The server event's id. `None` for keyspace events, or if this server uses the id for something else.
     fn id(self) -> Option<u64> {
         Some(match self {
             Self::Clients => raw::REDISMODULE_EVENT_CLIENT_CHANGE,
@@ -73,7 +72,7 @@ impl Topic {
             Self::Replicas => raw::REDISMODULE_EVENT_REPLICA_CHANGE,
             Self::Role => raw::REDISMODULE_EVENT_REPLICATION_ROLE_CHANGED,
             Self::Settings => raw::REDISMODULE_EVENT_CONFIG,
-            // Valkey tells of each key that goes away with its slot.
+            // Valkey instead reports each key that leaves with its slot.
             Self::Slots if is_valkey() => return None,
             Self::KeyEvents(_) => return None,
             Self::Slots => raw::REDISMODULE_EVENT_CLUSTER_SLOT_MIGRATION_TRIM,
@@ -83,13 +82,12 @@ impl Topic {
 }
 
 impl Context<'_> {
-    /// Starts listening. False when the server does not tell of it.
+    /// Subscribes to a topic. Returns false if the server does not support it.
     pub fn listen<M: Module>(self, topic: Topic) -> bool {
         let Topic::KeyEvents(classes) = topic else {
             return self.subscribe(topic, Some(on_event::<M>));
         };
-        // SAFETY: the context is alive and the callback has the signature that the server
-        // calls it with.
+        // SAFETY: the context is valid and the callback has the expected signature.
         unsafe {
             api!(RedisModule_SubscribeToKeyspaceEvents(
                 self.as_raw(),
@@ -99,14 +97,14 @@ impl Context<'_> {
         }
     }
 
-    /// Stops listening.
+    /// Unsubscribes from a topic.
     fn ignore<M: Module>(self, topic: Topic) {
         let Topic::KeyEvents(classes) = topic else {
             self.subscribe(topic, None);
             return;
         };
-        // SAFETY: reading a pointer that the server set while loading the module, and calling it
-        // with what `listen` passed. The server refuses only what is no subscription.
+        // SAFETY: the server set the function pointer at load time, and the arguments are those that `listen` passed.
+        // The call fails only if there is no such subscription.
         unsafe {
             if let Some(unsubscribe) = raw::RedisModule_UnsubscribeFromKeyspaceEvents {
                 let callback = on_keyspace_event::<M>;
@@ -120,8 +118,8 @@ impl Context<'_> {
             return false;
         };
         let event = raw::RedisModuleEvent { id, dataver: 1 };
-        // SAFETY: the context is alive, and the callback has the signature that the server calls it
-        // with. Without a callback the subscription ends.
+        // SAFETY: the context is valid, and the callback has the expected signature. Without a callback the
+        // subscription ends.
         unsafe {
             api!(RedisModule_SubscribeToServerEvent(
                 self.as_raw(),
@@ -131,17 +129,17 @@ impl Context<'_> {
         }
     }
 
-    /// A key that the server deleted because the module looked at it when it had expired. The module hears of it in no
-    /// other way, since its state is borrowed then. One that listens to [`Topic::Keys`] has to ask for all of them after each
-    /// command, because they take memory until then.
+    /// Takes the next key that expired lazily when the module accessed it. Its event could not be delivered, because
+    /// the module's state was borrowed. A subscriber to [`Topic::Keys`] must drain these after each command, or they
+    /// accumulate.
     pub fn next_expired(self) -> Option<KeyName> {
         EXPIRED.0.borrow_mut().pop()
     }
 }
 
-/// The classes that this server knows.
+/// Converts event classes to notification flags, omitting `TypeChanged` on servers without it.
 fn flags_of(classes: &[EventClass]) -> c_int {
-    // SAFETY: reading a pointer that the server set while loading the module, and calling it.
+    // SAFETY: the server set this function pointer at load time, and it takes no arguments.
     let known = unsafe { raw::RedisModule_GetKeyspaceNotificationFlagsAll.map_or(0, |all| all()) };
     let flags = classes.iter().map(|class| match class {
         EventClass::TypeChanged => class.flag() & known,
@@ -150,13 +148,13 @@ fn flags_of(classes: &[EventClass]) -> c_int {
     flags.fold(0, |all, flag| all | flag)
 }
 
-/// A key, by its database and its name.
+/// A database number and a key name.
 type KeyName = (i32, Box<[u8]>);
 
 /// See [`Context::next_expired`].
 static EXPIRED: MainThread<RefCell<Vec<KeyName>>> = MainThread(RefCell::new(Vec::new()));
 
-/// A key was changed.
+/// The callback for keyspace notifications.
 unsafe extern "C" fn on_keyspace_event<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     _class: c_int,
@@ -164,7 +162,7 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
     key: *mut raw::RedisModuleString,
 ) -> c_int {
     guard(|| {
-        // While the state is borrowed, it is this module that writes, and knows.
+        // If the state is borrowed, this module caused the event, which can be skipped.
         with_state::<M, _>(|shared| {
             // SAFETY: context, key and name live until this function returns; names end with a NUL.
             let (ctx, key, event) = unsafe {
@@ -174,7 +172,7 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
                     CStr::from_ptr(event),
                 )
             };
-            // This module knows what it has done itself.
+            // Skip the notifications that this module sends itself.
             if let Some(ctx) = ctx.filter(|_| !is_own(event))
                 && shared.module.on_key_event(ctx, event, key)
             {
@@ -185,16 +183,16 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
     OK
 }
 
-/// What an event of the server says.
+/// Decodes a server event. Returns `None` for events that modules do not need.
 ///
 /// # Safety
-/// `data` is what this event comes with.
+/// `data` must be the payload that the server passed with this event.
 unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
     Some(match id {
         raw::REDISMODULE_EVENT_SWAPDB => Event::DatabasesSwapped,
         raw::REDISMODULE_EVENT_CLUSTER_SLOT_MIGRATION_TRIM => Event::SlotsMoved,
         raw::REDISMODULE_EVENT_FLUSHDB if step == raw::REDISMODULE_SUBEVENT_FLUSHDB_END => {
-            // SAFETY: passed on to the caller.
+            // SAFETY: the caller guarantees that `data` is this event's payload.
             let db = unsafe { data.cast::<raw::RedisModuleFlushInfoV1>().as_ref()?.dbnum };
             Event::Flushed(Some(db).filter(|db| *db >= 0))
         }
@@ -210,7 +208,7 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
         raw::REDISMODULE_EVENT_CLIENT_CHANGE
             if step == raw::REDISMODULE_SUBEVENT_CLIENT_CHANGE_DISCONNECTED =>
         {
-            // SAFETY: passed on to the caller.
+            // SAFETY: the caller guarantees that `data` is this event's payload.
             Event::ClientGone(unsafe { data.cast::<raw::RedisModuleClientInfoV1>().as_ref()?.id })
         }
         raw::REDISMODULE_EVENT_CRON_LOOP => Event::Cron,
@@ -236,8 +234,8 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
                 raw::REDISMODULE_SUBEVENT_KEY_EXPIRED => KeyChange::Expired,
                 _ => KeyChange::Overwritten,
             };
-            // SAFETY: passed on to the caller. The server keeps the key open until it has told of it, and its name as
-            // long.
+            // SAFETY: the caller guarantees that `data` is this event's payload. The key and its name stay valid until
+            // the callback returns.
             unsafe {
                 let key = data.cast::<raw::RedisModuleKeyInfoV1>().as_ref()?.key;
                 let name = api!(RedisModule_GetKeyNameFromModuleKey(key)).cast_mut();
@@ -248,7 +246,7 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
     })
 }
 
-/// Something happened to the server.
+/// The callback for server events.
 unsafe extern "C" fn on_event<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     event: raw::RedisModuleEvent,
@@ -285,7 +283,7 @@ unsafe extern "C" fn on_event<M: Module>(
     });
 }
 
-/// What to listen to only while there is a use for it. Not every server has all of it.
+/// A group of topics to subscribe to only while they are needed. Topics that the server lacks are skipped.
 #[derive(Debug)]
 pub struct Subscription {
     topics: &'static [Topic],
@@ -293,7 +291,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// One that has not begun.
+    /// Creates an inactive subscription.
     pub const fn new(topics: &'static [Topic]) -> Self {
         Self {
             topics,
@@ -301,7 +299,7 @@ impl Subscription {
         }
     }
 
-    /// Starts listening.
+    /// Subscribes to all topics, unless already active.
     pub fn start<M: Module>(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.is_active, true) {
             for topic in self.topics {
@@ -310,12 +308,12 @@ impl Subscription {
         }
     }
 
-    /// Whether [`Subscription::stop`] may be called: it has begun, and the server lets it end.
+    /// Whether the subscription is active and the server supports ending it.
     pub fn can_stop(&self) -> bool {
         self.is_active && self.topics.iter().all(|topic| topic.can_be_ignored())
     }
 
-    /// Stops listening. Not to be called from [`Module::on_event`]: the server walks the list of those who listen.
+    /// Unsubscribes. Must not be called from [`Module::on_event`], while the server is iterating over its subscribers.
     pub fn stop<M: Module>(&mut self, ctx: Context<'_>) {
         self.is_active = false;
         for topic in self.topics {

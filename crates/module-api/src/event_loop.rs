@@ -1,4 +1,4 @@
-//! Descriptors in the event loop of the server, and the connections that it has there.
+//! Registers file descriptors with the server's event loop.
 
 use super::api::{OK, api};
 use super::context::Context;
@@ -12,26 +12,24 @@ use std::marker::PhantomData;
 use std::os::fd::RawFd;
 use std::ptr;
 
-/// The event loop of the server, from [`Context::event_loop`](crate::Context::event_loop). It stays on the main thread.
+/// A handle to the server's event loop. It is not `Send`, so it stays on the main thread.
 pub struct EventLoop<M>(PhantomData<*const M>);
 
 const READABLE: c_int = raw::REDISMODULE_EVENTLOOP_READABLE.cast_signed();
 const WRITABLE: c_int = raw::REDISMODULE_EVENTLOOP_WRITABLE.cast_signed();
 
 impl Context<'_> {
-    /// The event loop of the server.
     pub fn event_loop<M: Module>(self) -> EventLoop<M> {
         EventLoop(PhantomData)
     }
 }
 
 impl<M: Module> EventLoop<M> {
-    /// Has [`Module::on_ready`] called when there is something to read from a descriptor, and also when it takes more
-    /// if `writes`. It has to be taken out by [`forget`](Self::forget) before it is closed.
+    /// Calls [`Module::on_ready`] whenever `fd` is readable, or writable if `writes` is set. Call
+    /// [`forget`](Self::forget) before closing `fd`.
     pub fn watch(&self, fd: RawFd, writes: bool) -> io::Result<()> {
         let add = |mask| {
-            // SAFETY: the callback has the signature that the server calls it with. A descriptor that is not open is
-            // refused.
+            // SAFETY: the callback has the expected signature. A descriptor that is not open is refused.
             unsafe {
                 api!(RedisModule_EventLoopAdd(
                     fd,
@@ -48,20 +46,20 @@ impl<M: Module> EventLoop<M> {
             ));
         }
         if !writes {
-            // SAFETY: to take a descriptor out where it is not does nothing.
+            // SAFETY: removing a descriptor that is not registered is a no-op.
             unsafe { api!(RedisModule_EventLoopDel(fd, WRITABLE)) };
         }
         Ok(())
     }
 
-    /// Takes a descriptor out.
+    /// Removes `fd` from the event loop.
     pub fn forget(&self, fd: RawFd) {
-        // SAFETY: to take a descriptor out where it is not does nothing.
+        // SAFETY: removing a descriptor that is not registered is a no-op.
         unsafe { api!(RedisModule_EventLoopDel(fd, READABLE | WRITABLE)) };
     }
 }
 
-/// A descriptor is ready.
+/// The event loop's callback for a ready descriptor.
 unsafe extern "C" fn on_ready<M: Module>(fd: c_int, _data: *mut c_void, _mask: c_int) {
     guard(|| with_state::<M, _>(|shared| shared.module.on_ready(fd)));
 }

@@ -1,5 +1,5 @@
-//! Command filters, which see each command before the server looks it up. That costs every command of the server, so a
-//! filter is on only while it is needed.
+//! Command filters, which see each command before the server looks it up. A filter slows down every command, so it is
+//! registered only while needed.
 
 use super::api::api;
 use super::context::Context;
@@ -11,14 +11,14 @@ use redis_module::raw;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 
-/// Whether a script or a transaction is running. A filter has no context to ask with.
+/// Whether a script or a transaction is running. Works inside a filter, which has no context.
 pub(crate) fn is_inside_batch() -> bool {
     let batch = raw::REDISMODULE_CTX_FLAGS_LUA | raw::REDISMODULE_CTX_FLAGS_MULTI;
-    // SAFETY: without a context the server reports the flags that concern no client.
+    // SAFETY: the context may be null, in which case only server-wide flags are returned.
     unsafe { api!(RedisModule_GetContextFlags(ptr::null_mut())) & batch.cast_signed() != 0 }
 }
 
-/// What a filter does with each command.
+/// A handler that a filter calls for each command.
 pub(crate) trait Listener {
     fn hear(command: Incoming<'_>);
 }
@@ -35,7 +35,7 @@ impl Filter {
 
     pub(crate) fn start<L: Listener>(&mut self, ctx: Context<'_>) {
         if self.0.is_none() {
-            // SAFETY: the context is alive, and the callback has the signature that the server calls it with.
+            // SAFETY: the context is valid, and the callback has the expected signature.
             self.0 = NonNull::new(unsafe {
                 api!(RedisModule_RegisterCommandFilter(
                     ctx.as_raw(),
@@ -46,10 +46,10 @@ impl Filter {
         }
     }
 
-    /// Switches it off. Not to be called from a filter.
+    /// Unregisters the filter. Must not be called from inside a filter.
     pub fn stop(&mut self, ctx: Context<'_>) {
         if let Some(filter) = self.0.take() {
-            // SAFETY: the context is alive, and the filter is this module's and still registered.
+            // SAFETY: the context is valid, and the filter is this module's and still registered.
             unsafe {
                 api!(RedisModule_UnregisterCommandFilter(
                     ctx.as_raw(),

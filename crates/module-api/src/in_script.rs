@@ -1,9 +1,9 @@
-//! Doing something while the server believes that a script runs.
+//! Runs code while the server considers a script to be running.
 //!
-//! A command that blocks inside a module's call crashes the server. Only in a transaction or a script does the server
-//! refuse to block it, and there other modules do their work at once instead of on a thread. A module cannot start a
-//! transaction, but it can start a script. The script is one `PING`, and a filter does the work when that arrives, so
-//! no argument and no reply passes through Lua.
+//! A command that blocks inside `RM_Call` crashes the server. Only in a transaction or a script does the server refuse
+//! to block, and other modules then work synchronously instead of on a thread. A module cannot start a transaction, but
+//! it can start a script. Our script sends one `PING`, and a command filter runs the work when it sees that command. So
+//! no argument or reply passes through Lua.
 
 use super::api::is_valkey;
 use super::call::call;
@@ -21,8 +21,8 @@ const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 /// A `&mut dyn FnMut()` on the stack of [`in_script`], until the filter has taken it.
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
-/// Does `work` inside a script: the one that is running, if any. `None` if the server runs no scripts. Not for a
-/// transaction outside of a script.
+/// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started. Must not be
+/// called directly in a transaction.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
@@ -49,10 +49,11 @@ impl Listener for Script {
             return;
         }
         if let Some(work) = WORK.0.take() {
-            // SAFETY: the pointer is set only while `in_script` waits for its call, and is of this type.
+            // SAFETY: `in_script` stored a pointer of this type, and clears it before the closure goes out of scope.
             unsafe { work.cast::<&mut dyn FnMut()>().as_mut()() };
         } else if command.starts_script() {
-            // A script inside a script crashes the server. An unknown command is an error that quotes its name.
+            // A nested script crashes the server. A filter cannot reject a command, so rename it: the "unknown command"
+            // error then quotes this explanation.
             command.rename(b"(a guarded command can start a script only in a transaction)");
         } else if breaks_script(command) {
             command.rename(b"(a guarded command can send this one only in a transaction)");
@@ -68,7 +69,7 @@ fn breaks_script(command: Incoming<'_>) -> bool {
     };
     let has_lua_module = || is_valkey() && is_module_loaded(c"lua");
 
-    // Both free the interpreter that is running.
+    // `SCRIPT FLUSH` and the `CONFIG SET` below both free the running Lua interpreter.
     if is(b"SCRIPT", &[b"FLUSH"]) {
         return true;
     }
@@ -81,7 +82,7 @@ fn breaks_script(command: Incoming<'_>) -> bool {
     if command.is(b"WAIT") || command.is(b"WAITAOF") {
         return is_valkey() && !has_lua_module();
     }
-    // From Valkey 9.1 on, Lua is a module. Each call into it frees the one context that the running script uses too.
+    // Since Valkey 9.1, Lua is a module. Any call into it frees the context that the running script is using.
     let calls_lua = is(b"SCRIPT", &[b"LOAD"])
         || is(b"SCRIPT", &[b"DEBUG"]) && !command.has(2, b"NO")
         || is(b"FUNCTION", &[b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"])

@@ -26,48 +26,47 @@ pub struct Incoming<'f> {
 
 impl<'f> Incoming<'f> {
     /// # Safety
-    /// `raw` is what the server passed to a filter, and the filter runs for `'f`.
+    /// `raw` must be the argument of a filter callback that runs for all of `'f`.
     pub(crate) unsafe fn from_raw(raw: *mut raw::RedisModuleCommandFilterCtx) -> Self {
         let life = PhantomData;
         Self { raw, life }
     }
 
-    /// One of its words, of which the name is the first.
+    /// The argument at `index`, where 0 is the command's name.
     pub fn word(self, index: i32) -> Option<&'f [u8]> {
-        // SAFETY: the command and its words live until the filter returns. Beyond the last one there is null.
+        // SAFETY: the command and its arguments are valid until the filter returns. An index out of range returns null.
         unsafe {
             let word = NonNull::new(api!(RedisModule_CommandFilterArgGet(self.raw, index)))?;
             Some(Str::from_raw(word.as_ptr()).bytes())
         }
     }
 
-    /// Whether it has this name.
+    /// Whether the command has this name, ignoring case.
     pub fn is(self, name: &[u8]) -> bool {
         self.has(0, name)
     }
 
-    /// Whether it has this word at this position, in upper or lower case.
+    /// Whether the argument at `index` equals `expected`, ignoring case.
     pub(crate) fn has(self, index: i32, expected: &[u8]) -> bool {
         self.word(index)
             .is_some_and(|word| word.eq_ignore_ascii_case(expected))
     }
 
-    /// Whether it starts a script or a function.
+    /// Whether the command runs a script or a function.
     pub fn starts_script(self) -> bool {
         SCRIPTS.into_iter().any(|name| self.is(name))
     }
 
-    /// The number of its client, as in `CLIENT ID`. Redis 7.0 does not tell.
+    /// The sender's `CLIENT ID`. `None` on Redis 7.0, which lacks this API.
     pub fn client_id(self) -> Option<u64> {
-        // SAFETY: reading a pointer that the server set while loading the module, and calling it with a command that
-        // lives until the filter returns.
+        // SAFETY: the server set the function pointer at load time, and the command is valid until the filter returns.
         unsafe { raw::RedisModule_CommandFilterGetClientId.map(|id_of| id_of(self.raw)) }
     }
 
-    /// Gives it another name. Whatever [`word`](Self::word) has returned for the name must not be used afterwards.
+    /// Replaces the command's name. This invalidates any slice that `word(0)` has returned.
     pub(crate) fn rename(self, name: &[u8]) {
         let name = ManuallyDrop::new(OwnedStr::new(name));
-        // SAFETY: the command is alive, and takes over the string.
+        // SAFETY: the command is valid, and takes ownership of the string.
         unsafe {
             api!(RedisModule_CommandFilterArgReplace(
                 self.raw,

@@ -11,8 +11,7 @@ use std::ptr;
 
 /// Adds the section to the server's `INFO`.
 pub(crate) fn register<M: Module>(ctx: Context<'_>) -> Result<(), String> {
-    // SAFETY: the context is that of the module being loaded, and the callback has the signature
-    // that the server calls it with.
+    // SAFETY: this is the loading module's context, and the callback has the expected signature.
     if unsafe {
         api!(RedisModule_RegisterInfoFunc(
             ctx.as_raw(),
@@ -26,25 +25,24 @@ pub(crate) fn register<M: Module>(ctx: Context<'_>) -> Result<(), String> {
     }
 }
 
-/// The server puts its `INFO` together.
+/// The callback that adds the module's section to `INFO`.
 unsafe extern "C" fn on_info<M: Module>(
     info: *mut raw::RedisModuleInfoCtx,
     for_crash_report: c_int,
 ) {
-    // A crash can happen on any thread and in the middle of anything: nothing is safe to look at.
+    // A crash report can run on any thread at any point, so the module's state is not safe to read.
     if for_crash_report != 0 {
         return;
     }
     guard(|| {
         with_state::<M, _>(|shared| {
-            // SAFETY: the context is the one passed for this purpose. Without a name the section
-            // has that of the module.
+            // SAFETY: `info` is this callback's context. An empty name selects the module's name for the section.
             if unsafe { api!(RedisModule_InfoAddSection(info, c"".as_ptr())) } != OK {
                 // The client asked for other sections only.
                 return;
             }
             if let Ok(version) = CString::new(M::VERSION) {
-                // SAFETY: as above, and both texts end with a NUL.
+                // SAFETY: `info` is valid, and both strings are NUL-terminated.
                 unsafe {
                     api!(RedisModule_InfoAddFieldCString(
                         info,
@@ -54,7 +52,7 @@ unsafe extern "C" fn on_info<M: Module>(
                 };
             }
             for (name, value) in shared.module.info() {
-                // SAFETY: as above, and the name ends with a NUL.
+                // SAFETY: `info` is valid, and `name` is NUL-terminated.
                 unsafe {
                     api!(RedisModule_InfoAddFieldULongLong(
                         info,
@@ -70,7 +68,8 @@ unsafe extern "C" fn on_info<M: Module>(
 /// Reads numbers from a section of `INFO`; 0 for a field that is missing. It needs no context, so [`Module::info`] can
 /// call it for the section of another module.
 pub fn info_numbers<const N: usize>(section: &CStr, fields: [&CStr; N]) -> [u64; N] {
-    // SAFETY: the context and the place for an error may be null, names end with a NUL, and the data is freed last.
+    // SAFETY: the context and the error output may be null, the names are NUL-terminated, and `data` is freed after its
+    // last use.
     unsafe {
         let data = api!(RedisModule_GetServerInfo(ptr::null_mut(), section.as_ptr()));
         let numbers = fields.map(|field| {

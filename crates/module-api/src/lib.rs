@@ -1,10 +1,14 @@
-//! The module API of Redis and Valkey as safe values.
+//! A safe wrapper for the module API of Redis and Valkey. It has all of the modules' `unsafe` code, and no lock logic.
 //!
-//! A module is a type that implements [`Module`]: its commands, its settings, what it wants to hear of and what it
-//! does then. [`module!`] makes a library of it that a server can load.
+//! A module is a type that implements [`Module`], which declares its commands, settings and event handlers. [`module!`]
+//! exports it as a library that the server can load.
 //!
-//! Whatever the server calls goes through `panic.rs`, so that no panic crosses the C boundary. What a module sends to
-//! others, as keyspace events, is sent when no key is open and its state is not borrowed, because they may call it.
+//! For each request, this crate borrows the module's state, and calls [`Command::run`] with a [`Context`] and the
+//! [`Args`]. The command reads and writes through a [`Key`], and returns a [`Reply`] or keeps its client [`Blocked`].
+//! The crate then rearms the module's timer, releases the state, and sends the queued keyspace notifications and the
+//! reply. Notifications wait that long because their subscribers may call back into the module.
+//!
+//! Callbacks run under a panic guard, so no panic unwinds into C.
 
 #![allow(
     missing_docs,
@@ -69,7 +73,7 @@ pub use reply::{Failure, Reply, send_error};
 pub use spec::{ArgKind, ArgSpec, KeySpec, KeyUse, Spec};
 pub use string::{Name, OwnedStr, Str};
 
-// For `module!`.
+// Re-exported for the expansion of `module!`.
 #[doc(hidden)]
 pub use lazy_static::lazy_static;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
-//! The file that the module's code came from.
+//! Detects a reload that would run stale code.
 //!
 //! A library can stay in memory after `MODULE UNLOAD`: with glibc once it has started a thread, and with musl always.
-//! `MODULE LOAD` of the same path then runs the old code, whatever file is there now.
+//! `MODULE LOAD` of the same path then runs the old code, even if the file was replaced.
 
 use std::ffi::{CStr, OsStr};
 use std::fs;
@@ -10,10 +10,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
-/// The device and inode of the file when this code was first loaded. No other file gets them while it is in memory.
+/// The library's device and inode at its first load. They cannot be reused while the library is mapped.
 static FILE: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
-/// Fails if this code was loaded before, and its path leads to another file since.
+/// Fails if the library file was replaced since this code was first loaded.
 pub(crate) fn check_is_current() -> Result<(), String> {
     let file = file_at_path();
     if *FILE.get_or_init(|| file) == file {

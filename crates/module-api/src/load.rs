@@ -15,21 +15,22 @@ use super::{info, settings};
 use redis_module::raw;
 use std::ffi::c_int;
 
-/// Writes to a key are signalled by [`super::key`], so that looking at a key touches no `WATCH`.
+/// Disables the implicit "modified" signal, so that merely opening a key does not invalidate `WATCH`. [`super::key`]
+/// signals real writes.
 const OPTIONS: c_int = raw::REDISMODULE_OPTION_NO_IMPLICIT_SIGNAL_MODIFIED.cast_signed();
 
-/// `VALKEYMODULE_OPTIONS_HANDLE_ATOMIC_SLOT_MIGRATION`: a slot may move away while this module is
-/// loaded. Its server pauses writes meanwhile, this module's too, and deletes the keys with an event
-/// once they are another server's. Redis uses the bit for something else, or for nothing.
+/// `VALKEYMODULE_OPTIONS_HANDLE_ATOMIC_SLOT_MIGRATION`, which allows atomic slot migrations while this module is
+/// loaded. Valkey pauses writes for the switch, and emits an event for each key that it then deletes. The bit does not
+/// have this meaning on Redis.
 const VALKEY_OPTIONS: c_int = 1 << 5;
 
-/// Makes a module of a type that implements [`Module`]: its state, its memory, and the functions by which the server
-/// loads and unloads it. To be used once in a library.
+/// Defines the global state, the allocator and the entry points for a type that implements [`Module`]. Use it once per
+/// library.
 #[macro_export]
 macro_rules! module {
     ($module:ty) => {
-        /// Rust's memory comes from the server, which then knows about it (`INFO memory`, `maxmemory`).
-        /// Outside of a server, in unit tests, there is none.
+        /// Allocates through the server, so that `INFO memory` and `maxmemory` include the module. Unit tests have no
+        /// server, and use the default allocator.
         #[cfg(not(test))]
         #[global_allocator]
         static ALLOCATOR: $crate::ServerAlloc = $crate::ServerAlloc;
@@ -44,40 +45,40 @@ macro_rules! module {
             }
         }
 
-        /// The server calls this first.
+        /// The entry point for loading the module.
         #[unsafe(no_mangle)]
         unsafe extern "C" fn RedisModule_OnLoad(
             ctx: *mut $crate::raw::RedisModuleCtx,
             argv: *mut *mut $crate::raw::RedisModuleString,
             argc: ::std::ffi::c_int,
         ) -> ::std::ffi::c_int {
-            // SAFETY: passed on to the server.
+            // SAFETY: only the server calls this, with a valid context and arguments.
             unsafe { $crate::on_load::<$module>(ctx, argv, argc) }
         }
 
-        /// The server calls this last.
+        /// The entry point for `MODULE UNLOAD`.
         #[unsafe(no_mangle)]
         unsafe extern "C" fn RedisModule_OnUnload(
             _ctx: *mut $crate::raw::RedisModuleCtx,
         ) -> ::std::ffi::c_int {
-            // SAFETY: passed on to the server.
+            // SAFETY: only the server calls this.
             unsafe { $crate::on_unload::<$module>() }
         }
     };
 }
 
-/// What the server calls first.
+/// Implements `RedisModule_OnLoad`.
 ///
 /// # Safety
-/// Called by the server only, with the context of a module being loaded and its load arguments.
+/// Only the server may call this, with the loading module's context and arguments.
 #[doc(hidden)]
 pub unsafe fn on_load<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     argv: *mut *mut raw::RedisModuleString,
     argc: c_int,
 ) -> c_int {
-    // Nothing may allocate before this: it tells the allocator where the server's is.
-    // SAFETY: the context is the one that the server passed for this purpose.
+    // Nothing may allocate before this call, which sets the allocator's function pointers.
+    // SAFETY: `ctx` is the context that the server passed to `RedisModule_OnLoad`.
     let initialised = unsafe {
         raw::Export_RedisModule_Init(
             ctx,
@@ -89,7 +90,7 @@ pub unsafe fn on_load<M: Module>(
     if initialised != OK {
         return ERR;
     }
-    // SAFETY: context and arguments are alive until this function returns.
+    // SAFETY: context and arguments are valid until this function returns.
     let (ctx, args) = unsafe { (Context::from_raw(ctx), Args::of_load(argv, argc)) };
     let Some(ctx) = ctx else {
         return ERR;
@@ -104,20 +105,21 @@ pub unsafe fn on_load<M: Module>(
     ERR
 }
 
-/// Frees what the module has. The server takes its code out of memory next.
+/// Frees the module's state before the server unloads its code.
 fn clean_up<M: Module>() {
     guard(|| with_state::<M, _>(|shared| *shared = Shared::default()));
     free_constants();
     remove_hook();
 }
 
-/// What the server calls last. It refuses by itself while clients are blocked or timers pend.
+/// Implements `RedisModule_OnUnload`. The server itself refuses to unload while clients are blocked or timers are
+/// pending.
 ///
 /// # Safety
-/// Called by the server only.
+/// Only the server may call this.
 #[doc(hidden)]
 pub unsafe fn on_unload<M: Module>() -> c_int {
-    // The command that asks for it would return into code that is gone.
+    // Unloading from inside a guarded command would return into unmapped code.
     if IS_RUNNING.0.get() {
         return ERR;
     }
@@ -137,7 +139,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     }
     check_is_current()?;
     let options = OPTIONS | if is_valkey() { VALKEY_OPTIONS } else { 0 };
-    // SAFETY: the context is alive.
+    // SAFETY: the context is valid.
     unsafe { api!(RedisModule_SetModuleOptions(ctx.as_raw(), options)) };
     settings::register::<M>(ctx, &mut args)?;
     add_category(ctx, M::CATEGORY);
@@ -145,7 +147,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
         register(ctx, M::CATEGORY, entry.spec, entry.since, entry.handler)?;
     }
     info::register::<M>(ctx)?;
-    // The alarm is looked at with every turn of it.
+    // The timer is checked on every cron tick.
     if !ctx.listen::<M>(Topic::Cron) {
         return Err("can't subscribe to the server's cron event".to_owned());
     }
@@ -158,9 +160,9 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// The server's version as it says itself. Valkey says the Redis version that it is compatible to.
+/// The server's version. Valkey reports the Redis version that it is compatible with.
 fn server_version() -> String {
-    // SAFETY: reading a pointer that the server set while loading the module, and calling it.
+    // SAFETY: the server set this function pointer at load time, and it takes no arguments.
     let version = unsafe { raw::RedisModule_GetServerVersion.map_or(0, |version| version()) };
     format!(
         "{}.{}.{}",

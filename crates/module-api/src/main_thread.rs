@@ -1,9 +1,9 @@
-//! Values that need no lock.
+//! Statics that need no mutex, because the server serializes its callbacks.
 
 /// A value that only callbacks of the server touch.
 pub(crate) struct MainThread<T>(pub(crate) T);
 
-// SAFETY: the server calls a module from one thread at a time, with its global lock held, and this
-// crate gives the value to nobody else. The one exception, a crash report, which can come from a
-// signal handler on any thread, is told nothing (`info`).
+// SAFETY: the server calls a module from one thread at a time, with its global lock held, and this crate shares the
+// value with no other thread. A crash report can run on any thread, but its `INFO` callback returns without touching
+// any state.
 unsafe impl<T> Sync for MainThread<T> {}

@@ -1,4 +1,4 @@
-//! What a module says of itself, and what it hears.
+//! The [`Module`] trait, and the types for its settings and events.
 
 use super::context::Context;
 use super::incoming::Incoming;
@@ -13,12 +13,12 @@ use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::os::fd::RawFd;
 
-/// A module of the server. The type is what it remembers; [`module!`](crate::module) makes a library of it.
+/// A server module. The implementing type holds its state, and [`module!`](crate::module!) exports it.
 ///
-/// All of it happens on the server's main thread, and no key is open while a method is called. A method that says
-/// whether the alarm has to be set anew may say so too often.
+/// All methods run on the server's main thread. Some return whether the timer must be rescheduled; returning true
+/// needlessly is harmless.
 pub trait Module: Default + Stated {
-    /// The name in `MODULE LIST`, in `INFO`, and before its settings.
+    /// The name in `MODULE LIST` and `INFO`, and the prefix of the module's settings.
     const NAME: &'static CStr;
     /// The name in the log.
     const TITLE: &'static str;
@@ -33,60 +33,60 @@ pub trait Module: Default + Stated {
     /// Settings that only configurations of earlier releases use. The log does not list them.
     const DEPRECATED_SETTINGS: &'static [Setting<Self>] = &[];
 
-    /// An error that a command answers with.
+    /// The error type of the module's commands.
     type Error: Failure;
-    /// What a blocked client is told, and what has to be known when it was.
+    /// The value that unblocks a client. It is passed to `reply`, and then to `on_answered`.
     type Message;
 
-    /// The module is being loaded, and its settings are set.
+    /// Called at load time, after the settings have been applied. An error aborts the load.
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String>;
 
-    /// Whether its code may go away now.
+    /// Whether `MODULE UNLOAD` may proceed.
     fn can_unload(&self) -> bool {
         true
     }
 
-    /// When there is something to do next. It is asked after all that can change it, and may begin to listen to events.
+    /// Returns when the timer should next fire. Called after anything that may change that, so it is also the place to
+    /// start subscriptions.
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup;
 
-    /// Does what is due. False if the server does not let the module write what it has to write: then it is tried
-    /// again soon.
+    /// Runs the work that is due. Returns false if the server refuses writes, in which case it is called again soon.
     fn on_timer(&mut self, ctx: Context<'_>) -> bool;
 
-    /// Something happened to the server that the module listens to. Nothing may be written here. Says whether the
-    /// alarm has to be set anew.
+    /// Handles a subscribed server event, and must not write. Returns whether to reschedule the timer.
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool;
 
-    /// Somebody else changed a key. As [`on_event`](Self::on_event).
+    /// Handles a keyspace notification caused outside this module, and must not write. Returns whether to reschedule
+    /// the timer.
     fn on_key_event(&mut self, _ctx: Context<'_>, _event: &CStr, _key: Str<'_>) -> bool {
         false
     }
 
-    /// A replica asks to go on with this history from this offset. Both are empty if it has sent `SYNC`.
-    /// See [`SyncRequests`](crate::SyncRequests).
+    /// Called with the replication id and offset of a replica's `PSYNC`. Both are empty for `SYNC`. See
+    /// [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
 
-    /// A client has sent a command. See [`Filter`](crate::Filter).
+    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening.
     fn on_command(&mut self, _command: Incoming<'_>) {}
 
-    /// A descriptor is ready that [`EventLoop::watch`](crate::EventLoop::watch) was told of.
+    /// Called when a descriptor registered with [`EventLoop::watch`](crate::EventLoop::watch) is ready.
     fn on_ready(&mut self, _fd: RawFd) {}
 
-    /// What a blocked client is answered. It is being told now.
+    /// Builds the reply for an unblocked client, just before it is sent.
     fn reply(message: &Self::Message) -> Result<Reply, Self::Error>;
 
-    /// The server is done with an answer, whether it reached its client or not. Says whether the alarm has to be set
-    /// anew.
+    /// Called when the server has sent or discarded a blocked client's reply. Returns whether to reschedule the timer.
     fn on_answered(&mut self, ctx: Context<'_>, message: Self::Message) -> bool;
 
-    /// A blocked client waits no longer. With `CLIENT UNBLOCK` it is still there, and gets this answer.
+    /// Called when a blocked client disconnects or gets `CLIENT UNBLOCK`. In the second case, the returned reply is
+    /// sent.
     fn on_client_gone(&mut self, handle: Handle) -> Reply;
 
-    /// The fields of its section in `INFO`, with the name of the module put before each.
+    /// The fields of the module's `INFO` section. The server prefixes each with the module's name.
     fn info(&self) -> Vec<(&'static CStr, u64)>;
 }
 
-/// Where the state of a module is; [`module!`](crate::module) implements it.
+/// Gives access to a module's global state. [`module!`](crate::module!) implements it.
 pub trait Stated: Sized + 'static {
     #[doc(hidden)]
     fn state() -> &'static State<Self>
@@ -94,18 +94,18 @@ pub trait Stated: Sized + 'static {
         Self: Module;
 }
 
-/// When there is something to do next: at the first of these moments. As long as they are the same as before, no clock
-/// is read.
+/// When the timer should next fire: at the earliest of these deadlines. They are absolute, so no clock is read unless
+/// they change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
     pub at_once: bool,
-    /// By the wall clock, in microseconds since the Unix epoch.
+    /// A wall clock deadline, in microseconds since the Unix epoch.
     pub wall: Option<u64>,
-    /// By the monotonic clock, in microseconds.
+    /// A monotonic clock deadline, in microseconds.
     pub monotonic: Option<u64>,
 }
 
-/// A line in the table of commands.
+/// An entry in a module's command table.
 pub struct Entry<M> {
     pub spec: &'static Spec,
     pub(crate) since: &'static CStr,
@@ -119,7 +119,7 @@ pub struct Setting<M> {
     pub(crate) value: SettingValue<M>,
 }
 
-/// What a setting is, and where the module has it.
+/// A setting's type, and the accessor for its field in the module's state.
 pub(crate) enum SettingValue<M> {
     Number {
         default: i64,
@@ -127,18 +127,18 @@ pub(crate) enum SettingValue<M> {
         max: i64,
         field: fn(&mut M) -> &mut u64,
     },
-    /// Empty by default.
+    /// A string, empty by default.
     Text {
         flags: u32,
         read: fn(&str) -> Result<String, String>,
         field: fn(&mut M) -> &mut String,
     },
-    /// `no` by default.
+    /// A boolean, `no` by default.
     Switch(fn(&mut M) -> &mut bool),
 }
 
 impl<M> Setting<M> {
-    /// A number in a range that has no negative ones.
+    /// An integer setting. `range` must not include negative numbers.
     pub const fn number(
         name: &'static CStr,
         default: i64,
@@ -154,12 +154,12 @@ impl<M> Setting<M> {
         Self { name, value }
     }
 
-    /// Any text.
+    /// A string setting without validation.
     pub const fn text(name: &'static CStr, field: fn(&mut M) -> &mut String) -> Self {
         Self::text_by(name, |text| Ok(text.to_owned()), field)
     }
 
-    /// A text that is kept as `read` returns it. The error says what is wrong with it.
+    /// A string setting that `read` validates and normalizes.
     pub const fn text_by(
         name: &'static CStr,
         read: fn(&str) -> Result<String, String>,
@@ -170,7 +170,7 @@ impl<M> Setting<M> {
         Self { name, value }
     }
 
-    /// Any text. It is kept out of logs, and shown only to who asks for it by its whole name.
+    /// A sensitive string setting. It is kept out of logs, and `CONFIG GET` shows it only by its exact name.
     pub const fn secret(name: &'static CStr, field: fn(&mut M) -> &mut String) -> Self {
         let flags = raw::REDISMODULE_CONFIG_SENSITIVE | raw::REDISMODULE_CONFIG_HIDDEN;
         let read = |text: &str| Ok(text.to_owned());
@@ -178,36 +178,36 @@ impl<M> Setting<M> {
         Self { name, value }
     }
 
-    /// `yes` or `no`.
+    /// A boolean setting, written as `yes` or `no`.
     pub const fn switch(name: &'static CStr, field: fn(&mut M) -> &mut bool) -> Self {
         let value = SettingValue::Switch(field);
         Self { name, value }
     }
 }
 
-/// What has happened. See [`Topic`](crate::Topic).
+/// A server event. Subscribe to it with a [`Topic`](crate::Topic).
 pub enum Event<'e> {
-    /// The connection with this number has ended.
+    /// The client with this id has disconnected.
     ClientGone(u64),
     /// See [`Context::listen_to_cluster`].
     ClusterMessage(&'e [u8]),
     Cron,
     /// The event loop is about to wait for something to happen.
     BeforeSleep,
-    /// A database was emptied, or all of them.
+    /// This database was flushed, or all databases for `None`.
     Flushed(Option<i32>),
-    /// A key of the selected database is about to go, or to be written over.
+    /// A key of the selected database is about to be removed or overwritten.
     Key(KeyChange, Str<'e>, KeyView<'e>),
-    /// The server begins to read a file, or has read it.
+    /// The server started or finished loading data.
     Loading {
-        /// Whether it begins with an append only file.
+        /// Whether the server is starting to load an AOF.
         begins_aof: bool,
     },
     /// Another module was loaded.
     ModuleLoaded,
     /// This replica is in sync with its primary.
     PrimaryLinkUp,
-    /// A replica of this server is in sync, or one that was has left.
+    /// A replica of this server went online or offline.
     ReplicasChanged,
     BecameReplica,
     BecamePrimary,
@@ -216,7 +216,7 @@ pub enum Event<'e> {
     DatabasesSwapped,
 }
 
-/// What happens to a key.
+/// Why a key's value is being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyChange {
     Deleted,
@@ -225,6 +225,6 @@ pub enum KeyChange {
     Overwritten,
 }
 
-/// What the server calls a client by while it is blocked.
+/// Identifies a blocked client in the server's callbacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Handle(pub(crate) usize);

@@ -1,8 +1,7 @@
-//! What others are told: keyspace events, and messages to those who listen to a channel.
+//! Deferred keyspace notifications and Pub/Sub messages.
 //!
-//! Other modules can listen to events, and may read and write keys or run commands when they hear one. So
-//! nothing is told before all keys are closed and the state of this module is given back: it is put down
-//! here in the meantime.
+//! Another module's event handler may read or write keys, or call our commands. So notifications are queued here, and
+//! sent only when all keys are closed and this module's state is no longer borrowed.
 
 use super::api::api;
 use super::context::Context;
@@ -26,9 +25,9 @@ pub enum EventClass {
     Expired,
     /// Keys that were evicted to free memory.
     Evicted,
-    /// A value that another type took the place of, where the server tells it.
+    /// A value was overwritten by one of another type. Only newer servers report this.
     TypeChanged,
-    /// Events of a module's own.
+    /// Module-specific events.
     Module,
 }
 
@@ -50,7 +49,7 @@ impl EventClass {
 /// Events of one key, in order.
 type Events = SmallVec<[(EventClass, &'static CStr); 4]>;
 
-/// Something that is yet to be told.
+/// A queued batch of keyspace events, or a Pub/Sub message.
 enum News {
     Events(i32, OwnedStr, Events),
     Message(OwnedStr, OwnedStr),
@@ -61,7 +60,7 @@ static PENDING: MainThread<RefCell<VecDeque<News>>> = MainThread(RefCell::new(Ve
 /// The name of the event that is being sent.
 static SENDING: MainThread<Cell<*const c_char>> = MainThread(Cell::new(ptr::null()));
 
-/// Puts down an event of a key in a database.
+/// Queues a keyspace notification.
 pub(crate) fn tell_later(db: i32, key: Str<'_>, class: EventClass, event: &'static CStr) {
     let mut pending = PENDING.0.borrow_mut();
     match pending.back_mut() {
@@ -76,27 +75,28 @@ pub(crate) fn tell_later(db: i32, key: Str<'_>, class: EventClass, event: &'stat
 }
 
 impl Context<'_> {
-    /// Sends an event of the module's own about a key, once all keys are closed and the state is no longer borrowed.
+    /// Queues a module-specific keyspace notification, to be sent when the current handler returns.
     pub fn notify_later(self, db: i32, key: &[u8], event: &'static CStr) {
         tell_later(db, OwnedStr::new(key).as_str(), EventClass::Module, event);
     }
 
-    /// Sends a message to those who listen to a channel, at the same time.
+    /// Queues a Pub/Sub message, to be published after the current handler returns.
     pub fn publish_later(self, channel: &[u8], message: &[u8]) {
         let news = News::Message(OwnedStr::new(channel), OwnedStr::new(message));
         PENDING.0.borrow_mut().push_back(news);
     }
 }
 
-/// Whether there is anything to tell.
+/// Whether any notification is queued.
 pub(crate) fn are_pending() -> bool {
     !PENDING.0.borrow().is_empty()
 }
 
-/// Tells all that was put down. To be called when no key is open and the state is not borrowed.
+/// Sends the queued notifications. No key may be open, and the state must not be borrowed. Returns whether some remain
+/// for the timer to send.
 ///
-/// A command that somebody calls who hears of this tells the rest, and then of what it did itself. Says whether
-/// something has to be told later, by the alarm.
+/// If a subscriber calls one of our commands, that nested command sends the rest of the queue, followed by its own
+/// notifications.
 pub(crate) fn tell(ctx: Context<'_>) -> bool {
     let count = PENDING.0.borrow().len();
     for _ in 0..count {
@@ -106,7 +106,7 @@ pub(crate) fn tell(ctx: Context<'_>) -> bool {
         match news {
             News::Events(db, key, events) if db == ctx.db() => send(ctx, &key, &events),
             News::Events(db, key, events) => ctx.in_db(db, || send(ctx, &key, &events)),
-            // There the message would become part of the transaction's own reply (redis#12326).
+            // Before Redis 7.2, the message could end up inside the transaction's reply (redis#12326).
             News::Message(..) if ctx.is_in_transaction() && !has_apart_messages() => {
                 PENDING.0.borrow_mut().push_back(news);
             }
@@ -123,8 +123,8 @@ fn take_first() -> Option<News> {
 fn send(ctx: Context<'_>, key: &OwnedStr, events: &Events) {
     for (class, event) in events {
         let before = SENDING.0.replace(event.as_ptr());
-        // SAFETY: context and key are alive, and the event ends with a NUL. The only failure is a
-        // context without a client, which then has no database to notify about either.
+        // SAFETY: the context and key are valid, and `event` is NUL-terminated. The call fails only for a context
+        // without a client, which has no database to notify about.
         unsafe {
             api!(RedisModule_NotifyKeyspaceEvent(
                 ctx.as_raw(),
@@ -139,12 +139,12 @@ fn send(ctx: Context<'_>, key: &OwnedStr, events: &Events) {
 
 /// Whether the server keeps messages out of the reply of a transaction that publishes them: from 7.2 on.
 fn has_apart_messages() -> bool {
-    // SAFETY: reading a pointer that the server set while loading the module.
+    // SAFETY: the server writes this function pointer only at load time.
     unsafe { raw::RedisModule_AddPostNotificationJob }.is_some()
 }
 
 fn publish(ctx: Context<'_>, channel: Str<'_>, message: Str<'_>) {
-    // SAFETY: the context and both strings are alive.
+    // SAFETY: the context and both strings are valid.
     unsafe {
         api!(RedisModule_PublishMessage(
             ctx.as_raw(),
@@ -154,8 +154,8 @@ fn publish(ctx: Context<'_>, channel: Str<'_>, message: Str<'_>) {
     }
 }
 
-/// Whether an event that this module hears is the one that it is sending. Others have names of their own, at other
-/// places in memory.
+/// Whether a received event is the one that this module is currently sending. It compares addresses, since other
+/// senders use their own copies of the name.
 pub(crate) fn is_own(event: &CStr) -> bool {
     SENDING.0.get() == event.as_ptr()
 }

@@ -14,8 +14,9 @@ use std::ffi::{CStr, c_char, c_void};
 use std::marker::PhantomData;
 use std::{mem, ptr};
 
-/// Sets a setting unless the value is null, and returns its present value, or null after an error. The result is valid
-/// until the next call. Modules of different releases call each other, so another signature needs another export name.
+/// The exported accessor for a setting. Sets it unless the value is null, and returns its current value, or null on
+/// error. The result is valid until the next call. Modules of different releases call each other, so a changed
+/// signature needs a new export name.
 type Access =
     unsafe extern "C" fn(*const c_char, *mut raw::RedisModuleString) -> *mut raw::RedisModuleString;
 
@@ -25,7 +26,7 @@ pub fn is_module_loaded(name: &CStr) -> bool {
     unsafe { api!(RedisModule_IsModuleNameBusy(name.as_ptr())) != 0 }
 }
 
-/// The name under which the server knows the [`Access`] function. One module of a server can have it.
+/// The shared API name of the [`Access`] function. Only one module per server can export it.
 const EXPORT: &CStr = c"redis-lock.shared-settings.1";
 
 /// The settings of the module that has called [`Context::share_settings`].
@@ -38,7 +39,7 @@ impl<'c> Context<'c> {
     /// Lets other modules read and change the settings of this one. False if another module does so already.
     pub fn share_settings<M: Module>(self) -> bool {
         let function = access::<M> as Access as *mut c_void;
-        // SAFETY: the context is alive, and the name is static. The server forgets both when the module is unloaded.
+        // SAFETY: the context is valid, and the name is static. The server forgets both when the module is unloaded.
         unsafe {
             api!(RedisModule_ExportSharedAPI(
                 self.as_raw(),
@@ -50,7 +51,7 @@ impl<'c> Context<'c> {
 
     /// The settings that another module shares. From now on, the server refuses to unload that module before this one.
     pub fn shared_settings(self) -> Option<SharedSettings<'c>> {
-        // SAFETY: the context is alive. The result is null, or the function that `share_settings` exported.
+        // SAFETY: the context is valid. The result is null, or the function that `share_settings` exported.
         let access = unsafe {
             let function = api!(RedisModule_GetSharedAPI(self.as_raw(), EXPORT.as_ptr()));
             mem::transmute::<*mut c_void, Option<Access>>(function)?
@@ -63,7 +64,7 @@ impl<'c> Context<'c> {
 }
 
 impl SharedSettings<'_> {
-    /// The value of a setting, whose name is given without that of the module.
+    /// Reads a setting. `name` has no module prefix.
     pub fn get(&self, name: &CStr) -> Option<String> {
         self.call(name, None)
     }
@@ -85,7 +86,7 @@ impl SharedSettings<'_> {
     }
 }
 
-/// See [`Access`].
+/// This module's implementation of [`Access`].
 unsafe extern "C" fn access<M: Module>(
     name: *const c_char,
     value: *mut raw::RedisModuleString,

@@ -1,16 +1,14 @@
-//! The boundary that no panic crosses.
+//! Keeps panics from unwinding into C.
 //!
-//! A panic that unwinds into the server would take it down. [`guard`] stops it, and the hook says
-//! in the server's log where it came from. The standard hook would print a backtrace, for which the
-//! C library allocates memory that some servers' builds cannot free.
+//! Such a panic would crash the server. [`guard`] catches it, and a custom hook logs its location. The default hook
+//! would print a backtrace, for which libc allocates memory that some server builds cannot free.
 
 use super::log::warn;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
-/// Runs `callback`; `None` when it panicked.
+/// Runs `callback`, and returns `None` if it panicked.
 ///
-/// What it was about to do may be done in part, and the state of the module is borrowed again after that: so its tables
-/// have to change by operations that cannot fail half-way.
+/// The module keeps using its state after a panic, so updates to its tables must not be able to fail halfway.
 pub(crate) fn guard<R>(callback: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(callback)).ok()
 }
@@ -23,7 +21,7 @@ pub(crate) fn install_hook(title: &'static str) {
     }));
 }
 
-/// Takes the hook out again before the module's code goes away.
+/// Removes the hook before the module's code is unloaded.
 pub(crate) fn remove_hook() {
     drop(take_hook());
 }

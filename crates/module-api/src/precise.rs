@@ -1,8 +1,7 @@
-//! A timer that wakes the server to the microsecond, where the system has one.
+//! A timer with microsecond precision, based on Linux's `timerfd`.
 //!
-//! The server's own timers count in whole milliseconds from the moment that they are set, and the
-//! server sleeps for whole milliseconds, rounded up: together they are up to two late. A file
-//! descriptor that becomes readable wakes it at once.
+//! The server's timers count whole milliseconds, and its sleep is also rounded up to milliseconds, so they fire up to 2
+//! ms late. A readable file descriptor wakes the server immediately.
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::{Precise, WokenUp};
@@ -25,21 +24,21 @@ mod linux {
     use std::ptr::{self, NonNull};
     use std::time::Duration;
 
-    /// What is woken up when the timer goes off.
+    /// The handler to call when the timer fires.
     pub(crate) trait WokenUp {
         fn wake_up();
     }
 
-    /// The timer, in the server's event loop until it is dropped.
+    /// A `timerfd` that is registered in the server's event loop until it is dropped.
     pub(crate) struct Precise {
         timer: OwnedFd,
-        /// A context for the callback, which the server passes none.
+        /// A detached context, since event loop callbacks receive none.
         context: NonNull<raw::RedisModuleCtx>,
     }
 
     impl Precise {
-        /// Adds a timer to the server's event loop. `None`, and a line in the log, when that does
-        /// not work, as when the process may open no more files.
+        /// Creates and registers the timer. Logs a warning and returns `None` on failure, for example at the open file
+        /// limit.
         pub(crate) fn new<W: WokenUp>(ctx: Context<'_>, title: &str) -> Option<Self> {
             let precise = Self::in_event_loop::<W>(ctx);
             if precise.is_none() {
@@ -53,15 +52,14 @@ mod linux {
         fn in_event_loop<W: WokenUp>(ctx: Context<'_>) -> Option<Self> {
             let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
             let timer = timerfd_create(TimerfdClockId::Monotonic, flags).ok()?;
-            // SAFETY: the context is alive. The server gives a new one, which is freed when `precise`
-            // is dropped.
+            // SAFETY: the context is valid. The server gives a new one, which is freed when `precise` is dropped.
             let context = unsafe { api!(RedisModule_GetDetachedThreadSafeContext(ctx.as_raw())) };
             let precise = Self {
                 timer,
                 context: NonNull::new(context)?,
             };
-            // SAFETY: the descriptor is open, and is taken out of the event loop before it is
-            // closed. The callback has the signature that the server calls it with.
+            // SAFETY: the descriptor is open, and is taken out of the event loop before it is closed. The callback has
+            // the expected signature.
             let added = unsafe {
                 api!(RedisModule_EventLoopAdd(
                     precise.timer.as_raw_fd(),
@@ -73,8 +71,8 @@ mod linux {
             (added == OK).then_some(precise)
         }
 
-        /// Has the timer go off in `wait`, which is not zero, and not when it was to go off before.
-        /// If the system refuses, which it has no reason for, the timer of the server is left.
+        /// Sets the timer to fire after `wait`, which must not be zero, replacing any previous deadline. Errors are
+        /// ignored, since the server's timer still fires.
         pub(crate) fn set(&self, wait: Duration) {
             let Ok(wait) = Timespec::try_from(wait) else {
                 return;
@@ -86,8 +84,8 @@ mod linux {
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
         }
 
-        /// A context in which the server's timers can be set, but nothing be written: what is
-        /// written in it reaches no replica.
+        /// A context for setting server timers. It must not be used to write, because those writes would not be
+        /// replicated.
         pub(crate) fn context(&self) -> Option<Context<'_>> {
             // SAFETY: the server made the context for this module, and it is freed with `self`.
             unsafe { Context::from_raw(self.context.as_ptr()) }
@@ -96,8 +94,8 @@ mod linux {
 
     impl Drop for Precise {
         fn drop(&mut self) {
-            // SAFETY: the descriptor is still open, and the context is freed once. To take a
-            // descriptor out that is not in the event loop does nothing.
+            // SAFETY: the descriptor is still open, and the context is freed only here. Removing a descriptor that is
+            // not registered is a no-op.
             unsafe {
                 let mask = raw::REDISMODULE_EVENTLOOP_READABLE.cast_signed();
                 api!(RedisModule_EventLoopDel(self.timer.as_raw_fd(), mask));
@@ -106,14 +104,14 @@ mod linux {
         }
     }
 
-    /// The timer has gone off.
+    /// The event loop's callback for the `timerfd`.
     unsafe extern "C" fn on_readable<W: WokenUp>(fd: c_int, _data: *mut c_void, _mask: c_int) {
         guard(|| {
-            // SAFETY: the server calls this for a descriptor in its event loop, where this one is
-            // for as long as it is open.
+            // SAFETY: the server calls this only for a registered descriptor, and ours is unregistered before it is
+            // closed.
             let timer = unsafe { BorrowedFd::borrow_raw(fd) };
-            // Or the server would be told again at once. It is not due when it was set again since
-            // the server was told, and then there is nothing to read.
+            // Reading clears the readiness, which would otherwise trigger again at once. It fails if the timer was
+            // reset since the server polled, and then nothing is due.
             if read(timer, &mut [0; size_of::<u64>()]).is_ok() {
                 W::wake_up();
             }
@@ -126,7 +124,7 @@ mod other {
     use crate::context::Context;
     use std::time::Duration;
 
-    /// The timer of the server is all that there is.
+    /// An uninhabited placeholder: without `timerfd`, only the server's timer is used.
     pub(crate) enum Precise {}
 
     impl Precise {

@@ -1,4 +1,4 @@
-//! What a command answers.
+//! Command replies.
 
 use super::api::api;
 use super::args::Args;
@@ -6,56 +6,55 @@ use super::context::Context;
 use std::ffi::{CStr, CString, c_long};
 use std::fmt::Display;
 
-/// An answer.
+/// A command's successful reply.
 #[derive(Clone, Debug)]
 pub enum Reply {
     Integer(i64),
     Nil,
     Bulk(Vec<u8>),
     Status(&'static CStr),
-    /// A word of the module's own, as a bulk string.
+    /// A static string, sent as a bulk string.
     Word(&'static str),
     Array(Vec<Reply>),
     /// Pairs in order; RESP2 clients get them as one flat array.
     Map(Vec<(Reply, Reply)>),
-    /// Nothing yet: the client waits, or the server has answered it already.
+    /// No reply is sent now: the client is blocked, or the server has already replied.
     Later,
-    /// That of a function which runs when the state of the module is no longer borrowed, and no key is open: so
-    /// it can call commands.
+    /// This function sends the reply. It runs after the module's state is released and all keys are closed, so it may
+    /// call commands.
     After(fn(Context<'_>, Args<'_>)),
 }
 
 impl Reply {
-    /// It was done.
     pub const OK: Self = Self::Status(c"OK");
 
-    /// A map whose names are words of the module's own.
+    /// Builds a map with static field names.
     pub fn fields<const N: usize>(fields: [(&'static str, Self); N]) -> Self {
         Self::Map(fields.map(|(name, value)| (Self::Word(name), value)).into())
     }
 
-    /// A number of things.
+    /// An integer reply, saturating at `i64::MAX`.
     pub fn count(number: usize) -> Self {
         Self::Integer(i64::try_from(number).unwrap_or(i64::MAX))
     }
 
-    /// A number that is never negative.
+    /// An integer reply, saturating at `i64::MAX`.
     pub fn unsigned(number: u64) -> Self {
         Self::Integer(i64::try_from(number).unwrap_or(i64::MAX))
     }
 }
 
-/// The error answer of a command. Its text is the reply, on one line, and the first word of that its code.
+/// A command's error. The `Display` text is the reply: a single line that starts with the error code.
 pub trait Failure: Display {
-    /// Whether it is about the number of arguments, which the server has words of its own for.
+    /// Whether to send the server's standard arity error instead of the text.
     fn is_wrong_arity(&self) -> bool;
 }
 
-/// Sends an answer to the client of `ctx`.
+/// Sends a reply to the client of `ctx`.
 pub(crate) fn send(ctx: Context<'_>, reply: Reply) {
     let raw = ctx.as_raw();
-    // SAFETY: the context is alive, and buffers are passed with their own length. The server
-    // refuses only contexts that have no client, where there is nobody to answer.
+    // SAFETY: the context is valid, and buffers are passed with their lengths. Without a client, the server discards
+    // the reply.
     unsafe {
         match reply {
             Reply::Integer(value) => {
@@ -88,7 +87,7 @@ pub(crate) fn send(ctx: Context<'_>, reply: Reply) {
 }
 
 fn send_bytes(ctx: Context<'_>, bytes: &[u8]) {
-    // SAFETY: the context is alive, and the buffer is passed with its own length.
+    // SAFETY: the context is valid, and the buffer is passed with its own length.
     unsafe {
         api!(RedisModule_ReplyWithStringBuffer(
             ctx.as_raw(),
@@ -101,18 +100,18 @@ fn send_bytes(ctx: Context<'_>, bytes: &[u8]) {
 /// Sends an error to the client of `ctx`.
 pub fn send_error(ctx: Context<'_>, error: &impl Failure) {
     if error.is_wrong_arity() {
-        // SAFETY: the context is alive.
+        // SAFETY: the context is valid.
         unsafe { api!(RedisModule_WrongArity(ctx.as_raw())) };
         return;
     }
-    // A text with a NUL in it would end there; no error has one, since it is a line.
+    // `CString::new` fails only on a NUL byte, which error texts do not contain.
     let text = CString::new(error.to_string()).unwrap_or_default();
     send_text(ctx, &text);
 }
 
 /// Sends an error of this text to the client of `ctx`.
 pub(crate) fn send_text(ctx: Context<'_>, text: &CStr) {
-    // SAFETY: the context is alive and the text ends with a NUL.
+    // SAFETY: the context is valid and the text ends with a NUL.
     unsafe { api!(RedisModule_ReplyWithError(ctx.as_raw(), text.as_ptr())) };
 }
 

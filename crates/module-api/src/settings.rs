@@ -1,6 +1,7 @@
-//! Settings: `CONFIG GET <module>.*`, `CONFIG SET`, lines of the configuration file, and the same names
-//! without that of the module as load arguments. Texts and switches are settings of the configuration only.
-//! A number whose name ends in `-memory` is a size, and may have a unit of the server, as in `64mb`.
+//! Module settings, which are read and set by `CONFIG` and the configuration file as `<module>.<name>`.
+//!
+//! Numeric settings are also accepted as load arguments, without the prefix. One whose name ends in `-memory` is a
+//! size, and may have a unit, as in `64mb`.
 
 use super::api::{ERR, OK, api};
 use super::args::Args;
@@ -15,12 +16,12 @@ use std::ptr;
 
 /// Values as text, the way `CONFIG` shows them.
 impl<M> Setting<M> {
-    /// The name, without that of the module.
+    /// The name, without the module prefix.
     pub fn name(&self) -> &'static CStr {
         self.name
     }
 
-    /// The value without a load argument or a line in the configuration.
+    /// The default value, as text.
     pub fn default_value(&self) -> String {
         match self.value {
             SettingValue::Number { default, .. } => default.to_string(),
@@ -29,7 +30,7 @@ impl<M> Setting<M> {
         }
     }
 
-    /// The present value.
+    /// The current value, as text.
     pub fn get(&self, module: &mut M) -> String {
         match self.value {
             SettingValue::Number { field, .. } => field(module).to_string(),
@@ -38,7 +39,7 @@ impl<M> Setting<M> {
         }
     }
 
-    /// Changes the value, without an event. `None` if it is not valid.
+    /// Parses and sets the value, without a configuration change event. Returns `None` if it is invalid.
     pub fn set(&self, module: &mut M, value: &str) -> Option<()> {
         match self.value {
             SettingValue::Number {
@@ -66,7 +67,7 @@ impl<M> Setting<M> {
     }
 }
 
-/// Reads bytes as the server reads `maxmemory`.
+/// Parses a size in bytes, with the same units as `maxmemory`.
 fn size(text: &str) -> Option<i64> {
     let digits = text.trim_end_matches(|char: char| char.is_ascii_alphabetic());
     let unit = match text.get(digits.len()..)?.to_ascii_lowercase().as_str() {
@@ -86,8 +87,7 @@ fn all<M: Module>() -> impl Iterator<Item = &'static Setting<M>> {
     M::SETTINGS.iter().chain(M::DEPRECATED_SETTINGS)
 }
 
-/// Registers all settings with their defaults, over which go the load arguments, over which go
-/// the lines of the configuration file.
+/// Registers and loads all settings. The configuration file overrides load arguments, which override the defaults.
 pub(crate) fn register<M: Module>(ctx: Context<'_>, args: &mut Args<'_>) -> Result<(), String> {
     let given = load_arguments::<M>(args)?;
     for setting in all::<M>() {
@@ -99,7 +99,7 @@ pub(crate) fn register<M: Module>(ctx: Context<'_>, args: &mut Args<'_>) -> Resu
             ));
         }
     }
-    // SAFETY: the context is that of the module being loaded, with all its settings registered.
+    // SAFETY: this is the loading module's context, with all its settings registered.
     if unsafe { api!(RedisModule_LoadConfigs(ctx.as_raw())) } == OK {
         Ok(())
     } else {
@@ -107,7 +107,7 @@ pub(crate) fn register<M: Module>(ctx: Context<'_>, args: &mut Args<'_>) -> Resu
     }
 }
 
-/// The numbers on the line that loads the module.
+/// Parses the load arguments, which are `name value` pairs of numeric settings.
 fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, i64)>, String> {
     let mut given = Vec::new();
     while let Some(name) = args.next() {
@@ -138,16 +138,16 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
     Ok(given)
 }
 
-/// Registers a setting.
+/// Registers a setting. `given` is its load argument, which replaces the default.
 fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<i64>) -> c_int {
     let (raw_ctx, name) = (ctx.as_raw(), setting.name.as_ptr());
     let data = ptr::from_ref(setting).cast_mut().cast();
-    // SAFETY: the context is that of the module being loaded, names and texts end with a NUL, the server
-    // copies a default, and the callbacks get back a pointer to a static.
+    // SAFETY: this is the loading module's context, all strings are NUL-terminated, the server copies the default, and
+    // `data` points to a static.
     unsafe {
         match setting.value {
-            // `CONFIG REWRITE` writes the server's own kind of size with a unit, and after a roll-back
-            // an older module would not start with that. A text is written as `get_text` shows it.
+            // Register sizes as strings, so that `CONFIG REWRITE` writes plain bytes. It would write a native memory
+            // setting with a unit, which an older module rejects after a rollback.
             SettingValue::Number { default, .. } if setting.is_size() => {
                 let default = format!("{}\0", given.unwrap_or(default));
                 api!(RedisModule_RegisterStringConfig(
@@ -199,7 +199,7 @@ fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<
     }
 }
 
-/// All numbers and their values, for the log.
+/// Lists the numeric settings and their values, for the log.
 pub(crate) fn describe<M: Module>(module: &mut M) -> String {
     let numbers = M::SETTINGS.iter().filter_map(|setting| {
         let SettingValue::Number { field, .. } = setting.value else {
@@ -211,25 +211,25 @@ pub(crate) fn describe<M: Module>(module: &mut M) -> String {
     numbers.collect::<Vec<_>>().join(", ")
 }
 
-/// Runs `f` with the setting that a callback is about and the state of its module. `None` if that is borrowed.
+/// Calls `f` with a callback's setting and the module's state. Returns `None` if the state is borrowed.
 ///
 /// # Safety
-/// `data` is what [`add`] passed.
+/// `data` must be the pointer that [`add`] registered.
 unsafe fn with_setting<M: Module, R>(
     data: *mut c_void,
     f: impl FnOnce(&Setting<M>, &mut Shared<M>) -> Option<R>,
 ) -> Option<R> {
     let result = guard(|| {
-        // SAFETY: passed on to the caller.
+        // SAFETY: the caller guarantees that `data` points to a static `Setting<M>`.
         let setting = unsafe { data.cast::<Setting<M>>().as_ref()? };
         with_state::<M, _>(|shared| f(setting, shared))
     });
     result.flatten().flatten()
 }
 
-/// The server wants to know a number.
+/// The getter callback for numeric settings.
 unsafe extern "C" fn get_number<M: Module>(_name: *const c_char, data: *mut c_void) -> c_longlong {
-    // SAFETY: `add` passed the data.
+    // SAFETY: `data` is the pointer that `add` registered.
     let number = unsafe {
         with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Number { field, .. } => Some(field(&mut shared.module).cast_signed()),
@@ -239,14 +239,14 @@ unsafe extern "C" fn get_number<M: Module>(_name: *const c_char, data: *mut c_vo
     number.unwrap_or(0)
 }
 
-/// The server sets a number, having checked its range.
+/// The setter callback for numeric settings. The server has already checked the range.
 unsafe extern "C" fn set_number<M: Module>(
     _name: *const c_char,
     value: c_longlong,
     data: *mut c_void,
     _error: *mut *mut raw::RedisModuleString,
 ) -> c_int {
-    // SAFETY: `add` passed the data.
+    // SAFETY: `data` is the pointer that `add` registered.
     let done = unsafe {
         with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Number { field, .. } => {
@@ -259,13 +259,12 @@ unsafe extern "C" fn set_number<M: Module>(
     done.unwrap_or(ERR)
 }
 
-/// The server wants to know a text. It copies the string, which is kept until it is
-/// asked the next time.
+/// The getter callback for string settings. The result is kept until the next call, so that the server can copy it.
 unsafe extern "C" fn get_text<M: Module>(
     _name: *const c_char,
     data: *mut c_void,
 ) -> *mut raw::RedisModuleString {
-    // SAFETY: `add` passed the data.
+    // SAFETY: `data` is the pointer that `add` registered.
     let text = unsafe {
         with_setting::<M, _>(data, |setting, shared| {
             let text = OwnedStr::new(setting.get(&mut shared.module).as_bytes());
@@ -275,14 +274,14 @@ unsafe extern "C" fn get_text<M: Module>(
     text.unwrap_or(ptr::null_mut())
 }
 
-/// The server sets a text.
+/// The setter callback for string and size settings.
 unsafe extern "C" fn set_text<M: Module>(
     _name: *const c_char,
     value: *mut raw::RedisModuleString,
     data: *mut c_void,
     error: *mut *mut raw::RedisModuleString,
 ) -> c_int {
-    // SAFETY: `add` passed the data; the value lives until this function returns.
+    // SAFETY: `data` is the pointer that `add` registered; the value lives until this function returns.
     let outcome = unsafe {
         with_setting::<M, _>(data, |setting, shared| {
             match setting.value {
@@ -304,7 +303,7 @@ unsafe extern "C" fn set_text<M: Module>(
     };
     match outcome {
         Some(Ok(())) => return OK,
-        // SAFETY: the server passes a place for the reason and frees what is put there.
+        // SAFETY: `error` is a valid output pointer, and the server frees the string stored there.
         Some(Err(reason)) if !error.is_null() => unsafe {
             let (text, len) = (reason.as_ptr().cast(), reason.len());
             *error = api!(RedisModule_CreateString(ptr::null_mut(), text, len));
@@ -314,9 +313,9 @@ unsafe extern "C" fn set_text<M: Module>(
     ERR
 }
 
-/// The server wants to know a switch.
+/// The getter callback for boolean settings.
 unsafe extern "C" fn get_switch<M: Module>(_name: *const c_char, data: *mut c_void) -> c_int {
-    // SAFETY: `add` passed the data.
+    // SAFETY: `data` is the pointer that `add` registered.
     let value = unsafe {
         with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Switch(field) => Some(*field(&mut shared.module)),
@@ -326,14 +325,14 @@ unsafe extern "C" fn get_switch<M: Module>(_name: *const c_char, data: *mut c_vo
     value.unwrap_or(false).into()
 }
 
-/// The server sets a switch.
+/// The setter callback for boolean settings.
 unsafe extern "C" fn set_switch<M: Module>(
     _name: *const c_char,
     value: c_int,
     data: *mut c_void,
     _error: *mut *mut raw::RedisModuleString,
 ) -> c_int {
-    // SAFETY: `add` passed the data.
+    // SAFETY: `data` is the pointer that `add` registered.
     let done = unsafe {
         with_setting::<M, _>(data, |setting, shared| match setting.value {
             SettingValue::Switch(field) => {

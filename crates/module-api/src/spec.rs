@@ -1,4 +1,4 @@
-//! What a command says of itself: `COMMAND DOCS`, `COMMAND INFO`, key specs, ACL categories.
+//! Command metadata: `COMMAND DOCS`, `COMMAND INFO`, key specs and ACL categories.
 
 use super::api::{OK, api};
 use super::context::Context;
@@ -13,7 +13,7 @@ pub struct Spec {
     /// One line without a full stop.
     pub summary: &'static CStr,
     pub complexity: &'static CStr,
-    /// Number of arguments with the name; negative when there may be more.
+    /// The number of arguments, including the command's name. `-N` means at least N.
     pub arity: c_int,
     /// Flags as the server names them, separated by spaces.
     pub flags: &'static CStr,
@@ -23,38 +23,36 @@ pub struct Spec {
     pub args: &'static [ArgSpec],
 }
 
-/// Which arguments of a command are keys, and what happens to them.
+/// Which arguments of a command are keys, and how it accesses them.
 ///
-/// The server finds all of them by this description. No command may have the flag `getkeys-api` instead:
-/// servers with I/O threads then call the module on one of them, beside the main thread, and crash.
-/// A cluster looks at the first key alone, so a command has to check the slots of the others itself.
+/// Never use the `getkeys-api` flag instead: servers with I/O threads then call the module off the main thread, and
+/// crash. A cluster checks only the first key's slot, so a command must check the others itself.
 #[derive(Clone, Copy)]
 pub enum KeySpec {
-    /// None.
     None,
-    /// The first argument.
+    /// The first argument is the key.
     First(KeyUse),
-    /// The second one, after a subcommand.
+    /// The second argument is the key, after a subcommand.
     Second(KeyUse),
-    /// As many as the first argument says, after it.
+    /// The arguments start with `numkeys key [key ...]`.
     Numbered(KeyUse),
 }
 
 /// What a command does to its key.
 #[derive(Clone, Copy)]
 pub enum KeyUse {
-    /// Looks at it.
+    /// Only reads the key.
     Read,
-    /// Creates it, or changes what it holds.
+    /// Creates or changes the key.
     Insert,
-    /// Changes it, where it exists.
+    /// Changes an existing key.
     Update,
-    /// Changes or deletes it.
+    /// Changes or deletes the key.
     Delete,
 }
 
 impl KeyUse {
-    /// As the server's functions take it.
+    /// The corresponding `REDISMODULE_CMD_KEY_*` flags.
     fn flags(self) -> u32 {
         match self {
             Self::Read => raw::REDISMODULE_CMD_KEY_RO | raw::REDISMODULE_CMD_KEY_ACCESS,
@@ -81,26 +79,26 @@ impl KeyUse {
 pub struct ArgSpec {
     pub name: &'static CStr,
     pub kind: ArgKind,
-    /// The word that introduces it.
+    /// The keyword that introduces the argument, such as `BLOCK`.
     pub token: Option<&'static CStr>,
     pub optional: bool,
-    /// Whether there may be several.
+    /// Whether the argument may be repeated.
     pub multiple: bool,
-    /// What a [`ArgKind::OneOf`] is one of, or the parts of a [`ArgKind::Block`].
+    /// The alternatives of an [`ArgKind::OneOf`], or the parts of an [`ArgKind::Block`].
     pub choices: &'static [ArgSpec],
 }
 
-/// What an argument is.
+/// The type of an argument in `COMMAND DOCS`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ArgKind {
     Key,
     Text,
     Integer,
-    /// A word that stands for itself.
+    /// A keyword without a value.
     Word,
-    /// One of several others.
+    /// A choice between nested arguments.
     OneOf,
-    /// Several others in a row.
+    /// A sequence of nested arguments.
     Block,
 }
 
@@ -117,7 +115,7 @@ impl ArgSpec {
         }
     }
 
-    /// One argument or more.
+    /// An argument that occurs one or more times.
     pub const fn several(name: &'static CStr, kind: ArgKind) -> Self {
         Self {
             multiple: true,
@@ -125,7 +123,7 @@ impl ArgSpec {
         }
     }
 
-    /// Any number of arguments.
+    /// An argument that occurs zero or more times.
     pub const fn rest(name: &'static CStr, kind: ArgKind) -> Self {
         Self {
             optional: true,
@@ -133,7 +131,7 @@ impl ArgSpec {
         }
     }
 
-    /// The same argument, as one of several choices.
+    /// Marks the argument as not optional, as an alternative in [`one_of`](Self::one_of) must be.
     #[must_use]
     pub const fn choice(self) -> Self {
         Self {
@@ -142,12 +140,12 @@ impl ArgSpec {
         }
     }
 
-    /// An option that is a word alone.
+    /// An optional keyword without a value.
     pub const fn word(token: &'static CStr, name: &'static CStr) -> Self {
         Self::option(token, name, ArgKind::Word)
     }
 
-    /// An option: a word and its value.
+    /// An optional keyword followed by a value.
     pub const fn option(token: &'static CStr, name: &'static CStr, kind: ArgKind) -> Self {
         Self {
             token: Some(token),
@@ -164,7 +162,7 @@ impl ArgSpec {
         }
     }
 
-    /// One of several options, or none. What it is one of is not optional in itself.
+    /// An optional choice. The alternatives themselves must not be optional.
     pub const fn one_of(name: &'static CStr, choices: &'static [ArgSpec]) -> Self {
         Self {
             optional: true,
@@ -174,7 +172,7 @@ impl ArgSpec {
     }
 }
 
-/// The command as one writes it: `LOCK.RELEASE key owner [TOKEN token]`.
+/// Formats the command's syntax, as in `LOCK.RELEASE key owner [TOKEN token]`.
 impl fmt::Display for Spec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name.to_string_lossy())?;
@@ -194,7 +192,7 @@ impl fmt::Display for ArgSpec {
 }
 
 impl ArgSpec {
-    /// Its words, without what says how often it may be there.
+    /// The argument's syntax, without the brackets for optional or repeated arguments.
     fn bare(&self) -> String {
         if self.kind == ArgKind::OneOf {
             let choices: Vec<String> = self.choices.iter().map(Self::bare).collect();
@@ -217,11 +215,11 @@ impl ArgSpec {
     }
 }
 
-/// Adds the ACL category of a module where the server has categories of modules. A server that
-/// had the module loaded before has the category still, since it cannot remove one.
+/// Adds the module's ACL category, if the server supports that. Failure is ignored, since the category may remain from
+/// an earlier load.
 pub(crate) fn add_category(ctx: Context<'_>, category: &CStr) {
-    // SAFETY: reading a pointer that the server set while loading the module, and calling it with
-    // the context of that module and a name that ends with a NUL.
+    // SAFETY: the server set the function pointer at load time. It gets the loading module's context and a
+    // NUL-terminated name.
     unsafe {
         if let Some(add) = raw::RedisModule_AddACLCategory {
             add(ctx.as_raw(), category.as_ptr());
@@ -229,7 +227,7 @@ pub(crate) fn add_category(ctx: Context<'_>, category: &CStr) {
     }
 }
 
-/// Registers a command with all that is to be known of it.
+/// Registers a command with its documentation, key specs and ACL categories.
 pub(crate) fn register(
     ctx: Context<'_>,
     category: &CStr,
@@ -243,8 +241,8 @@ pub(crate) fn register(
         KeySpec::Second(_) | KeySpec::Numbered(_) => (2, 2, 1),
         KeySpec::None => (0, 0, 0),
     };
-    // SAFETY: the context is that of the module being loaded; name and flags end with a NUL; the
-    // handler has the signature of a command.
+    // SAFETY: this is the loading module's context; name and flags end with a NUL; the handler has the signature of a
+    // command.
     let created = unsafe {
         api!(RedisModule_CreateCommand(
             ctx.as_raw(),
@@ -268,7 +266,7 @@ pub(crate) fn register(
     categorise(command, category, spec.flags).ok_or_else(|| failed("the ACL category"))
 }
 
-/// Hands over what `COMMAND DOCS` shows. The server copies all of it.
+/// Registers the metadata for `COMMAND DOCS`. The server copies it.
 fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) -> Option<()> {
     let version = raw::RedisModuleCommandInfoVersion {
         version: 1,
@@ -298,10 +296,10 @@ fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) ->
     (unsafe { api!(RedisModule_SetCommandInfo(command, &raw const info)) } == OK).then_some(())
 }
 
-/// Sets the ACL categories where the server lets modules do so: that of the module, and those that the server derives
-/// from the flags of its own commands.
+/// Sets a command's ACL categories, if the server supports that: the module's own, and those that a built-in command
+/// with these flags would have.
 fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -> Option<()> {
-    // SAFETY: reading a pointer that the server set while loading the module.
+    // SAFETY: the server writes this function pointer only at load time.
     let Some(set) = (unsafe { raw::RedisModule_SetCommandACLCategories }) else {
         return Some(());
     };
@@ -318,7 +316,7 @@ fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -
         _ => None,
     });
     let implied = implied.fold(speed.to_owned(), |all, name| format!("{all} {name}"));
-    // A server without categories of modules refuses the first list.
+    // A server without custom categories rejects the first list, so fall back to the standard ones.
     [format!("{implied} {}", own.to_string_lossy()), implied]
         .into_iter()
         .filter_map(|names| CString::new(names).ok())
@@ -327,10 +325,9 @@ fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -
         .then_some(())
 }
 
-/// Where a command's keys stand.
+/// Builds a command's key specs.
 ///
-/// Of several keys the first is named twice: a cluster finds the slot of a command by specifications of the kind
-/// `range` alone.
+/// A `numkeys` command gets an extra `range` spec for its first key, because a cluster routes only by `range` specs.
 fn key_specs(keys: KeySpec) -> Vec<raw::RedisModuleCommandKeySpec> {
     let (usage, first) = match keys {
         KeySpec::None => return Vec::new(),
@@ -362,7 +359,7 @@ fn key_specs(keys: KeySpec) -> Vec<raw::RedisModuleCommandKeySpec> {
     specs
 }
 
-/// Arguments, and the element of zeroes after them.
+/// Converts arguments to a C array with a zeroed terminator.
 fn arg_specs(args: &[ArgSpec]) -> Vec<raw::RedisModuleCommandArg> {
     args.iter()
         .map(arg_spec)
@@ -405,7 +402,7 @@ fn pointer(text: Option<&'static CStr>) -> *const c_char {
     text.map_or(ptr::null(), CStr::as_ptr)
 }
 
-/// Describes arguments with all that they contain. The result points into `nested`.
+/// Converts arguments and their sub-arguments recursively. The result points into `nested`, which must outlive it.
 fn arg_tree(
     specs: &[ArgSpec],
     nested: &mut Vec<Vec<raw::RedisModuleCommandArg>>,

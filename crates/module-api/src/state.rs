@@ -1,4 +1,4 @@
-//! What a module remembers, borrowed by one callback at a time.
+//! A module's global state, which one callback at a time can borrow.
 
 use super::alarm::Alarm;
 use super::context::Context;
@@ -7,17 +7,17 @@ use super::module::{Module, Wakeup};
 use super::string::OwnedStr;
 use std::cell::RefCell;
 
-/// The state of a module, with what this crate remembers for it.
+/// The global cell that holds a module's state.
 pub struct State<M: Module>(MainThread<RefCell<Shared<M>>>);
 
-/// See [`State`].
+/// The module's own state, and this crate's bookkeeping for it.
 #[derive(Default)]
 pub(crate) struct Shared<M: Module> {
     pub(crate) module: M,
     pub(crate) alarm: Alarm<M>,
-    /// Whether the alarm is to tell others what could not be told yet.
+    /// Whether deferred notifications are waiting for the timer.
     pub(crate) has_news: bool,
-    /// The text that the server was last shown for a setting, which it reads after that.
+    /// Keeps the last string returned by a setting's getter alive, so that the caller can read it.
     pub(crate) shown_setting: Option<OwnedStr>,
 }
 
@@ -28,13 +28,13 @@ impl<M: Module> Default for State<M> {
 }
 
 impl<M: Module> Shared<M> {
-    /// Sets the alarm for whatever there is to do next.
+    /// Schedules the timer for the module's next deadline.
     pub(crate) fn set_alarm(&mut self, ctx: Context<'_>) {
         let wakeup = self.next_wakeup(ctx);
         self.alarm.set(ctx, wakeup);
     }
 
-    /// The same with every turn of the server's cron.
+    /// Reschedules the timer on a cron tick, and stops it if it is no longer needed.
     pub(crate) fn review_alarm(&mut self, ctx: Context<'_>) {
         let wakeup = self.next_wakeup(ctx);
         self.alarm.review(ctx, wakeup);
@@ -47,8 +47,7 @@ impl<M: Module> Shared<M> {
     }
 }
 
-/// Runs `f` with the state. `None` when it is borrowed already, which means that a callback of the
-/// server runs inside another one of this module.
+/// Runs `f` with the state. Returns `None` if the state is already borrowed, as in a nested callback.
 pub(crate) fn with_state<M: Module, R>(f: impl FnOnce(&mut Shared<M>) -> R) -> Option<R> {
     let State(MainThread(cell)) = M::state();
     cell.try_borrow_mut().ok().map(|mut shared| f(&mut shared))

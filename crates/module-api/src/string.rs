@@ -1,4 +1,4 @@
-//! The server's strings.
+//! Wrappers for `RedisModuleString`.
 
 use super::api::api;
 use super::main_thread::MainThread;
@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::marker::PhantomData;
 use std::ptr;
 
-/// A string of the server that lives for `'a`: an argument, or the name of a key.
+/// A borrowed server string, such as an argument or a key name.
 #[derive(Clone, Copy)]
 pub struct Str<'a> {
     raw: *mut raw::RedisModuleString,
@@ -16,7 +16,7 @@ pub struct Str<'a> {
 
 impl<'a> Str<'a> {
     /// # Safety
-    /// `raw` is a string of the server that is neither freed nor changed during `'a`.
+    /// `raw` must be a server string that is neither freed nor changed during `'a`.
     pub(crate) unsafe fn from_raw(raw: *mut raw::RedisModuleString) -> Self {
         Self {
             raw,
@@ -24,28 +24,26 @@ impl<'a> Str<'a> {
         }
     }
 
-    /// The string as the server's functions take it.
     pub(crate) fn as_raw(self) -> *mut raw::RedisModuleString {
         self.raw
     }
 
-    /// Whether it is the very same string, and not only one with the same bytes.
+    /// Compares by pointer, not by content.
     pub(crate) fn is(self, other: Self) -> bool {
         ptr::eq(self.raw, other.raw)
     }
 
-    /// The same string, which stays for longer.
+    /// Retains the string beyond `'a`.
     pub(crate) fn hold(self) -> OwnedStr {
-        // SAFETY: the string is alive. Without a context it is not freed behind our back.
+        // SAFETY: the string is valid. With a null context, the result is not freed automatically.
         OwnedStr(unsafe { api!(RedisModule_HoldString(ptr::null_mut(), self.raw)) })
     }
 
-    /// Its bytes.
     #[inline]
     pub fn bytes(self) -> &'a [u8] {
         let mut len = 0;
-        // SAFETY: by `from_raw` the string is alive and unchanged during 'a, and the server answers
-        // with a pointer to as many bytes as it says.
+        // SAFETY: `from_raw` requires the string to stay valid and unchanged for `'a`, and the server returns a pointer
+        // to `len` bytes.
         unsafe {
             let start = api!(RedisModule_StringPtrLen(self.raw, &raw mut len));
             std::slice::from_raw_parts(start.cast::<u8>(), len)
@@ -59,14 +57,14 @@ impl<'a> From<Str<'a>> for &'a [u8] {
     }
 }
 
-/// A string of the server that this module made and frees again.
+/// An owned server string, freed on drop.
 pub struct OwnedStr(*mut raw::RedisModuleString);
 
 impl OwnedStr {
     /// A copy of `bytes`.
     pub fn new(bytes: &[u8]) -> Self {
-        // SAFETY: the server copies `bytes.len()` bytes from a slice of that length. Without a
-        // context the string is not freed behind our back.
+        // SAFETY: the server copies `bytes.len()` bytes from a slice of that length. With a null context, the result is
+        // not freed automatically.
         Self(unsafe {
             api!(RedisModule_CreateString(
                 ptr::null_mut(),
@@ -77,28 +75,27 @@ impl OwnedStr {
     }
 
     /// # Safety
-    /// `raw` is a string of the server that was given to this module, and that no context frees.
+    /// The caller must own `raw`, and no context may free it automatically.
     pub(crate) unsafe fn from_raw(raw: *mut raw::RedisModuleString) -> Self {
         Self(raw)
     }
 
-    /// The string, borrowed.
     pub fn as_str(&self) -> Str<'_> {
         // SAFETY: the string lives as long as `self`, and nothing here changes it.
         unsafe { Str::from_raw(self.0) }
     }
 }
 
-/// A string that is made once, after its bytes.
+/// Static bytes, and the cached server string for them.
 type Constant = (&'static [u8], OwnedStr);
 
 /// The strings that [`constant`] has made.
 static CONSTANTS: MainThread<RefCell<Vec<Constant>>> = MainThread(RefCell::new(Vec::new()));
 
-/// A string that many commands need: it is made once.
+/// Returns a cached server string for `bytes`, creating it on first use.
 pub(crate) fn constant(bytes: &'static [u8]) -> Str<'static> {
     let mut made = CONSTANTS.0.borrow_mut();
-    // The same constant is at the same place in memory, which is faster to compare than its bytes.
+    // Compare addresses, which is faster than comparing bytes.
     let known = made.iter().find(|(known, _)| ptr::eq(*known, bytes));
     let known = known.map(|(_, string)| string.0);
     let raw = known.unwrap_or_else(|| {
@@ -107,7 +104,7 @@ pub(crate) fn constant(bytes: &'static [u8]) -> Str<'static> {
         made.push((bytes, string));
         raw
     });
-    // SAFETY: the string is kept until the module is unloaded, when nothing of it runs any more.
+    // SAFETY: the string is freed only at unload, after which no module code runs.
     unsafe { Str::from_raw(raw) }
 }
 
@@ -116,14 +113,14 @@ pub(crate) fn free_constants() {
     CONSTANTS.0.take();
 }
 
-/// A string that somebody else keeps, with its bytes, or one of this module's own.
+/// A key name, either borrowed or owned.
 pub enum Name<'a> {
     Borrowed(Str<'a>, &'a [u8]),
     Owned(OwnedStr),
 }
 
 impl<'a> Name<'a> {
-    /// One that somebody else keeps.
+    /// Borrows `name`, and caches its byte slice.
     pub fn borrowed(name: Str<'a>) -> Self {
         Self::Borrowed(name, name.bytes())
     }
@@ -151,7 +148,7 @@ impl Clone for OwnedStr {
 
 impl Drop for OwnedStr {
     fn drop(&mut self) {
-        // SAFETY: the string is this module's, no context knows of it, and it is given up here, once.
+        // SAFETY: we own the string, no context tracks it, and it is freed only here.
         unsafe { api!(RedisModule_FreeString(ptr::null_mut(), self.0)) }
     }
 }

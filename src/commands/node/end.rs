@@ -10,11 +10,11 @@ use lock::rules::{Asker, Done};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Holder, PartEnded};
 
-/// Ends this node's part of a lock over a quorum, and says by which attempt it came about, so that
-/// other nodes can be asked to end what they have of it.
+/// Releases a quorum lock on this node.
 ///
-/// The reply is the attempt, as a string since it can be higher than any integer of the protocol;
-/// 0 if the lock is not the owner's by an attempt; -1 if nobody holds it.
+/// The reply is the id of the attempt that acquired it, with which the coordinator can release it on other nodes. It is
+/// a string, since it may exceed a RESP integer. The reply is 0 if the lock is held, but not as this owner's quorum
+/// lock, and -1 if it is not held.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

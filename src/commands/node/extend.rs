@@ -12,12 +12,13 @@ use lock::time::{Now, SteadyMillis};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Extended, Holder};
 
-/// Renews this node's part of a lock over a quorum, and says what another node has to know to take
-/// part again.
+/// Renews a quorum lock on this node. The reply is one of:
 ///
-/// The reply is `[token, attempt, mode]`, the attempt as a string since it can be higher than any
-/// integer of the protocol, and the mode `exclusive` or `shared`; 0 if the lock is not the owner's by an attempt; `[-1, time]` if
-/// nobody holds it or only other readers do, the time being that of this server's monotonic clock in milliseconds.
+/// - `[token, attempt, mode]` on success, with which the coordinator can restore the lock on other nodes. `attempt` is
+///   a string, since it may exceed a RESP integer. `mode` is `exclusive` or `shared`.
+/// - 0 if the lock is held, but not as this owner's quorum lock.
+/// - `[-1, time]` if the lock is free or has only other readers. `time` is this server's monotonic clock in
+///   milliseconds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
     run_with(ctx, args, module, |at, _, _| no_lock(at.0))
 }
@@ -27,8 +28,8 @@ pub(crate) fn no_lock(time: u64) -> Reply {
     Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(time)])
 }
 
-/// As [`run`], but the caller chooses the reply for a hold that is missing. Its last argument says whether other
-/// readers have the lock.
+/// Like [`run`], but `missing` builds the reply if the hold is gone. The last argument of `missing` says whether other
+/// readers hold the lock.
 pub(crate) fn run_with(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -1,6 +1,6 @@
-//! `LOCK.NODE message key owner [arg ...]`: what the coordinators of a quorum send to its nodes. Each message has a file.
+//! `LOCK.NODE message key owner [arg ...]`: the messages from a quorum's coordinators to its nodes, one per file.
 //!
-//! It is one command, so that its key is always found at the same place, and one right is enough for a coordinator.
+//! They share one command, so that the key has a fixed position, and one ACL permission covers them all.
 
 pub(crate) mod end;
 pub(crate) mod extend;
@@ -20,13 +20,13 @@ use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Repl
 pub(super) use part::note_released;
 pub(super) use waiters::{queue_lines, waiting_for};
 
-/// The database that nodes keep the locks of a quorum in: that of a connection which selects none.
+/// Quorum locks live in database 0, since coordinators never send `SELECT`.
 pub(crate) const DB: i32 = 0;
 
-/// Carries out a message of a coordinator.
+/// Dispatches a coordinator's message to its handler.
 pub(crate) struct Node;
 
-/// What a node does with a message, the arguments being those after its name.
+/// A message handler, which receives the arguments after the message's name.
 type Handler = fn(Context<'_>, Args<'_>, &mut Locks) -> Result<Reply, Error>;
 
 /// All messages.
@@ -41,7 +41,8 @@ const MESSAGES: [(&str, Handler); 7] = [
 ];
 
 impl Command<Locks> for Node {
-    /// A server that is full refuses votes by itself, and lets all else pass that frees memory.
+    /// No `deny-oom`, so that renewals and releases work on a full server. Messages that grant a lock check memory
+    /// themselves.
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.NODE",
         summary: c"Internal command that a quorum's coordinator sends to its nodes",

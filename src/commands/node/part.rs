@@ -1,4 +1,4 @@
-//! What the messages have in common.
+//! Helpers shared by the `LOCK.NODE` messages.
 
 use super::DB;
 use crate::clock::{clocks, wall_clock};
@@ -19,7 +19,7 @@ use lock::time::Now;
 use module_api::{Arg, Context, Reply};
 use quorum::node::{Ballot, Found, Node, Place, Voted, Waiter};
 
-/// The part that this node has of a lock, while one command looks at it and changes it.
+/// Access to this node's copy of a quorum lock, for the duration of one command.
 pub(super) struct Part<'c, 'm> {
     ctx: Context<'c>,
     lock: Lock<'c>,
@@ -29,7 +29,7 @@ pub(super) struct Part<'c, 'm> {
 }
 
 impl<'c, 'm> Part<'c, 'm> {
-    /// That of the lock of this key, with everything done that was due for it.
+    /// Opens the lock at `key`, after running its pending hand-overs.
     pub(super) fn open(ctx: Context<'c>, module: &'m mut Locks, key: Arg<'c>) -> Self {
         let (mut keys, lock) = Keys::with_named(ctx, key);
         let now = clocks();
@@ -43,12 +43,12 @@ impl<'c, 'm> Part<'c, 'm> {
         }
     }
 
-    /// The request that an owner's share was granted to.
+    /// The request id stored with `owner`'s share.
     pub(super) fn request_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
         self.keys.request_of_share(self.lock, owner)
     }
 
-    /// Decides by what the key says to one who asks, and by what this server remembers.
+    /// Reads the lock's state, and calls `decide` with it. Then publishes any resulting wake-ups to coordinators.
     pub(super) fn decide<R>(
         &mut self,
         asker: Asker<'_>,
@@ -59,7 +59,7 @@ impl<'c, 'm> Part<'c, 'm> {
         let Locks { engine, node, .. } = &mut *self.module;
         observe(&mut engine.fence, &state, now);
         if let Some(token) = state.highest_token() {
-            // After a restart, the record is all that is left of a vote.
+            // After a restart, the stored lock is the only trace of the vote, so record its token again.
             engine.fence.voted(lock, token, now.wall);
         }
         let found = Found {
@@ -75,7 +75,7 @@ impl<'c, 'm> Part<'c, 'm> {
         Ok(decision)
     }
 
-    /// Ends what an owner has under a token.
+    /// Removes `owner`'s hold, and emits the release event.
     pub(super) fn end(&mut self, owner: Owner<'_>, token: Option<Token>, remainder: Remainder) {
         let (engine, keys) = (&mut self.module.engine, &mut self.keys);
         engine.stats.releases += 1;
@@ -83,14 +83,14 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.end_hold(keys, self.lock, owner, token, remainder, self.now);
     }
 
-    /// Ends a hold that its client releases. Unlike a vote that is undone, it counts for the times of holds.
+    /// Like `end`, but for a client's release, so the hold time is recorded. An undone vote is not timed.
     pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: Remainder) {
         let monitor = &mut self.module.engine.monitor;
         monitor.released(self.lock, owner, token, self.now);
         self.end(owner, Some(token), remainder);
     }
 
-    /// Lets the lease of an owner end at another moment; `None`: it stays as it is.
+    /// Sets the deadline of `owner`'s lease, or keeps it for `None`, and emits the renewal event.
     pub(super) fn renew(&mut self, owner: Owner<'_>, token: Token, deadline: Option<Deadline>) {
         let (engine, keys) = (&mut self.module.engine, &mut self.keys);
         if let Some(deadline) = deadline {
@@ -100,7 +100,7 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.lease_changed(keys, self.lock, Some(token), deadline, self.now);
     }
 
-    /// Does what was decided about a vote.
+    /// Stores the result of a vote, and builds the reply.
     pub(super) fn vote(&mut self, ballot: &Ballot<'_>, decision: Voted) -> Result<Reply, Error> {
         let owner = ballot.owner;
         let request = ballot.asked().request;
@@ -130,7 +130,7 @@ impl<'c, 'm> Part<'c, 'm> {
     }
 }
 
-/// One who waits for a quorum.
+/// Converts a `PLACE` argument into a quorum waiter.
 pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
     let since = place.since;
     let channel = place.id.into();
@@ -140,8 +140,10 @@ pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
     }
 }
 
-/// What a quorum has here can be released by hand like any lock, and is free then. Not to be called after a release that
-/// ended nothing: the key can be gone because the clock was set, while the lock is still promised.
+/// Drops the node's in-memory record of a quorum lock that `LOCK.RELEASE` or `LOCK.MRELEASE` has freed.
+///
+/// Call it only after a successful release. Otherwise the key may be missing because the clock jumped, while the vote
+/// must still be honoured.
 pub(in crate::commands) fn note_released(
     ctx: Context<'_>,
     module: &mut Locks,
@@ -159,7 +161,8 @@ pub(in crate::commands) fn note_released(
     }
 }
 
-/// Makes sure that this server may grant a lock of a quorum for so long, under a token that a server can have minted.
+/// Checks that this node may vote, that `ttl` is within `lock.quorum-max-ttl`, and that the token is not implausibly
+/// far ahead.
 pub(super) fn check_grant(
     module: &mut Locks,
     (token, name): (Token, &'static str),

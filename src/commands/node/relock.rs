@@ -9,7 +9,7 @@ use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::{Ballot, Window};
 
-/// Takes up again a lock that a majority of a quorum holds and this node lost.
+/// Restores a lock that this node has lost, but a majority of nodes still holds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
     run_with_window(ctx, args, module, |at, within, _| Window {
         at: SteadyMillis(at),
@@ -17,7 +17,7 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
     })
 }
 
-/// As [`run`], with the meaning of `at` and `within` chosen by the caller.
+/// Like [`run`], but `window` interprets the arguments `at` and `within`.
 pub(crate) fn run_with_window(
     ctx: Context<'_>,
     mut args: Args<'_>,

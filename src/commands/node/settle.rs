@@ -8,7 +8,7 @@ use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::Ballot;
 
-/// Gives this node's part of a lock over a quorum the token that the quorum decided on.
+/// Replaces this node's token for a quorum lock with the one that the quorum agreed on.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use crate::quiet::check_may_vote;
 use module_api::{Args, Context, Reply};
 
-/// Says that this node votes, or fails as a vote would. It names no key, so it needs no right to one.
+/// A health check that fails if this node cannot vote. It has no key, so it needs no key permission.
 ///
 /// The reply is `[time, id]`: the wall clock in microseconds, and the server's `run_id`.
 pub(crate) fn run(

@@ -9,7 +9,7 @@ use lock::rules::{Asker, Done};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
-/// Takes back this node's part of a lock over a quorum that was not granted.
+/// Undoes this node's vote for an attempt that failed or has ended.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -1,4 +1,4 @@
-//! What operators see of the requests that wait here for a lock of a quorum.
+//! Reports the waiters of quorum locks in the monitoring commands.
 
 use super::DB;
 use crate::clock::wall_clock;
@@ -6,13 +6,14 @@ use crate::locks::Locks;
 use lock::name::Lock;
 use module_api::Reply;
 
-/// How many requests wait for a lock, be it of this server or of a quorum.
+/// The number of a lock's waiters, local and quorum combined.
 pub(in crate::commands) fn waiting_for(module: &Locks, lock: Lock<'_>) -> usize {
     let of_quorum = (lock.db == DB).then(|| module.node.waiting_for(lock.key));
     module.engine.waits.waiting_for(lock) + of_quorum.unwrap_or(0)
 }
 
-/// Their lines in `LOCK.QUEUE`. Their connections are at the coordinators, so they have no client id here.
+/// The `LOCK.QUEUE` entries of quorum waiters. They have no client id, since their clients are connected to
+/// coordinators.
 pub(in crate::commands) fn queue_lines<'m>(
     module: &'m Locks,
     lock: Lock<'m>,

@@ -1,4 +1,4 @@
-//! Requests for locks.
+//! Acquiring one or several locks.
 
 use super::waiting::{Arrival, Found};
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait, observe};
@@ -12,7 +12,7 @@ use crate::rules::{self, Acquire, Acquired, LockState};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
-    /// A request for one lock.
+    /// Handles a request for one lock: grants it, queues it or refuses it.
     pub fn acquire(
         &mut self,
         keys: &mut impl Keyspace,
@@ -48,7 +48,7 @@ impl<C: Client> Engine<C> {
             (Wait::Keep { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, steady),
             _ => None,
         };
-        // Nobody can overtake while one has the lock alone.
+        // Skip the queue lookup for an exclusively held lock, since no new holder can overtake the waiters.
         let is_exclusive = matches!(state, LockState::Exclusive(_));
         let is_queued = !is_exclusive && self.waits.has_ahead(lock, rank);
         let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
@@ -81,7 +81,8 @@ impl<C: Client> Engine<C> {
                 self.fence.granted(lock, token, now.wall);
                 keys.grant(lock, owner, asked.request, token, &write);
                 keys.notify(lock, LockEvent::Acquired);
-                // The queue behind its rank has to learn of the new holder.
+                // This request resumed an earlier queue position, so waiters may be behind it. Update their queue's
+                // cached holder.
                 if let Some(name) = rank.and_then(|_| self.waits.name(lock)) {
                     self.waits.look_again(name);
                 }
@@ -122,8 +123,8 @@ impl<C: Client> Engine<C> {
         Ok(Outcome::Granted(token))
     }
 
-    /// Refuses what no state of the lock would allow. In a quiet time a request may queue, and only a re-entry by token
-    /// makes a lease longer.
+    /// Runs the checks that do not depend on the lock's state. In a quiet time, only a re-entry with `TOKEN` can extend
+    /// a lease, so other requests may queue even if the replicas have not confirmed this primary.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {
@@ -132,7 +133,8 @@ impl<C: Client> Engine<C> {
         Ok(())
     }
 
-    /// The token that an earlier copy of this request was granted. An error if that request is over.
+    /// Returns the token if this request is a retry of a granted one. Fails with `ENDED` if the original was released
+    /// or withdrawn.
     fn earlier_grant(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Result<Option<Token>, Refusal> {
         match asked
             .request
@@ -144,7 +146,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Restricts a decision to what a full server allows: claiming, keeping and giving up a place.
+    /// Applies the out-of-memory policy: a request may only collect its grant, or refresh or leave its queue position.
     fn without_memory(
         &self,
         lock: Lock<'_>,
@@ -154,7 +156,8 @@ impl<C: Client> Engine<C> {
         let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
             (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
-            // A try of a free lock has to fail: with "busy", every host would skip its job in silence.
+            // Reply "busy" only if the lock really is. A free lock must give `OOM`, or every host would silently skip
+            // its job.
             (Acquired::Busy, Wait::GiveUp) => Ok(Acquired::Busy),
             (_, Wait::GiveUp) if has_place => Ok(Acquired::Busy),
             (decision, Wait::Keep { .. }) if has_place => Ok(decision),
@@ -162,7 +165,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// A request for several locks: it is granted all of them or none.
+    /// Handles a request for several locks, granting all of them or none.
     pub fn acquire_all(
         &mut self,
         keys: &mut impl Keyspace,
@@ -199,7 +202,7 @@ impl<C: Client> Engine<C> {
             }
             return self.wait(keys, &found, request, Arrival::default(), now, caller);
         }
-        // One grant, of which each key gets a copy.
+        // All keys get the same token and record.
         let token = self.fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
         let write = rules::grant_under(token, asked, now.wall);
         for lock in locks {

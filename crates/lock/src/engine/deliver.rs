@@ -1,4 +1,4 @@
-//! Telling waiters of their grant or refusal, and what happens to a grant that reaches nobody.
+//! Delivers grants and refusals to waiters, and undoes grants whose client has disconnected.
 
 use super::Engine;
 use crate::announcements;
@@ -17,18 +17,19 @@ use crate::unclaimed::{Provisional, Rank};
 use crate::watchdog::Watch;
 use std::rc::Rc;
 
-/// A kept place that was granted its lock without its client being told.
+/// A `QUEUE` request that was granted its lock, but whose client does not know yet.
 struct GrantedPlace<'a> {
     lock: Lock<'a>,
     owner: Owner<'a>,
     request: RequestId<'a>,
     rank: Rank,
-    /// What is left of its keep time.
+    /// The remaining keep time.
     keep_ms: u64,
 }
 
 impl<C: Client> Engine<C> {
-    /// Records a hold that is written already. If a client waits for the reply, it gets it and `claim` is called.
+    /// Completes a grant that is already stored: remembers it for retries, starts its watchdog, and replies to its
+    /// blocked client. `claim` is called only if there is such a client.
     pub(super) fn deliver(
         &mut self,
         granted: Granted<C>,
@@ -73,7 +74,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Publishes the grant of a kept place, unless its client is waiting for a reply.
+    /// Notifies a `QUEUE` waiter of its grant over Pub/Sub. Does nothing if its client is blocked, and so gets a reply.
     pub(super) fn tell_place(
         &mut self,
         keys: &mut impl Keyspace,
@@ -105,8 +106,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Remembers an [unclaimed](crate::unclaimed) grant that lasts for `ttl`. Only a `lease` that is given here can be
-    /// shortened by the claim.
+    /// Records an [unclaimed](crate::unclaimed) grant that lasts for `ttl`. `lease` is the provisional deadline, which
+    /// the client's retry may shorten, or `None` if the lease must not be shortened.
     fn await_claim(
         &mut self,
         place: &GrantedPlace<'_>,
@@ -131,9 +132,10 @@ impl<C: Client> Engine<C> {
         self.unclaimed.insert(token, grant, now);
     }
 
-    /// Ends holds, of one lock or of all, whose client was gone before it could be told that it has them. A request that
-    /// may ask again finds its hold for as long as its place would have been kept. If the owner has more holds, it was
-    /// told how long they last, so the lease stays as it is.
+    /// Undoes grants whose client disconnected before the reply, for the lock `of` or for all locks.
+    ///
+    /// A `QUEUE` request may still be retried, so its hold stays, with a lease of its keep time. If that owner has
+    /// other holds of the lock, it relies on their lease, which is left unchanged.
     pub(super) fn return_undelivered(
         &mut self,
         keys: &mut impl Keyspace,
@@ -183,7 +185,7 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Sends a waiter away. The client of a kept place is notified, and learns the reason when it asks again.
+/// Rejects a waiter. A blocked client gets the error. A `QUEUE` client is notified, and gets the error when it retries.
 pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
     // Nothing is published for a user that has lost its rights.
     if refusal != Refusal::NotPermitted {
@@ -194,7 +196,7 @@ pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, ref
     }
 }
 
-/// Tells the client of a kept place to ask again, unless it is waiting for a reply.
+/// Publishes a `QUEUE` waiter's request id to prompt a retry, unless its client is blocked.
 pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
     if let Some(kept) = waiter.patience.unattended()
         && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)

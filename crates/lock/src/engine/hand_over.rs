@@ -1,4 +1,4 @@
-//! Passing locks on to those who wait.
+//! Hands freed locks over to their waiters.
 
 use super::Engine;
 use super::deliver::{notify, refuse};
@@ -11,21 +11,21 @@ use crate::rules::{LockState, Write};
 use crate::time::Now;
 use smallvec::SmallVec;
 
-/// What there is to do after an offer.
+/// The result of an offer, which decides whether to continue down the queue.
 enum Next {
-    /// Nobody was granted, and the lock is as it was.
+    /// No waiter was granted the lock.
     Nobody,
-    /// Somebody has the lock alone now.
+    /// A waiter now holds the lock exclusively.
     Taken,
-    /// Somebody has a share of the lock now, and the next in the queue may get one too.
+    /// A waiter got a share of the lock, and the next waiter may get one too.
     Shared,
-    /// Whoever stood first is gone, and the next in the queue may be granted.
+    /// The first waiter was rejected, so the next one may get the lock.
     HeadIsGone,
 }
 
 impl<C: Client> Engine<C> {
-    /// Offers a lock to those who wait for it, one after the other, for as long as somebody is granted.
-    /// Whoever waits for what turns out to be no lock is told so.
+    /// Offers a lock to its waiters in order, until one cannot be granted. If the key has the wrong type or has moved,
+    /// the waiters get that error.
     pub(super) fn offer(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) {
         let lock = name.as_lock();
         while self.has_permitted_head(keys, name, now) {
@@ -59,12 +59,12 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// A lock that one owner had alone is free: passes it to the head of its queue, or deletes the key.
+    /// Frees an exclusive lock: hands it over to the first waiter, or deletes the key.
     pub(super) fn free(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
         let Some(name) = self.waits.name(lock) else {
             return keys.delete(lock);
         };
-        // The key has the record of the last holder until somebody else's is written over it.
+        // The key is not deleted first. The next holder's grant overwrites the old record.
         while self.has_permitted_head(keys, &name, now) {
             let offer = self.waits.offer(
                 &name,
@@ -77,7 +77,7 @@ impl<C: Client> Engine<C> {
             match self.settle(keys, &name, offer, now) {
                 Next::Nobody => break,
                 Next::Taken => return,
-                // Others may share it.
+                // The following waiters may get shares too.
                 Next::Shared => return self.offer(keys, &name, now),
                 Next::HeadIsGone => {}
             }
@@ -86,9 +86,10 @@ impl<C: Client> Engine<C> {
         keys.delete(lock);
     }
 
-    /// Whether somebody stands first in a queue who may have the lock now, and there is time to deal with it.
-    /// Those who lost the right to it while they waited are told so, and places that nobody has asked for in time
-    /// are passed over. At the end of a quiet time all queues are looked at.
+    /// Whether the first waiter may be offered the lock now, within the current slice of work. Removes leading waiters
+    /// that have expired or fail `check_waiter`.
+    ///
+    /// Returns false in a quiet time. No recheck is needed then, since all queues are rechecked when it ends.
     fn has_permitted_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
         if self.quiet.left(now) > 0 {
             return false;
@@ -119,7 +120,7 @@ impl<C: Client> Engine<C> {
         false
     }
 
-    /// Checks again what may have changed while a request waited.
+    /// Rechecks the limits and ACL permissions, which may have changed while the request waited.
     pub(super) fn check_waiter(
         &self,
         keys: &mut impl Keyspace,
@@ -128,7 +129,8 @@ impl<C: Client> Engine<C> {
     ) -> Result<(), Refusal> {
         self.check_ttl(waiter.ttl)?;
         let user = waiter.user.name();
-        // The server lets the open connections of a disabled user go on. A kept place outlives them.
+        // The server keeps serving the open connections of a disabled user. A `QUEUE` request can outlive its
+        // connection, so it needs this extra check.
         let is_disabled = waiter.patience.unattended().is_some() && !keys.is_enabled(user);
         if waiter.has_acl_user && (is_disabled || !keys.permits(user, lock)) {
             return Err(Refusal::NotPermitted);
@@ -140,7 +142,7 @@ impl<C: Client> Engine<C> {
         Ok(())
     }
 
-    /// Does what came of an offer.
+    /// Applies the result of an offer: writes the grant, or rejects waiters.
     fn settle(
         &mut self,
         keys: &mut impl Keyspace,
@@ -166,7 +168,7 @@ impl<C: Client> Engine<C> {
                     self.settle(keys, name, offer, now)
                 }
                 Ok(false) => Next::Nobody,
-                // This is about the user of the head alone.
+                // A permission error concerns only the first waiter's user, so the other waiters stay.
                 Err((lock, Refusal::NotPermitted)) => {
                     if let Some(waiter) = self.waits.take_head(&lock) {
                         refuse(keys, waiter, Refusal::NotPermitted);
@@ -185,8 +187,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Whether all locks that somebody waits for are free, of which one is known to be. An error when
-    /// one of them is no lock, or is another server's.
+    /// Whether all locks of a multi-key waiter are free, given that `known` is. Fails if a key has the wrong type, has
+    /// moved, or is denied by the ACL.
     fn are_free(
         &mut self,
         keys: &mut impl Keyspace,
@@ -225,10 +227,10 @@ impl<C: Client> Engine<C> {
         Ok(true)
     }
 
-    /// Writes what makes the new holder one, and tells it.
+    /// Stores the grant, and replies to or notifies the new holder.
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
-        // One step was for the first request and its lock.
+        // `has_permitted_head` has already charged one step for the first request and the first lock.
         let more = hand_over.locks.len() + hand_over.granted.len() - 2;
         self.steps = self.steps.saturating_sub(more);
         let steady = now.steady.as_millis();
@@ -247,7 +249,8 @@ impl<C: Client> Engine<C> {
                 keys.notify(lock, LockEvent::HandedOver);
             }
         }
-        // With further requests of the owner it is a re-entry or a copy, whose lease no claim may shorten.
+        // Only a single request is recorded as unclaimed. If several of the owner's requests were granted together, a
+        // retry of one must not shorten the lease that the others rely on.
         if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks) {
             self.tell_place(keys, only, passed, token, now);
         } else {
@@ -269,11 +272,11 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Refuses a request for locks whose waiters may just have been sent to another server.
+    /// Refuses a request for locks whose waiters may just have been redirected to another server.
     ///
-    /// While a slot migrates, the server lets a command in if its keys are here. One can be gone when the command runs,
-    /// because it has expired since, or by an earlier command of the transaction. Its waiters then get the lock on the
-    /// other server, so nobody may get it on this one.
+    /// While a slot migrates, the server accepts a command if its keys still exist here. A key can then vanish before
+    /// the command runs, by expiry or earlier in the transaction. Its waiters acquire the lock on the other server, so
+    /// this server must not grant it too.
     pub(super) fn check_still_here(
         &self,
         keys: &mut impl Keyspace,
@@ -289,7 +292,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Sends those away who wait for a lock.
+    /// Rejects the waiters of a lock. If the slice runs out, a recheck handles the rest.
     fn refuse_all(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
         self.has_redirected |= matches!(
             refusal,
@@ -299,7 +302,7 @@ impl<C: Client> Engine<C> {
             && let Some(waiter) = self.waits.take_head(name)
         {
             self.steps = self.steps.saturating_sub(waiter.places);
-            // The other locks that it wants may be here still.
+            // The other keys of a multi-key request may not have moved yet.
             let refusal = match refusal {
                 Refusal::Ask(_) if waiter.places > 1 => Refusal::TryAgain,
                 refusal => refusal.clone(),

@@ -1,11 +1,11 @@
-//! What commands, events and the passing of time do to locks and to those who wait for them.
+//! The lock engine, which applies commands, key changes and timeouts to locks and their waiters.
 //!
-//! The engine knows everybody who waits, and reads and writes locks through a [`Keyspace`]. Each request is
-//! decided by the [rules](super::rules) in one step with what follows from it: a release is the grant to the
-//! next in the queue, and a request that finds a lock held stands in the queue when it is answered.
+//! The engine keeps all waiters in memory, and reads and writes locks through a [`Keyspace`]. A request is decided by
+//! the [rules](super::rules) and applied atomically with its consequences: a release also grants the lock to the next
+//! waiter, and a request that must wait joins the queue in the same step.
 //!
-//! Nothing here takes long. What many wait for is done in slices of [`SLICE`] steps, in order; the rest is due
-//! [at once](Engine::next_wakeup), and the server serves others in between.
+//! To keep the server responsive, bulk work runs in order, in slices of [`SLICE`] steps. The rest is
+//! [scheduled](Engine::next_wakeup) for the timer, and the server serves other clients in between.
 
 mod acquire;
 mod deliver;
@@ -41,36 +41,52 @@ use crate::unclaimed::Unclaimed;
 use crate::users::Users;
 use crate::watchdog::{Watch, WatchTable};
 
-/// How many waiters, or leases, are dealt with in one go: a millisecond's work at most.
+/// The number of waiters or leases handled in one batch, chosen to take at most a millisecond.
 pub const SLICE: usize = 32;
 
-/// See the [module](self).
+/// The in-memory lock state of one server. The locks themselves are stored in the [`Keyspace`].
 #[derive(Debug)]
 pub struct Engine<C: Client> {
+    /// The source of fencing tokens.
     pub fence: Fence,
-    /// Everybody who waits.
+    /// All waiting requests, with a queue for each contended lock.
     pub waits: WaitTable<C>,
-    /// The places that were kept when this server became a replica, until they are removed.
+    /// `QUEUE` waiters left over from a demotion to replica. The timer notifies and removes them in slices.
     retired: Vec<WaitTable<C>>,
-    /// Holds that are renewed here for as long as their connection lives.
+    /// `WATCHDOG` leases, which the server renews while their connection is open.
     pub watches: WatchTable,
+    /// The limits on waiters, which bound the memory that clients can use.
     pub limits: Limits,
-    /// When the search for a deadlock gives up. Only the model lowers it.
+    /// The step budget of a deadlock search. Only tests lower it.
     pub(crate) max_search_steps: usize,
+    /// The limit on leases, which determines how long a quiet time must last.
     pub max_ttl: MaxTtl,
-    /// While it lasts nobody becomes a holder. Those who are renew and release as ever.
+    /// Blocks new grants after a restart or failover. Holders can still renew and release.
     pub quiet: Quiet,
+    /// The counters for `INFO lock`.
     pub stats: Stats,
+    /// The slow log, and histograms of wait and hold times.
     pub monitor: Monitor,
+    /// Usage per ACL user, for the per-user limits.
     users: Users,
+    /// The results of recent requests, so that a retry does not take effect twice.
     pub replays: Replays,
+    /// Grant messages for `QUEUE` waiters, held back until the AOF is written. Otherwise a crash could lose a grant that
+    /// its client already relies on.
     pub announcements: Announcements,
+    /// Grants to `QUEUE` waiters that have not retried yet. The retry uses the entry to replace its provisional lease, or
+    /// to resume its queue position if that lease has expired.
     unclaimed: Unclaimed,
+    /// Grants to blocked clients whose replies the server has not sent yet. If a client disconnects first, and no retry
+    /// has received the grant, it moves to `undelivered`.
     in_flight: InFlight,
+    /// Grants that reached no client. The timer or the next command on the lock undoes them, so that the lock does not
+    /// stay unused for a whole lease.
     undelivered: Vec<Undelivered>,
-    /// How many steps are left of the present slice.
+    /// The remaining step budget of the current slice.
     steps: usize,
-    /// Whether waiters were sent to another server since the timer last began, so perhaps by the present transaction.
+    /// Whether waiters were redirected since the timer last ran, and so possibly by the current transaction. See
+    /// `check_still_here`.
     has_redirected: bool,
 }
 
@@ -81,7 +97,7 @@ impl<C: Client> Default for Engine<C> {
             waits: WaitTable::default(),
             retired: Vec::new(),
             watches: WatchTable::default(),
-            // Until there are settings, nobody can wait.
+            // All limits are 0, so no request can wait until the settings are applied.
             limits: Limits::default(),
             max_search_steps: MAX_STEPS,
             max_ttl: MaxTtl::default(),
@@ -101,20 +117,19 @@ impl<C: Client> Default for Engine<C> {
 }
 
 impl<C: Client> Engine<C> {
-    /// Does what is due for a lock before a command looks at it: what the command finds is what the last one
-    /// in the queue will have found, and nobody overtakes.
+    /// Runs pending hand-overs for `lock` before a command reads it, so that a new request cannot overtake its waiters.
     pub fn catch_up(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
         self.steps = SLICE;
         self.catch_up_in_slice(keys, lock, now);
     }
 
-    /// See [`catch_up`](Self::catch_up).
+    /// Like [`catch_up`](Self::catch_up), but within the current step budget.
     fn catch_up_in_slice(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
-        // In a cluster a command does not see the locks of other slots. The timer returns them in a moment.
+        // Handle only this lock, since a command in a cluster cannot access other slots. The timer handles the rest.
         if !self.undelivered.is_empty() {
             self.return_undelivered(keys, Some(lock), now);
         }
-        // While one owner has the lock alone, nobody who waits for it can be granted anything.
+        // No waiter can be granted while the lock is held exclusively.
         if !self.waits.is_empty()
             && !keys.is_exclusive(lock)
             && let Some(name) = self.waits.name(lock)
@@ -123,7 +138,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Makes sure that a lock may be granted, or renewed, for so long.
+    /// Rejects a TTL above `lock.max-ttl`.
     fn check_ttl(&self, ttl: Ttl) -> Result<(), Refusal> {
         if self.max_ttl.allows(ttl) {
             Ok(())
@@ -132,7 +147,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Makes sure that no other primary is waiting for the leases of this one to end.
+    /// Fails while this primary may have been replaced, since a new primary could be waiting for our leases to expire.
     fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
         if self.quiet.is_unconfirmed(now) {
             Err(Refusal::Unconfirmed)
@@ -141,7 +156,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Makes sure that the watchdog may renew the leases of these locks for a client.
+    /// Checks that watching `locks` keeps the caller within the `WATCHDOG` limits.
     fn check_watches(
         &mut self,
         ttl: Ttl,
@@ -153,7 +168,7 @@ impl<C: Client> Engine<C> {
             .check_room(caller.client_id(), &user, ttl, locks)
     }
 
-    /// Begins to renew the lease of a hold for as long as a connection lives.
+    /// Starts renewing a lease for as long as the caller's connection is open.
     fn watch(
         &mut self,
         lock: Lock<'_>,
@@ -171,7 +186,7 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Makes sure that all keys are locks, or free.
+/// Fails with `WRONGTYPE` if any key holds something other than a lock.
 fn check_types(
     keys: &mut impl Keyspace,
     locks: &[Lock<'_>],
@@ -184,7 +199,7 @@ fn check_types(
     Ok(())
 }
 
-/// Takes note of the tokens that a key has: later grants get higher ones.
+/// Reports the highest token in `state` to the fence, so that later grants get higher tokens.
 pub fn observe(fence: &mut Fence, state: &LockState<'_>, now: Now) {
     if let Some(token) = state.highest_token() {
         fence.observe(token, now.wall);

@@ -1,4 +1,4 @@
-//! What becomes of [places that lost their connection](crate::queue::Orphans).
+//! Handles [`QUEUE` waiters whose connection has closed](crate::queue::Orphans).
 
 use super::deliver::notify;
 use super::{Caller, Engine, SLICE};
@@ -9,7 +9,8 @@ use crate::rules::Acquire;
 use crate::time::{Now, SteadyMillis};
 
 impl<C: Client> Engine<C> {
-    /// Gives such a place back to its client, which asks again. The lock may have become free meanwhile.
+    /// Attaches an orphaned waiter to the connection that retried it. Schedules a recheck, since the lock may have
+    /// become free meanwhile.
     #[cold]
     pub(super) fn adopt(
         &mut self,
@@ -29,7 +30,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Notifies or drops a slice of them.
+    /// Notifies or drops the orphaned waiters that are due, one slice at a time.
     pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {
             match self.waits.orphans.step(now.steady.as_millis()) {

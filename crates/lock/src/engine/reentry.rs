@@ -1,9 +1,9 @@
-//! Requests of an owner that holds the lock already: re-entries, and copies of a granted request.
+//! Requests from an owner that already holds the lock: re-entries, and retries of a granted request.
 //!
-//! In a quiet time the record of that hold may be stale: a failover can lose its release and the next grant. So these
-//! requests are held back like grants, unless they prove their hold by its token. A stale record expires before the
-//! quiet time ends. If the record is still there then, the requests are granted ahead of the queue, which waits for
-//! their owner.
+//! In a quiet time the stored record may be stale, since a failover can lose its release and the next grant. So these
+//! requests are held back like new grants, unless they prove their hold with `TOKEN`. A stale record expires before the
+//! quiet time ends. If the record still exists then, the requests skip the queue, because the other waiters are waiting
+//! for this owner.
 
 use super::Engine;
 use super::deliver::{notify, refuse};
@@ -19,7 +19,7 @@ use crate::rules::{self, Acquire, Acquired, Put};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
-    /// Writes a re-entry.
+    /// Stores a re-entry and emits its event.
     pub(super) fn reenter(
         &mut self,
         keys: &mut impl Keyspace,
@@ -35,8 +35,8 @@ impl<C: Client> Engine<C> {
         self.lease_changed(keys, lock, Some(token), put.deadline, now);
     }
 
-    /// Starts the lease anew for a copy of a granted request. Only the first claim of a kept place can shorten the
-    /// `current` one.
+    /// Restarts the lease for a retry of a granted request. The `current` deadline moves earlier only when a `QUEUE`
+    /// request first claims its provisional lease.
     pub(super) fn repeat(
         &mut self,
         keys: &mut impl Keyspace,
@@ -51,7 +51,7 @@ impl<C: Client> Engine<C> {
         if let Some(id) = asked.request {
             self.in_flight.repeat(token, id);
         }
-        // The owner is told of its hold now, so that is not returned any more.
+        // This reply tells the owner about its hold, so the grant must no longer be undone.
         self.undelivered.retain(|hold| {
             (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
         });
@@ -63,7 +63,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes the held-back place of a request that was just granted without it.
+    /// Removes a waiter that the quiet time held back, after a retry of the same request was granted directly.
     pub(super) fn leave_held_back(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.held_back.is_empty()
             && let Some(ticket) = self.place_of(lock, asked)
@@ -93,7 +93,7 @@ impl<C: Client> Engine<C> {
         true
     }
 
-    /// Decides one of them. If its owner's hold is gone, it stays in the queue like any other request.
+    /// Decides one held-back request. If its owner no longer holds the lock, it stays queued as an ordinary waiter.
     fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
         let (lock, steady) = (name.as_lock(), now.steady.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {
@@ -118,7 +118,7 @@ impl<C: Client> Engine<C> {
         let Some(waiter) = self.waits.leave(ticket) else {
             return;
         };
-        // A re-entry for a client that never asks again would not be released.
+        // Only prompt a retry. If we added a hold now and the client never came back, nobody would release it.
         if waiter.patience.unattended().is_some() {
             return notify(keys, &waiter);
         }

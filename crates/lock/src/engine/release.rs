@@ -1,4 +1,4 @@
-//! Releases, and what becomes free by them.
+//! Releasing locks.
 
 use super::{Engine, SLICE, check_types, observe};
 use crate::fence::Token;
@@ -12,7 +12,7 @@ use crate::rules::{self, Asker, Done, Released, Remainder};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
-    /// Ends one hold of an owner's. What becomes free passes to those who wait.
+    /// Releases one of `owner`'s holds. If that frees the lock or a share, it is offered to the waiters.
     pub fn release(
         &mut self,
         keys: &mut impl Keyspace,
@@ -26,7 +26,7 @@ impl<C: Client> Engine<C> {
         self.release_in_slice(keys, lock, owner, token, request, now)
     }
 
-    /// Ends one hold of an owner's of each of these locks. If one of them is no lock, none ends.
+    /// Releases one hold of each lock. Releases nothing if any key has the wrong type.
     pub fn release_all(
         &mut self,
         keys: &mut impl Keyspace,
@@ -63,7 +63,7 @@ impl<C: Client> Engine<C> {
         let done = match decision {
             Released::Ended(ended, remainder) => {
                 self.stats.releases += 1;
-                // A copy of a request can only come where there was an id or a token to know it by.
+                // Remember the release only if a retry could be recognised, by its token or request id.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, steady);
@@ -81,7 +81,7 @@ impl<C: Client> Engine<C> {
                 Done::Yes
             }
             missed => {
-                // A release of this very grant that arrives twice has been done.
+                // A retry of a successful release with the same token succeeds again.
                 let is_done = token
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
@@ -105,14 +105,14 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Counts a stale request as a lost lease, unless it merely arrived after the release of its hold.
+    /// Counts a failed release or renewal as a lost lease, if it names a token that its owner has not released itself.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));
         self.stats.lost_leases += u64::from(is_lost);
     }
 
-    /// Ends a hold, which leaves `remainder` of the lock.
+    /// Applies a release: stores `remainder`, and offers the lock to its waiters if this was the owner's last hold.
     pub fn end_hold(
         &mut self,
         keys: &mut impl Keyspace,

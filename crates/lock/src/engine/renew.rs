@@ -1,4 +1,4 @@
-//! Renewals.
+//! Renewing leases.
 
 use super::{Caller, Engine, Lease, SLICE, check_types, observe};
 use crate::fence::Token;
@@ -11,7 +11,7 @@ use crate::rules::{self, Asker, Done, Renewed};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
-    /// Replaces what is left of an owner's lease.
+    /// Resets the TTL of an owner's lease.
     pub fn renew(
         &mut self,
         keys: &mut impl Keyspace,
@@ -24,7 +24,7 @@ impl<C: Client> Engine<C> {
         self.renew_in_slice(keys, lock, lease, now, caller)
     }
 
-    /// The same for each of these locks. If one of them is no lock, no lease changes.
+    /// Renews several locks. Renews nothing if any key has the wrong type.
     pub fn renew_all(
         &mut self,
         keys: &mut impl Keyspace,
@@ -56,7 +56,7 @@ impl<C: Client> Engine<C> {
         let state = keys.state(lock, Asker::of(lease.owner), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         match rules::renew(&state, lease.owner, lease.token, lease.ttl, now.wall) {
-            // Without a token, a later hold of the same owner would pass for the one watched.
+            // Without a token, the watchdog could not tell this hold from a later one of the same owner.
             Renewed::Until(None, _) if lease.watch => Err(Refusal::WatchWithoutToken),
             Renewed::Until(token, deadline) => {
                 if let Some(token) = token.filter(|_| lease.watch) {
@@ -88,7 +88,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// The lease of a hold, which somebody may wait for or watch, ends at another moment than it did.
+    /// Reschedules the watchdog and the waiters' expiry check after a lease's deadline has changed.
     pub fn lease_changed(
         &mut self,
         keys: &mut impl Keyspace,

@@ -1,4 +1,4 @@
-//! What clients ask of the engine, and what they are answered.
+//! The engine's request and result types.
 
 use crate::fence::Token;
 use crate::lease::Ttl;
@@ -9,26 +9,26 @@ use crate::time::SteadyMillis;
 use crate::watchdog::ClientId;
 use std::num::NonZeroU64;
 
-/// The client whose command is carried out.
+/// The client that sent the current command.
 pub trait Caller {
     type Client: Client;
 
-    /// Its connection.
+    /// The id of the client's connection.
     fn client_id(&self) -> ClientId;
 
-    /// Runs `look` with the name of its ACL user.
+    /// Calls `look` with the name of the client's ACL user.
     fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R;
 
-    /// Whether the ACL lists that user. It does not list one that an authentication module has created.
+    /// Whether the ACL lists `user`. Users that an authentication module creates are not listed.
     fn is_in_acl(&self, user: &[u8]) -> bool;
 
-    /// Whether that user may publish to a channel.
+    /// Whether `user` may publish to `channel`.
     fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool;
 
-    /// Whether it can be blocked: not in a transaction or a script.
+    /// Whether the client can be blocked, which is not possible in a transaction or script.
     fn may_block(&self) -> bool;
 
-    /// Blocks it. `None` when the server would not, and has told it so.
+    /// Blocks the client. Returns `None` if the server refused, in which case it has already sent an error.
     fn block(&self) -> Option<Self::Client>;
 }
 
@@ -40,7 +40,7 @@ pub enum Timeout {
 }
 
 impl Timeout {
-    /// The moment at which it is over.
+    /// When the timeout expires, or `None` if it never does.
     pub(super) fn end(self, now: SteadyMillis) -> Option<SteadyMillis> {
         match self {
             Self::Forever => None,
@@ -49,21 +49,21 @@ impl Timeout {
     }
 }
 
-/// What a request wants if it cannot have the lock at once.
+/// How a request behaves if the lock is busy.
 #[derive(Clone, Copy, Debug)]
 pub enum Wait<'a> {
-    /// To be told so.
+    /// Fail immediately.
     No,
-    /// To wait with a client that is blocked.
+    /// `BLOCK`: block the client until the lock is granted or the timeout expires.
     Block(Timeout),
-    /// To keep a place while it asks again, and to wait for the answer to this question for as long as
-    /// `poll` says.
+    /// `QUEUE`: keep a place in the queue while the client retries. With `poll` (`BLOCK`), also block the client for
+    /// that long.
     Keep {
         keep_ms: u64,
         channel: Option<&'a [u8]>,
         poll: Option<Timeout>,
     },
-    /// To give up the place that it has.
+    /// `QUEUE 0`: leave the queue.
     GiveUp,
 }
 
@@ -74,14 +74,14 @@ pub struct Request<'a> {
     pub wait: Wait<'a>,
     /// Whether the watchdog is to renew the lease for as long as the connection lives.
     pub watch: bool,
-    /// The token of the hold to re-enter. With it the request is never a new grant, and never waits.
+    /// `TOKEN`: re-enter only the hold with this token. Such a request never makes a new grant, and never waits.
     pub held_by: Option<Token>,
-    /// Whether the server's memory is full. Then only a request that has a place or a grant already goes on.
+    /// Whether the server's memory is full. If so, new requests and re-entries get `OOM`.
     pub is_out_of_memory: bool,
 }
 
 impl Request<'_> {
-    /// Whether the request is over if it cannot have the lock at once.
+    /// Whether the request fails immediately, instead of waiting, if the lock is busy.
     pub(super) fn is_over(&self, caller: &impl Caller) -> bool {
         match self.wait {
             _ if self.held_by.is_some() => true,
@@ -92,15 +92,15 @@ impl Request<'_> {
     }
 }
 
-/// What came of a request.
+/// The result of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Granted(Token),
-    /// Somebody else has the lock, or waits for it.
+    /// The lock is held, or other requests are ahead in its queue.
     Busy,
     /// The request has a place in the queue.
     Queued,
-    /// The client is blocked, or was told something by the server.
+    /// No reply is due now: the client is blocked, or the server has already sent an error.
     Waits,
 }
 
@@ -109,7 +109,7 @@ pub enum Outcome {
 pub struct Lease<'a> {
     pub owner: Owner<'a>,
     pub ttl: Ttl,
-    /// The grant that it is for, if not just any of the owner's.
+    /// If set, renew only the grant with this token.
     pub token: Option<Token>,
     pub watch: bool,
 }

@@ -1,4 +1,4 @@
-//! What is due because time has passed, or because somebody else changed a key.
+//! Timer work: timeouts, expired leases, and lock keys that other commands changed.
 
 use super::{Engine, SLICE};
 use crate::delivery::Answer;
@@ -10,7 +10,7 @@ use crate::wakeup::Wakeup;
 use std::mem;
 
 impl<C: Client> Engine<C> {
-    /// When something is to be done next.
+    /// When the timer should next fire.
     pub fn next_wakeup(&self) -> Wakeup {
         let waits = self.waits.next_wakeup();
         let renewal = self.watches.next_due().map(SteadyMillis::as_micros);
@@ -31,20 +31,20 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Whether another slice would find something to do. A lease that has expired does not count, because the server's
-    /// own clock can stand still.
+    /// Whether more work is due now. Expired leases do not count, because the server's cached clock may not have
+    /// reached their deadline yet.
     pub fn is_behind(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
         wakeup.at_once || wakeup.steady.is_some_and(|at| at <= now.steady)
     }
 
-    /// Whether the watchdog has work left, which it does even while the server refuses writes.
+    /// Whether a watchdog renewal is due. These are processed even while the server refuses writes.
     pub fn has_due_watches(&self, now: Now) -> bool {
         let next = self.watches.next_due();
         next.is_some_and(|at| at <= now.steady.as_millis())
     }
 
-    /// Answers those whose time is over.
+    /// Ends a slice of the waits that have timed out.
     pub fn time_out(&mut self, now: Now) {
         let mut steps = SLICE;
         while steps > 0
@@ -65,22 +65,22 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Ends the quiet time: those who wait are granted what is free, in order.
+    /// Ends the quiet time, and schedules a recheck of all queues.
     pub fn end_quiet(&mut self) {
         if self.quiet.end() {
             self.waits.mark_all();
         }
     }
 
-    /// Holds back grants while this primary may have been replaced, or lets them go on.
+    /// Pauses grants while this primary may have been replaced. `None` resumes them.
     pub fn set_doubt(&mut self, doubt: Option<Doubt>) {
         if mem::replace(&mut self.quiet.doubt, doubt).is_some() && doubt.is_none() {
             self.waits.mark_all();
         }
     }
 
-    /// Looks at the locks that may be free, and renews leases. False if the server accepts no writes now: then
-    /// it is to be asked again soon.
+    /// Runs one slice of each kind of timer work, including hand-overs and watchdog renewals. Returns false if the
+    /// server refuses writes, in which case the caller should retry soon.
     pub fn run_timers(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.has_redirected = false;
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
@@ -94,7 +94,7 @@ impl<C: Client> Engine<C> {
         accepts_writes
     }
 
-    /// Passes on the locks that may be free. False if the server accepts no writes now.
+    /// Offers the locks that are due for a recheck to their waiters. Returns false if the server refuses writes.
     fn offer_due(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.steps = SLICE;
         if let Some(hold) = self.undelivered.last() {
@@ -106,8 +106,8 @@ impl<C: Client> Engine<C> {
         if !self.resume_held_back(keys, now) {
             return false;
         }
-        // Each of them once: the server's own clock stands still meanwhile, so a lease that has expired
-        // by ours may not have by its own, and is looked at again when the timer goes off next.
+        // Check each lock only once per run. The server's cached clock does not advance during the callback, so a key
+        // that has expired by our clock may still exist. The next run checks it again.
         self.steps = SLICE;
         let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
         while let Some(name) = due.next() {

@@ -1,4 +1,4 @@
-//! Requests that cannot have their lock at once.
+//! Queues requests that cannot be granted immediately, and removes them again.
 
 use super::deliver::refuse;
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
@@ -20,14 +20,14 @@ use crate::users::User;
 use std::rc::Rc;
 use std::{iter, mem};
 
-/// How many unclaimed grants are forgotten in one go: a millisecond's work at most.
+/// The number of expired unclaimed grants removed in one batch, chosen to take at most a millisecond.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
-/// A lock that a request may have to wait for, as it was found.
+/// A snapshot of a lock's state, taken when a request arrives.
 pub(super) struct Found {
     holder: Holder,
     next_expiry: Option<Deadline>,
-    /// Whether the one who asks holds it.
+    /// Whether the requester already holds the lock.
     is_own: bool,
 }
 
@@ -41,7 +41,7 @@ impl Found {
     }
 }
 
-/// The first of a request's locks that is held, or else its first. `None` if it names no lock.
+/// Picks the lock under which a wait is logged: the first held one, or else the first. `None` if `locks` is empty.
 fn obstacle(locks: &[LockName], found: &[(Lock<'_>, Found)]) -> Option<Obstacle> {
     let mut all = locks
         .iter()
@@ -56,14 +56,14 @@ fn obstacle(locks: &[LockName], found: &[(Lock<'_>, Found)]) -> Option<Obstacle>
 /// How a request enters the queue.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Arrival {
-    /// The rank that its place kept after an [unclaimed grant](crate::unclaimed).
+    /// The earlier queue position to resume, after an [unclaimed grant](crate::unclaimed) expired.
     pub(super) rank: Option<Rank>,
-    /// Whether its owner holds the lock, and only the quiet time is in the way.
+    /// Whether the owner already holds the lock, so that the request waits only for the quiet time to end.
     pub(super) is_held_back: bool,
 }
 
 impl<C: Client> Engine<C> {
-    /// Whether a request is over because it cannot have its locks at once.
+    /// Whether a request for a busy lock fails instead of waiting. Counts the refusal if so.
     pub(super) fn is_turned_away(
         &mut self,
         request: &Request<'_>,
@@ -74,7 +74,7 @@ impl<C: Client> Engine<C> {
         is_over
     }
 
-    /// A request that cannot have its locks at once waits for them.
+    /// Queues a request that cannot be granted now. For a `QUEUE` retry, refreshes or withdraws its existing place.
     pub(super) fn wait(
         &mut self,
         keys: &mut impl Keyspace,
@@ -113,7 +113,7 @@ impl<C: Client> Engine<C> {
         };
         let user = caller.with_user(|name| self.users.named(name));
         let client_id = caller.client_id();
-        // A place that kept its rank passed these checks when it arrived.
+        // A request that resumes its earlier position passed these checks when it first arrived.
         if arrival.rank.is_none() {
             if !arrival.is_held_back {
                 let asking = Asking {
@@ -167,7 +167,7 @@ impl<C: Client> Engine<C> {
         Ok(outcome)
     }
 
-    /// Refuses a request that would wait for its own owner.
+    /// Refuses a request that would wait for its own owner, directly or through a cycle.
     fn check_deadlock(
         &mut self,
         keys: &mut impl Keyspace,
@@ -196,15 +196,16 @@ impl<C: Client> Engine<C> {
         Err(Refusal::Deadlock(cycle))
     }
 
-    /// The kept place of a request.
+    /// Finds the `QUEUE` waiter with this request's owner and id.
     pub(super) fn place_of(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Option<Ticket> {
         let name = self.waits.name(lock)?;
         self.waits.find(&name, &asked.owner.into(), asked.request?)
     }
 
-    /// How a request waits, with its client blocked if that is part of it. `None` if the server would not block it.
+    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the server refused to
+    /// block.
     ///
-    /// If too many are blocked, a request that keeps a place is answered at once.
+    /// If too many clients are blocked, a `QUEUE` request gets an immediate reply instead.
     fn patience(
         &self,
         request: &Request<'_>,
@@ -234,7 +235,7 @@ impl<C: Client> Engine<C> {
                 let kept = Kept {
                     keep_ms,
                     until: SteadyMillis(now.0.saturating_add(keep_ms)),
-                    // Messages can get lost, so no client depends on them: one that may not have them polls.
+                    // Ignore a channel that the ACL denies. Messages can get lost anyway, so every client also polls.
                     channel: channel
                         .filter(|channel| caller.may_publish(user.name(), channel))
                         .map(Rc::from),
@@ -250,7 +251,7 @@ impl<C: Client> Engine<C> {
         })
     }
 
-    /// A request whose place is kept asks again.
+    /// Refreshes a `QUEUE` waiter when its request is retried.
     fn ask_again(
         &mut self,
         ticket: Ticket,
@@ -270,7 +271,7 @@ impl<C: Client> Engine<C> {
         outcome
     }
 
-    /// A request gives up its place, and is over: an earlier question that arrives late gets none.
+    /// Withdraws a `QUEUE` request. The withdrawal is remembered, so that a delayed retry cannot rejoin the queue.
     fn give_up(&mut self, found: &[(Lock<'_>, Found)], asked: &Acquire<'_>, now: Now) {
         let ([(lock, _)], Some(id)) = (found, asked.request) else {
             return;
@@ -293,7 +294,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// The client of a waiter is gone, or was sent away. With it comes whether the place of its request is kept.
+    /// Handles a blocked client's disconnect or `CLIENT UNBLOCK`. Returns the client, and whether its request stays
+    /// queued.
     pub fn client_gone(&mut self, handle: C::Handle, now: Now) -> Option<(C, bool)> {
         if let Some(waiter) = self.waits.blocked_waiter(handle)
             && matches!(waiter.patience, Patience::Blocked(..))
@@ -303,8 +305,8 @@ impl<C: Client> Engine<C> {
         self.waits.client_gone(handle, now.steady.as_millis())
     }
 
-    /// The server is done with an answer that granted something, whether it reached its client or not. Says
-    /// whether a hold is to be given back.
+    /// Called when the server has sent or discarded the reply to a grant. Returns whether any undelivered grant is
+    /// waiting to be undone.
     pub fn delivered(&mut self, grant: Grant, may_write: impl FnOnce() -> bool) -> bool {
         let mut lost = self.in_flight.remove(grant).peekable();
         if lost.peek().is_some() && may_write() {
@@ -313,7 +315,7 @@ impl<C: Client> Engine<C> {
         !self.undelivered.is_empty()
     }
 
-    /// This server is a replica now: others grant, and nobody can wait here.
+    /// Handles a demotion to replica: rejects all waiters and stops all watchdog renewals.
     pub fn demote(&mut self) {
         self.quiet = Quiet::default();
         self.undelivered.clear();
@@ -330,7 +332,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes a slice of the places that were kept before a demotion, and notifies their clients.
+    /// Removes a slice of the `QUEUE` waiters left over from a demotion, and notifies their clients.
     pub(super) fn drop_retired(&mut self, keys: &mut impl Keyspace) {
         if let Some(table) = self.retired.last_mut() {
             for waiter in iter::from_fn(|| table.take_any()).take(SLICE) {
@@ -340,7 +342,7 @@ impl<C: Client> Engine<C> {
         self.retired.pop_if(|table| table.is_empty());
     }
 
-    /// Gives memory back that is not needed any more. To be called now and then.
+    /// Frees expired entries and spare memory. Call it periodically.
     pub fn give_back(&mut self, now: Now) {
         self.unclaimed
             .expire(now.steady.as_millis(), EXPIRED_AT_ONCE);

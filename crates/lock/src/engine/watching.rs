@@ -1,4 +1,4 @@
-//! Renewals by the watchdog, and closing the connections for which it cannot renew.
+//! Runs watchdog renewals, and closes connections whose leases cannot be renewed.
 
 use super::{Engine, SLICE};
 use crate::keyspace::{Keyspace, LockEvent};
@@ -11,20 +11,20 @@ use std::iter;
 
 const WRITES_REFUSED: &str = "the server refuses writes";
 
-/// For how many milliseconds after a freeze the watchdog waits for the replicas to confirm this primary. Those that keep
-/// up need two turns of the server's cron.
+/// How long after a stall the watchdog waits for the replicas to confirm this primary. Healthy replicas need two cron
+/// ticks.
 const CONFIRMATION_MS: u64 = 500;
 
-/// How often it tries meanwhile, and how much of the lease has to be left if it waits in vain.
+/// The retry interval while waiting for the replicas. Also the minimum lease that must remain after that wait.
 const RETRY_MS: u64 = 100;
 
 impl<C: Client> Engine<C> {
-    /// Renews the leases that are due. A hold that is gone is not taken back: its watch ends.
+    /// Renews the watched leases that are due. A lost lock is never reacquired; its watch ends.
     pub(super) fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
         for client in iter::from_fn(|| self.watches.take_abandoned()).take(SLICE) {
             keys.disconnect(client, "this server is a replica now");
         }
-        // Those who have left many watches behind take no time from those who are there.
+        // Cleaning up closed connections has its own budget, so that it cannot delay renewals.
         self.watches.forget_gone(SLICE);
         for _ in 0..SLICE {
             let steady = now.steady.as_millis();
@@ -47,7 +47,7 @@ impl<C: Client> Engine<C> {
         let owner = watch.owner.as_owner();
         let wall = now.wall.as_millis();
         let accepts_writes = keys.accepts_writes(lock) && !self.quiet.is_unconfirmed(now);
-        // What is no lock any more is a lost lock too.
+        // A key that was overwritten with another type also counts as a lost lock.
         let (renewal, deadline) = match keys.state(lock, Asker::of(owner), wall) {
             Ok(state) => (
                 watch.renew(&state, wall),
@@ -86,11 +86,11 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// In how many milliseconds to repeat a refused renewal, of a lease that has `left_ms`. `None`: the holder has to
-    /// be warned now.
+    /// Returns the delay in milliseconds before retrying a refused renewal, or `None` if the holder must be
+    /// disconnected now.
     ///
-    /// The last third of the ttl is the holder's, to stop in. A freeze can have used up part of it, and then a short
-    /// wait saves the lock.
+    /// The last third of the TTL is reserved for the holder to stop its work. The exception is a stall that has already
+    /// used part of that third, where a short wait can still save the lock.
     fn next_attempt(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
         if left_ms > watch.ttl.millis() / 3 {
             return Some(left_ms / 3);
@@ -154,7 +154,8 @@ mod tests {
     }
     use Fate::{ClosedAt, RenewedAt};
 
-    /// What becomes of a lease that began at 0, on a primary that runs in these milliseconds and is in doubt until then.
+    /// Simulates a watched lease that starts at time 0. The primary runs at the milliseconds in `runs`, and its
+    /// replicas confirm it at `confirmed_at`.
     fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
         let at = |ms| Now {
             wall: UnixMicros(ms * 1_000),
@@ -169,7 +170,7 @@ mod tests {
         (engine.watches).watch(LOCK.into(), ClientId(1), watch, SteadyMillis(0));
         engine.quiet.heartbeat(true, at(0));
         runs.into_iter().find_map(|ms| {
-            // The module's timer can go off before the server's cron.
+            // The module's timer can fire before the server's cron.
             engine.renew_watched(&mut keys, at(ms));
             engine.quiet.heartbeat(true, at(ms));
             engine.set_doubt((ms < confirmed_at).then_some(Doubt::Unconfirmed));
@@ -188,7 +189,7 @@ mod tests {
             (5_400, u64::MAX, ClosedAt(5_900)),
             (5_401, 5_402, ClosedAt(5_401)),
             (7_000, 7_001, ClosedAt(7_000)),
-            // With more than a third of the ttl left, it tries again after a third of the rest.
+            // With over a third of the TTL left, the watchdog retries after a third of the remaining time.
             (3_000, 3_900, RenewedAt(4_000)),
             (3_000, u64::MAX, ClosedAt(4_000)),
         ] {
@@ -202,7 +203,7 @@ mod tests {
         assert_eq!(fate(0..TTL, u64::MAX), Some(ClosedAt(4_222)));
     }
 
-    /// The second stall is too short to count as a freeze.
+    /// The second gap in `runs` is too short to count as a stall.
     #[test]
     fn a_holder_is_told_of_a_lease_that_expired_during_the_wait() {
         let runs = (5_000..5_090).chain(6_100..2 * TTL);

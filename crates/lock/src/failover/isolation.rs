@@ -1,8 +1,9 @@
-//! Notices that a primary may have been replaced while it was without its replicas.
+//! Detects that a primary may have been replaced while it was cut off from its replicas.
 //!
-//! Another primary needs replicas too, and a replica can be pointed back at the old one. So a primary that has lost its
-//! majority trusts its locks again only when enough replicas show that they never followed anybody else. If others
-//! restore its majority, it waits until the leases of the other primary have expired.
+//! A primary has its *majority* while it meets `min-replicas-to-write`. A replacement needs replicas too, and these can
+//! later be pointed back at the old primary. So a primary that lost its majority trusts its locks again only when
+//! enough replicas show that they never followed another primary. A replica that cannot show this is a *stranger*. If
+//! the majority depends on strangers, the primary waits until the other primary's leases have expired.
 
 use super::proof::Position;
 use super::rule::Rule;
@@ -11,31 +12,32 @@ use crate::quiet::{Doubt, STOOD_STILL_US, with_drift};
 use crate::time::{Now, SteadyMillis};
 use std::mem;
 
-/// An acknowledgement is fresh if it covers bytes that were written at most twice this long ago.
+/// How often the primary samples its replication offset. An acknowledgement is fresh if it is past the older of the
+/// last two samples.
 const MARK_EVERY_MS: u64 = 1_000;
 
-/// What a primary sees of its replicas.
+/// A primary's view of its replication state.
 #[derive(Clone, Debug)]
 pub struct Replication {
-    /// Where its own history ends.
+    /// The primary's replication id and current offset.
     pub end: Position,
     /// The offset that each connected replica has acknowledged.
     pub acknowledged: Vec<u64>,
     /// The setting `min-replicas-to-write`.
     pub needed: usize,
-    /// Whether the server accepts writes, by its own count.
+    /// Whether the server itself considers `min-replicas-to-write` met.
     pub has_majority: bool,
-    /// Epochs keep the replicas of a cluster from returning to an old primary.
+    /// In a cluster, configuration epochs keep replicas from returning to an old primary.
     pub is_in_cluster: bool,
 }
 
 impl Replication {
-    /// Whether enough replicas are connected, silent ones included, for a write to get an answer that counts.
+    /// Whether enough replicas are connected, responsive or not, for their acknowledgements to form a majority.
     pub fn has_enough_connections(&self) -> bool {
         self.acknowledged.len() >= self.needed
     }
 
-    /// The highest offset that so many replicas have acknowledged.
+    /// The highest offset that at least `count` replicas have acknowledged.
     fn acknowledged_by(&self, count: usize) -> Option<u64> {
         let mut offsets = self.acknowledged.clone();
         offsets.sort_unstable();
@@ -43,18 +45,19 @@ impl Replication {
     }
 }
 
-/// See the [module](self).
+/// Tracks a primary's contact with its replicas, to decide whether it may have been replaced.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Isolation {
     state: State,
     has_had_two_replicas: bool,
-    /// Set by a start or a promotion, until an operator or the old primary vouches for this server.
+    /// Whether there may be servers that never connected to this primary. Set at start and promotion, and cleared by
+    /// `LOCK.QUIET END` or an accepted proof.
     may_have_unseen_servers: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
-    /// This server has had no majority in its present role, or losing it means nothing.
+    /// The server has had no majority in its current role, or lost it without any risk of being replaced.
     #[default]
     Unconnected,
     Connected(Contact),
@@ -75,19 +78,19 @@ struct Break {
     is_in_cluster: bool,
     /// How many replicas have connected that may have followed another primary.
     strangers: usize,
-    /// Whether another replica has connected since the last review.
+    /// Whether a trusted replica has reconnected since the last `review`.
     has_just_returned: bool,
     /// Two recent offsets of the primary, the older one first.
     marks: [u64; 2],
     marked_at: Now,
-    /// When the leases of another primary are over, counted from when this one regained its majority.
+    /// When any other primary's leases will have expired: one quiet time after this primary regained its majority.
     safe_at: Option<SteadyMillis>,
 }
 
 impl Isolation {
-    /// Says what keeps this primary from granting. Call it several times a second, and whenever a replica comes or
-    /// goes. While there is a doubt, the caller has to keep writing to the replicas and to report
-    /// [their requests to sync](Self::asked_to_sync).
+    /// Returns why this primary must not grant locks, if there is a reason. Call it several times a second, and
+    /// whenever a replica connects or disconnects. While it returns a doubt, the caller must keep writing to the
+    /// replicas and report [their sync requests](Self::asked_to_sync).
     pub fn review(
         &mut self,
         seen: &Replication,
@@ -125,7 +128,7 @@ impl Isolation {
     }
 
     fn may_be_replaced(&self, contact: Contact, seen: &Replication, now: Now) -> bool {
-        // The only other server would have no replica, and so could not write.
+        // With only two servers, a promoted replica would have no replica of its own, and so could not write.
         let is_one_of_two = seen.needed == 1
             && !(self.has_had_two_replicas && Rule::ThirdServer.applies())
             && !(self.may_have_unseen_servers && Rule::UnseenServer.applies());
@@ -135,7 +138,7 @@ impl Isolation {
         !is_one_of_two && (has_lost_majority || stood_still)
     }
 
-    /// A replica asks to go on after `from`. `None`: it has no history.
+    /// Records a replica's request to sync from position `from`, which is `None` if it has no replication history.
     pub fn asked_to_sync(&mut self, from: Option<Position>, now: Now) {
         let State::Isolated(gap) = &mut self.state else {
             return;
@@ -147,18 +150,18 @@ impl Isolation {
         }
     }
 
-    /// This server was started or promoted, and has seen none of the others.
+    /// Resets the state after a start or promotion, when the other servers are still unknown.
     pub fn begin_as_primary(&mut self) {
         self.state = State::Unconnected;
         self.may_have_unseen_servers = true;
     }
 
-    /// Somebody who knows the other servers has ended the quiet time.
+    /// Records that an operator or a proof ended the quiet time, which rules out unseen servers.
     pub fn vouched_for(&mut self) {
         self.may_have_unseen_servers = false;
     }
 
-    /// Drops the doubt: the server is no primary that needs replicas, or an operator says so.
+    /// Clears any doubt, because the server is no longer a primary that needs replicas, or on an operator's command.
     pub fn reset(&mut self) {
         self.state = State::Unconnected;
     }
@@ -186,8 +189,9 @@ impl Break {
         }
     }
 
-    /// A replica that followed another primary has that one's history, unless it restarted from a snapshot. Most
-    /// snapshots give themselves away by their offset. The time limit is for one that was taken at the very end.
+    /// Whether a returning replica cannot have followed another primary. If it had, it would carry that primary's
+    /// replication id, unless it restarted from a snapshot. An old snapshot shows in its low offset. The time limit
+    /// covers a snapshot taken just before contact was lost.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())
@@ -195,7 +199,7 @@ impl Break {
             && (elapsed_ms(at, now) < self.quiet_ms || !Rule::ShortBreak.applies())
     }
 
-    /// `None` when the doubt is over.
+    /// Returns the current doubt, or `None` once the primary may grant again.
     fn review(&mut self, seen: &Replication, now: Now) -> Option<Doubt> {
         let stood_still = is_stall(self.marked_at, now);
         if stood_still || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
@@ -206,7 +210,8 @@ impl Break {
         if (stood_still || !seen.has_majority) && Rule::WholeQuietTime.applies() {
             self.safe_at = None;
         }
-        // Spares the usual layout the round trip: one replica is the majority, and it has just asked in person.
+        // If only one replica is needed, a trusted replica's sync request is proof enough. That saves waiting for an
+        // acknowledgement.
         let is_back =
             mem::take(&mut self.has_just_returned) && seen.needed == 1 && self.strangers == 0;
         let are_enough = self.are_following(seen.needed.saturating_add(self.strangers), seen);
@@ -225,8 +230,8 @@ impl Break {
         }
     }
 
-    /// Whether so many replicas follow now. The server's own count takes an acknowledgement that was held up in the
-    /// network for a sign of life.
+    /// Whether at least `count` replicas have acknowledged recent writes. The server's own count is not enough, since
+    /// it also accepts old acknowledgements that the network delayed.
     fn are_following(&self, count: usize, seen: &Replication) -> bool {
         let [older, _] = self.marks;
         seen.acknowledged_by(count)

@@ -1,9 +1,9 @@
-//! Decides whether a primary knows every lock.
+//! Decides whether a primary knows every lock that is held, and so may grant locks.
 //!
-//! One that was without its replicas [may not](isolation). After a planned failover, a proof ends the quiet time.
-//! A primary that is not quiet knows every lock. If its successor has its whole replication history, and no third
-//! server can have granted in between, the successor knows them too.
-//! `docs/contributing/design/failover.md` has the argument.
+//! A primary that lost contact with its replicas may have been replaced; [`Isolation`] detects that. After a planned
+//! failover, a [`Proof`] from the old primary ends the new primary's quiet time. The reasoning is that a primary
+//! outside a quiet time knows every lock. If its successor has its whole replication history, and no third server can
+//! have granted in between, the successor knows them too. See `docs/contributing/design/failover.md`.
 
 mod isolation;
 #[cfg(test)]
@@ -25,7 +25,7 @@ use rule::Rule;
 /// end this much too early.
 const MAX_CLOCK_OFFSET_MS: u64 = 500;
 
-/// What a server remembers of its last change of role. It is never stored, because a file can be loaded twice.
+/// The state of a server's last role change. It is never persisted, because an old file could be loaded again later.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Failover {
     pub isolation: Isolation,
@@ -42,7 +42,7 @@ struct Demotion {
     end: Position,
     highest_token: u64,
     majority_at: Now,
-    /// The first other history that this server followed, and since when.
+    /// The replication id of the first primary that this server followed after its demotion, and when it began to.
     successor: Option<(ReplicationId, Now)>,
 }
 
@@ -50,7 +50,7 @@ struct Demotion {
 struct Promotion {
     at: Now,
     max_gap_ms: u64,
-    /// How long it took to get a majority.
+    /// The time from the promotion until the server first had its majority.
     gap_ms: Option<u64>,
 }
 
@@ -59,35 +59,37 @@ struct Promotion {
 pub struct OldPrimary {
     pub end: Position,
     pub highest_token: u64,
-    /// Leaving aside a [doubt](crate::quiet::Doubt): a primary loses its replicas in every failover.
+    /// Whether it was in a quiet time. A [doubt](crate::quiet::Doubt) does not count, since a primary loses its
+    /// replicas in every failover.
     pub is_quiet: bool,
     pub has_max_ttl: bool,
-    /// The writes of a transaction count towards the offset only when it ends.
+    /// Whether it was demoted inside `MULTI`. The writes of that transaction are not yet included in the offset.
     pub is_in_transaction: bool,
 }
 
-/// A primary that is shown a proof.
+/// The promoted primary that verifies a proof.
 #[derive(Clone, Copy, Debug)]
 pub struct NewPrimary {
     pub id: ReplicationId,
-    /// How far it had replicated when it was promoted.
+    /// Its position in the old primary's replication stream when it was promoted.
     pub inherited: Position,
 }
 
-/// The settings that say how soon a third server could grant. They are the same on all servers.
+/// The settings that determine how soon a third primary could grant. They are assumed equal on all servers.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub quiet_ms: u64,
-    /// For how long a primary counts a replica that has left.
+    /// How long a primary keeps counting a replica that has left.
     pub lag_ms: u64,
     pub needed_replicas: u64,
 }
 
 impl Timing {
-    /// For how long neither the old nor the new primary may have had a majority.
+    /// The longest safe gap between the old primary losing its majority and the new primary gaining one.
     ///
-    /// If the two are no majority by themselves, the others can follow a third primary. Its quiet time can begin one lag
-    /// before the old primary notices, and it can grant for one lag after the new primary has won them over.
+    /// If more than one replica is needed, the other servers can form a majority under a third primary. Its quiet time
+    /// can start `lag_ms` before the old primary notices, and it can keep granting for `lag_ms` after its replicas have
+    /// joined the new primary.
     fn max_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && Rule::LagMargin.applies() {
             self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))
@@ -98,7 +100,7 @@ impl Timing {
 }
 
 impl Failover {
-    /// This primary has the replicas that it needs to write. Call it several times a second while that is so.
+    /// Records that this primary has enough replicas to write. Call it several times a second while that is true.
     pub fn saw_majority(&mut self, quiet: Quiet, now: Now) {
         let may_be_stale = quiet.is_looking_around(now) || self.isolation.is_in_doubt();
         if may_be_stale && Rule::FreshMajority.applies() {
@@ -111,12 +113,12 @@ impl Failover {
         }
     }
 
-    /// This replica is in sync with its primary.
+    /// Records that this replica is in sync with its primary.
     pub fn synced(&mut self) {
         self.has_synced = true;
     }
 
-    /// This replica has become a primary.
+    /// Records a promotion to primary.
     pub fn promoted(&mut self, timing: Timing, now: Now) {
         self.demotion = None;
         self.promotion = Some(Promotion {
@@ -126,7 +128,7 @@ impl Failover {
         });
     }
 
-    /// This server was told to follow another one. It may have been a replica already.
+    /// Records that this server was pointed at a new primary. It may have been a replica already.
     pub fn demoted(&mut self, mut old: OldPrimary) {
         old.is_quiet |= self.isolation.has_strangers() && Rule::NoStrangers.applies();
         self.isolation.reset();
@@ -138,7 +140,7 @@ impl Failover {
         }
     }
 
-    /// This replica has the history `id` now.
+    /// Records the replication id that this replica now follows.
     pub fn follows(&mut self, id: ReplicationId, now: Now) {
         if let Some(Ok(demotion)) = &mut self.demotion
             && id != demotion.end.id
@@ -161,7 +163,7 @@ impl Failover {
         })
     }
 
-    /// Decides whether the quiet time may end. If so, later tokens are above those of the old primary.
+    /// Verifies a proof. On success the quiet time may end, and later tokens exceed the old primary's.
     pub fn accept(
         &mut self,
         proof: &Proof,
@@ -177,7 +179,7 @@ impl Failover {
         Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
 
         Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
-        // The two spans overlap, so their sum covers the gap without a comparison of clocks.
+        // The old and the new primary's gaps overlap, so their sum bounds the total without comparing their clocks.
         let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
         let max_ms = promotion.max_gap_ms;
         Rule::ShortGap.require(gap_ms < max_ms, Rejection::TooSlow { gap_ms, max_ms })?;
@@ -201,8 +203,8 @@ impl Failover {
     }
 }
 
-/// Whether a primary that starts with all of its own writes knows every lock. If its replicas could elect another one,
-/// it does not: they connect anew, and it has never seen them.
+/// Whether a primary that restarts with a complete AOF knows every lock. It does not if it needs replicas outside a
+/// cluster: one of them may have been promoted while it was down.
 pub fn trusts_own_file(needed_replicas: u64, is_in_cluster: bool) -> bool {
     needed_replicas == 0 || is_in_cluster || !Rule::RestartedPrimary.applies()
 }
@@ -221,7 +223,8 @@ impl Demotion {
     }
 }
 
-/// By the clock that went further: the wall clock can be set back, and the monotonic one stops with a virtual machine.
+/// The elapsed time on whichever clock advanced more. The wall clock can be set back, and the monotonic clock stops
+/// while a virtual machine is paused.
 fn elapsed_ms(from: Now, to: Now) -> u64 {
     let wall = to.wall.0.saturating_sub(from.wall.0);
     let steady = to.steady.0.saturating_sub(from.steady.0);

@@ -1,4 +1,4 @@
-//! A proof, and the one word that it travels as. Servers of different releases exchange it during an upgrade.
+//! The failover proof and its text format. Servers of different releases exchange it during an upgrade.
 
 use crate::time::UnixMicros;
 use std::fmt;
@@ -10,7 +10,7 @@ const FORMAT: &str = "p1";
 pub struct ReplicationId([u8; 40]);
 
 impl ReplicationId {
-    /// What a server reports if it has none.
+    /// The id that a server reports when it has no such history.
     pub const NONE: Self = Self([b'0'; 40]);
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -22,20 +22,20 @@ impl ReplicationId {
     }
 }
 
-/// A history up to and including the byte at `offset`.
+/// A position in a replication stream, up to and including the byte at `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub id: ReplicationId,
     pub offset: u64,
 }
 
-/// What a demoted primary tells its successor.
+/// A demoted primary's evidence, with which its successor can verify that no lock is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// Where the sender stopped writing.
+    /// The old primary's replication position at its demotion.
     pub(super) end: Position,
     pub(super) successor: ReplicationId,
-    /// From when the sender last had a majority until it followed the successor.
+    /// The time from the old primary's last majority until it followed the successor.
     pub(super) gap_ms: u64,
     pub(super) highest_token: u64,
     /// When the proof was handed out.

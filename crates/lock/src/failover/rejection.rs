@@ -1,6 +1,6 @@
 //! Why a server has no proof, or does not accept one.
 
-/// The text follows the [code](Self::code) in a reply.
+/// Why a proof is unavailable or invalid. The error reply is the [code](Self::code) followed by the `Display` text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error(

@@ -1,7 +1,7 @@
-//! Random histories of several locks, against a model made of plain lists.
+//! Compares the engine with a naive model, on random histories of several locks.
 //!
-//! The engine is the one that ships, over a [`Memory`] instead of a server. `Model` keeps its waiters in a
-//! `Vec` and walks all of it for every question.
+//! The real engine runs over a [`Memory`] keyspace. `Model` keeps its waiters in a `Vec`, and scans it for every
+//! decision.
 
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Answer, Grant};
@@ -25,7 +25,7 @@ use std::rc::Rc;
 
 const LOCKS: u8 = 3;
 const OWNERS: [&str; 5] = ["a", "b", "c", "d", "e"];
-/// The longest ttl of a request in a history. Some places are kept for longer.
+/// The longest TTL that a generated request has. Some `QUEUE` keep times are longer.
 const MAX_TTL: u64 = 39;
 const LIMITS: Limits = Limits {
     total: 9,
@@ -35,12 +35,12 @@ const LIMITS: Limits = Limits {
     blocked: 100,
 };
 
-/// What became of a request, by its number.
+/// A result delivered to a waiter, with the request's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Told {
     Granted(u32),
     InVain(u32),
-    /// Its place is kept.
+    /// The client was unblocked, but the request stays queued.
     Queued(u32),
 }
 
@@ -51,7 +51,7 @@ impl Told {
     }
 }
 
-/// How a request waits, in milliseconds.
+/// How a request waits. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     No,
@@ -60,7 +60,7 @@ enum Way {
     GiveUp,
 }
 
-/// What a request wants.
+/// The parameters of an acquire.
 #[derive(Clone, Debug)]
 pub struct Wish {
     /// One lock, or several for an exclusive request without `reentrant`.
@@ -75,27 +75,27 @@ pub struct Wish {
 #[derive(Clone, Debug)]
 pub enum Op {
     Ask(Wish),
-    /// One of the holders of a lock ends one hold, perhaps naming its token.
+    /// Releases one hold. The fields select the lock and one of its holders.
     Release(u8, u8),
-    /// The lease of one of the holders is set anew.
+    /// Renews a lease. The fields are the lock, the holder's index and the TTL.
     Renew(u8, u8, u16),
-    /// Somebody deletes the key.
+    /// A client deletes the key with `DEL`.
     Delete(u8),
-    /// Somebody sets the key without the module's knowledge.
+    /// A client overwrites the key with a plain `SET`.
     Set(u8, u16),
-    /// One of the clients that wait goes away.
+    /// A blocked client disconnects.
     Leave(u8),
     /// Time passes.
     Pass(u16),
-    /// Somebody sets the wall clock.
+    /// The wall clock jumps by this many milliseconds.
     SetClock(i16),
     /// Whole databases are emptied.
     Flush,
-    /// The server is promoted, and grants nothing for so long.
+    /// Starts a quiet time of this many milliseconds, as after a promotion.
     Quiet(u16),
 }
 
-/// Any bytes are something that may happen, so that a fuzzer can think of it too.
+/// Maps arbitrary bytes to a valid operation, so that a fuzzer can generate histories.
 impl From<[u8; 8]> for Op {
     fn from(bytes: [u8; 8]) -> Self {
         let [kind, lock, .., ttl, number, _] = bytes;
@@ -165,7 +165,7 @@ fn timeout(ms: Option<u64>) -> Timeout {
         .map_or(Timeout::Forever, Timeout::Millis)
 }
 
-/// What clients were told, and grants whose clients the server is yet to be done with.
+/// Collects the replies to blocked clients, and the grants whose delivery is still pending.
 #[derive(Debug, Default)]
 struct Inbox {
     told: Vec<Told>,
@@ -236,7 +236,7 @@ impl Caller for Asker<'_> {
     }
 }
 
-/// What a request was answered at once.
+/// The immediate reply to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reply {
     Granted,
@@ -351,7 +351,7 @@ impl Server {
         expiry.into_iter().chain(steady).chain(at_once).min()
     }
 
-    /// Does all that is due, and delivers all answers.
+    /// Runs the timer until nothing is due, and delivers all replies.
     fn run(&mut self, now: Now) {
         for _ in 0..1_000 {
             let grants = mem::take(&mut self.inbox.borrow_mut().grants);
@@ -368,7 +368,7 @@ impl Server {
         panic!("something stays due");
     }
 
-    /// What clients were told, by message or by answer.
+    /// Takes the results that clients received, as replies or Pub/Sub messages.
     fn told(&mut self) -> Vec<Told> {
         let published = self.keys.published.drain(..).map(|(channel, _)| {
             let id = channel.try_into().expect("the number of a request");
@@ -387,7 +387,7 @@ struct ModelHolder {
     request: Option<u8>,
     until: i64,
     is_shared: bool,
-    /// Which grant it is.
+    /// The grant's sequence number, which stands in for its token.
     grant: u32,
 }
 
@@ -395,13 +395,13 @@ struct ModelHolder {
 struct ModelWaiter {
     id: u32,
     wish: Wish,
-    /// When its client, or its place, has waited long enough.
+    /// When the `BLOCK` timeout or the `QUEUE` keep time expires.
     until: Option<u64>,
-    /// Until when its question waits for an answer, if its place is kept.
+    /// For `QUEUE` with `BLOCK`: when the client is unblocked.
     poll: Option<u64>,
-    /// The number of the request with which it first arrived.
+    /// The queue position, which is the number of the waiter's first request.
     rank: u32,
-    /// Whether it is a re-entry or a copy that arrived in a quiet time.
+    /// Whether this is a re-entry or a retry that arrived in a quiet time.
     is_held_back: bool,
 }
 
@@ -410,7 +410,7 @@ impl ModelWaiter {
         matches!(self.wish.way, Way::Keep(..))
     }
 
-    /// For how long it gets the lock.
+    /// The lease that this waiter would get if granted now.
     fn ttl(&self, steady: u64) -> i64 {
         match (self.wish.way, self.poll) {
             (Way::Keep(..), None) => {
@@ -431,17 +431,17 @@ struct Model {
     waiters: Vec<ModelWaiter>,
     told: Vec<Told>,
     grants: u32,
-    /// The grant that each request came to.
+    /// The grant number of each request with an id.
     requests: BTreeMap<RequestKey, u32>,
-    /// Grants that their owners have ended, each for one lock, and requests that gave up.
+    /// The `(lock, grant)` pairs that were released or withdrawn. A retry of these gets `ENDED`.
     ended: BTreeSet<(u8, u32)>,
-    /// Until when each grant to a kept place awaits its first claim.
+    /// The deadline for claiming each grant to a `QUEUE` waiter.
     unclaimed: BTreeMap<u32, u64>,
-    /// The grant and the rank of places whose lease was capped.
+    /// The grant number and queue position of `QUEUE` waiters whose lease was capped at `MAX_TTL`.
     ranks: BTreeMap<RequestKey, (u32, u32)>,
     wall: i64,
     steady: u64,
-    /// Until when nobody is granted anything.
+    /// The end of the quiet time.
     quiet_until: u64,
 }
 
@@ -481,8 +481,8 @@ impl Model {
         }
     }
 
-    /// Whether the request is a repetition or a re-entry of what its owner holds. `knows_all` says that all
-    /// earlier requests are known, and not only that of the hold.
+    /// Applies the request as a retry or re-entry of its owner's hold, and returns whether it was one. With
+    /// `knows_all`, any earlier request id marks a retry, not just the id stored in the lock.
     fn try_again(&mut self, wish: &Wish, ttl: i64, knows_all: bool) -> bool {
         let [lock] = wish.locks.as_slice() else {
             return false;
@@ -588,7 +588,8 @@ impl Model {
         self.clone().try_again(wish, wish.ttl, true)
     }
 
-    /// Grants what a quiet time held back. A kept place without a client is only told to ask again.
+    /// Grants the requests that a quiet time held back. A `QUEUE` waiter without a blocked client is only prompted to
+    /// retry.
     fn resume(&mut self) {
         while !self.is_quiet()
             && let Some(place) = self.waiters.iter().position(|waiter| waiter.is_held_back)
@@ -604,8 +605,8 @@ impl Model {
         }
     }
 
-    /// Whether a wait of somebody leads to the asker, along waits for holders and for those who stand before
-    /// and want several locks.
+    /// Whether the wait-for graph has a path from the request `who` to the owner `asker`. Edges lead to holders, and to
+    /// multi-key requests ahead in the queue.
     fn leads_to(
         &self,
         asker: &str,
@@ -647,7 +648,7 @@ impl Model {
         })
     }
 
-    /// A search that gives up finds only an owner that would wait for itself.
+    /// Whether waiting would deadlock. With `gives_up`, detects only an owner that would wait for its own lock.
     fn is_deadlock(&self, wish: &Wish, gives_up: bool) -> bool {
         let holds = |lock: &u8| {
             self.of(*lock)
@@ -788,7 +789,7 @@ impl Model {
         }
     }
 
-    /// Milliseconds to the next moment at which something happens by itself.
+    /// Milliseconds until the next expiry, timeout or end of a quiet time.
     fn next_event(&self) -> Option<u64> {
         let quiet_left = self.quiet_until.saturating_sub(self.steady);
         let leases = (0..LOCKS)
@@ -805,7 +806,7 @@ impl Model {
     }
 }
 
-/// The engine and the model, which are told the same.
+/// The engine and the model, which receive the same operations.
 #[derive(Default)]
 struct Pair {
     server: Server,
@@ -822,7 +823,7 @@ impl Pair {
         }
     }
 
-    /// Lets something happen.
+    /// Applies one operation to both the engine and the model.
     fn act(&mut self, id: u32, op: Op) -> Result<(), TestCaseError> {
         let now = self.now();
         match op {
@@ -945,7 +946,7 @@ impl Pair {
         Ok(())
     }
 
-    /// What expires is deleted, and what is due by now happens now, as the server's timer would see to.
+    /// Expires keys and runs all due work, as the server's timer would.
     fn run(&mut self) {
         let now = self.now();
         self.server.keys.expire(now.wall.as_millis());
@@ -954,16 +955,16 @@ impl Pair {
         self.server.run(now);
     }
 
-    /// Both have the same to show.
+    /// Asserts that the engine and the model agree.
     fn compare(&mut self) -> Result<(), TestCaseError> {
         let now = self.now();
-        // In the same order for each lock; among different locks there is no order.
+        // Compare the results lock by lock, since different locks are served in no defined order.
         let (told, expected) = (self.server.told(), mem::take(&mut self.model.told));
         for lock in 0..LOCKS {
             let of_lock = |told: &[Told]| -> Vec<Told> {
                 let mut told = told.to_vec();
                 told.retain(|told| self.wanted[&told.id()].contains(&lock));
-                // Messages and answers have no order among themselves.
+                // Pub/Sub messages and replies are not ordered relative to each other.
                 told.sort_by_key(|told| told.id());
                 told
             };
@@ -975,7 +976,7 @@ impl Pair {
             prop_assert!(!is_alone || holders.len() == 1, "{holders:?}");
         }
 
-        // Never late, and asleep for ever only when there is nothing to wait for.
+        // The engine's timer must never be late, and may be unset only if no event is pending.
         let wake = self.server.next_due(now);
         match self.model.next_event() {
             Some(next) => {
@@ -993,8 +994,7 @@ impl Pair {
             let queue: Vec<u64> = queue.map(|waiter| waiter.client_id.0).collect();
             let expected = self.model.queue(lock).map(|waiter| waiter.id.into());
             prop_assert_eq!(&queue, &expected.collect::<Vec<u64>>());
-            // A lock is never free while somebody waits for it, unless the first one wants
-            // others too, or nobody is granted anything.
+            // A lock with waiters may be free only in a quiet time, or if its first waiter needs other locks too.
             let head = self.model.queue(lock).next();
             let wants_one = head.is_some_and(|head| head.wish.locks.len() == 1);
             let may_be_free = !wants_one || self.model.is_quiet();
@@ -1020,12 +1020,12 @@ impl Pair {
     }
 }
 
-/// The engine does what the model does.
+/// Checks that the engine and the model agree after every step of `history`.
 pub fn check(history: impl IntoIterator<Item = Op>) -> Result<(), TestCaseError> {
     check_with_steps(history, MAX_STEPS)
 }
 
-/// [`check`], with a search for deadlocks that gives up after so many steps.
+/// Like [`check`], but limits the deadlock search to `max_search_steps`.
 fn check_with_steps(
     history: impl IntoIterator<Item = Op>,
     max_search_steps: usize,
@@ -1040,7 +1040,7 @@ fn check_with_steps(
         pair.run();
         pair.compare()?;
     }
-    // Nothing is left behind by those who are gone.
+    // Removing all waiters must leave the wait table empty.
     while pair.server.engine.waits.take_any().is_some() {}
     prop_assert!(pair.server.engine.waits.holds_nothing());
     Ok(())
@@ -1087,8 +1087,8 @@ mod tests {
         }
     }
 
-    /// The search of "c" notes that "a" shares lock 0 and waits. That is out of date when "a" starts a search itself.
-    /// Random histories almost never get this far.
+    /// A history with a stale cache entry, which random histories almost never produce. The deadlock search for "c"
+    /// caches "a" as a waiting holder of lock 0. Then "a" releases that lock and triggers another search.
     fn a_waiting_reader_releases_its_share() -> Vec<Op> {
         let ask = |owner, lock, mode| {
             let (locks, way) = (vec![lock], Way::Block(None));
@@ -1123,8 +1123,8 @@ mod tests {
         }
     }
 
-    /// The clock that a server expires keys by can stand still behind the wall clock, so a lease can
-    /// have expired here while its key is still there. It is due once each time that the timer goes off.
+    /// The server's cached clock can lag, so a key may still exist after its lease has expired by our clock. The lock
+    /// must be rechecked once per timer run, not in a loop.
     #[test]
     fn an_expired_lease_that_the_server_still_shows_is_due_again_and_not_over_and_over() {
         let mut server = Server::default();
@@ -1143,7 +1143,7 @@ mod tests {
         assert_eq!(server.told(), [Told::Granted(2)]);
     }
 
-    /// After a promotion nobody becomes a holder, and those who are go on.
+    /// A quiet time blocks new grants, but existing holders keep their locks and can release them.
     #[test]
     fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
         let mut server = Server::default();
@@ -1188,7 +1188,7 @@ mod tests {
         assert_eq!(server.told(), [Told::Granted(2)]);
     }
 
-    /// A limit that is lowered holds for requests that wait, and for leases that the server renews.
+    /// Lowering `lock.max-ttl` also affects requests that are already waiting.
     #[test]
     fn nobody_is_granted_a_lock_for_longer_than_allowed() {
         let mut server = Server::default();
@@ -1202,7 +1202,7 @@ mod tests {
         assert!(server.keys.keys.is_empty());
     }
 
-    /// The timer may be later than a command. Whoever waits is served first all the same.
+    /// Waiters are served first, even if a new request arrives before the timer notices the expiry.
     #[test]
     fn a_command_passes_on_what_is_free_before_it_looks() {
         let mut server = Server::default();
@@ -1216,7 +1216,7 @@ mod tests {
         assert_eq!(server.told(), [Told::Granted(2)]);
     }
 
-    /// The timer may be later than a command. A place that was kept for long enough is over all the same.
+    /// A place expires with its keep time, even if the timer has not removed it yet.
     #[test]
     fn a_place_that_nobody_asks_for_in_time_is_worth_nothing() {
         let kept = |owner, keep_ms| Wish {
@@ -1228,13 +1228,13 @@ mod tests {
         assert_eq!(server.ask(2, &kept("late", 5), at(0)), Reply::Queued);
         assert_eq!(server.ask(3, &kept("gone", 5), at(1)), Reply::Queued);
         assert_eq!(server.ask(4, &kept("c", 50), at(1)), Reply::Queued);
-        // Whoever asks too late stands at the end, and whoever is gone is passed over.
+        // A late retry joins the end of the queue, and an expired waiter is skipped.
         assert_eq!(server.ask(5, &kept("late", 5), at(5)), Reply::Queued);
         assert_eq!(server.release(0, "a", at(6)), Done::Yes);
         assert_eq!(server.ask(6, &kept("c", 50), at(6)), Reply::Granted);
     }
 
-    /// So does its question that still waits for an answer.
+    /// Withdrawing a request also unblocks a client that is still blocked on it.
     #[test]
     fn a_request_that_gives_up_leaves_the_queue() {
         let asked = |way| Wish {
@@ -1273,7 +1273,7 @@ mod tests {
             inbox: &server.inbox,
         };
         let (lock, keys) = (Lock { db: 0, key: &[0] }, &mut server.keys);
-        // A copy needs no room of its own.
+        // Repeating the request does not count against the watch limits.
         for _ in 0..2 {
             let renewed = server.engine.renew(keys, lock, &lease, at(0), &caller);
             assert_eq!(renewed, Ok(Done::Yes));
@@ -1306,7 +1306,6 @@ mod tests {
         assert!(next.get() > at(5).wall.0);
     }
 
-    /// A grant whose client was gone is the next one's.
     #[test]
     fn a_grant_that_reaches_nobody_is_passed_on() {
         let mut server = Server::default();
@@ -1325,7 +1324,8 @@ mod tests {
         assert!(server.keys.keys.is_empty());
     }
 
-    /// A place whose answer got lost is kept for a moment. What its owner was told of another hold stays true.
+    /// An undelivered grant to a `QUEUE` waiter normally gets a lease of its keep time. That must not shorten the lease
+    /// of another hold that the owner did receive.
     #[test]
     fn a_grant_that_reaches_nobody_leaves_the_lease_of_a_reentry() {
         let reentrant = |request, ttl, way| Wish {
@@ -1349,7 +1349,7 @@ mod tests {
         assert_eq!(server.ask(4, &wish("c", Way::No), at(50)), Reply::Busy);
     }
 
-    /// However many are to be returned before it.
+    /// There are more undelivered grants than fit in one slice, so this one is still pending when its retry arrives.
     #[test]
     fn a_hold_stays_when_a_copy_of_its_request_was_told_of_it() {
         let mut server = Server::default();
@@ -1378,7 +1378,6 @@ mod tests {
         assert_eq!(server.release(0, "1", at(1)), Done::Yes);
     }
 
-    /// Leases run on while the server refuses writes, and nobody is granted anything.
     #[test]
     fn nothing_is_granted_while_the_server_refuses_writes() {
         let mut server = Server::default();
@@ -1396,7 +1395,7 @@ mod tests {
         assert_eq!(server.told(), [Told::Granted(2)]);
     }
 
-    /// A server with a hundred held locks that somebody waits for, and a last one whose lease ends earlier.
+    /// Creates a server with 101 contended locks. The lease of the last one expires first.
     fn with_many_queues() -> Server {
         let mut server = Server::default();
         server.engine.limits.total = 1_000;
@@ -1416,7 +1415,7 @@ mod tests {
         server
     }
 
-    /// In how many turns everything that is due is done once.
+    /// Enough timer runs to check each of the 101 locks once.
     const TURNS: usize = 101_usize.div_ceil(SLICE) + 1;
 
     #[test]
@@ -1441,7 +1440,7 @@ mod tests {
         assert_eq!(server.told(), [Told::Granted(100)]);
     }
 
-    /// Has the lease of a lock of "a" renewed for a connection.
+    /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
     fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<Done, Refusal> {
         let lease = crate::engine::Lease {
             owner: owner("a"),
@@ -1461,7 +1460,7 @@ mod tests {
         engine.renew(keys, lock, &lease, at(0), &caller)
     }
 
-    /// The release of a hold ends all of its watches in one go.
+    /// The limit exists because a release removes all watches of its hold in one step.
     #[test]
     fn a_hold_is_watched_by_a_limited_number_of_connections() {
         let mut server = Server::default();
@@ -1482,7 +1481,7 @@ mod tests {
         assert_eq!(watch(&mut server, 99, lock, 1_000), Ok(Done::Yes));
     }
 
-    /// Connections that close with many watched locks, one after the other, keep no lease of others from being renewed.
+    /// Cleaning up closed connections with many watches must not delay other renewals.
     #[test]
     fn leases_are_renewed_while_others_leave() {
         let mut server = Server::default();
@@ -1511,7 +1510,7 @@ mod tests {
         assert_eq!(server.engine.stats.watchdog_renewals, 1);
     }
 
-    /// A replica grants nothing, and what waited there is in nobody's way if it is promoted again.
+    /// Demotion removes all waiters, so they do not count against the limits after a later promotion.
     #[test]
     fn nobody_waits_at_a_server_that_became_a_replica() {
         let mut server = Server::default();
@@ -1535,7 +1534,7 @@ mod tests {
         }
     }
 
-    /// It takes several slices, and the timer can do them one after the other.
+    /// 100 renewals take several slices, so `is_behind` must stay true until all are done.
     #[test]
     fn leases_are_renewed_until_none_is_left_to_renew() {
         let mut server = Server::default();
@@ -1561,7 +1560,7 @@ mod tests {
         assert_eq!(server.engine.stats.watchdog_renewals, 100);
     }
 
-    /// Many can begin to wait while there is room for the leases of all.
+    /// Each waiter is within the watch limit when it arrives, so the limit must be rechecked at the grant.
     #[test]
     fn no_more_leases_are_watched_than_allowed_when_many_are_granted_at_once() {
         let mut server = Server::default();
@@ -1592,7 +1591,7 @@ mod tests {
         assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
     }
 
-    /// Whoever keeps a place can do without a blocked connection, and others need theirs to release locks.
+    /// A `QUEUE` request works without blocking, and holders need free connections to release their locks.
     #[test]
     fn a_place_is_kept_without_a_connection_when_too_many_are_blocked() {
         let mut server = Server::default();
@@ -1610,7 +1609,7 @@ mod tests {
         assert_eq!(server.ask(5, &kept("c"), at(10)), Reply::Waits);
     }
 
-    /// A release of many locks passes on what one slice has time for. The timer passes on the rest.
+    /// The release itself hands over one slice of locks, and the timer hands over the rest.
     #[test]
     fn a_release_of_many_locks_passes_them_on_in_slices() {
         const COUNT: u8 = 100;
@@ -1644,7 +1643,7 @@ mod tests {
         }
     }
 
-    /// All of them would be granted together.
+    /// The limit exists because an owner's re-entrant requests are all granted in one step.
     #[test]
     fn an_owner_has_a_limited_number_of_requests_for_one_lock() {
         let mut server = Server::default();
@@ -1666,7 +1665,7 @@ mod tests {
         assert_eq!(server.ask(201, &other, at(0)), Reply::Waits);
     }
 
-    /// What many wait for is dealt with in slices, in order.
+    /// Queue order is preserved across slices.
     #[test]
     fn many_are_granted_in_slices() {
         let mut server = Server::default();

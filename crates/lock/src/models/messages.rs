@@ -1,7 +1,7 @@
-//! Clients that take their grants from messages, against the engine that ships.
+//! Model test of grants delivered by Pub/Sub message, using the real engine.
 //!
-//! Requests and messages arrive late, twice or never. Connections close, and the server crashes and loses what was not
-//! in its file. No client may believe in a lease for longer than the server keeps it.
+//! Requests and messages arrive late, twice or never. Connections close, and the server crashes and loses writes that
+//! were not in its AOF. No client may believe that its lease lasts longer than it does on the server.
 
 use crate::delivery::Answer;
 use crate::engine::{Caller, Engine, Lease, Outcome, Request, Wait};
@@ -68,14 +68,14 @@ impl Caller for Connection {
     }
 }
 
-/// A mistake that the model has to find.
+/// A deliberately injected bug that the model must detect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mistake {
     CountingFromLastRequest,
     PublishingBeforeFile,
 }
 
-/// One call for the lock. Its number is its owner and its request id.
+/// One attempt to acquire the lock. `number` serves as both owner and request id.
 #[derive(Clone, Copy)]
 struct Call {
     number: u64,
@@ -84,7 +84,7 @@ struct Call {
     mode: Mode,
     first_sent: u64,
     last_sent: u64,
-    /// The token, and the end of the lease.
+    /// The token and lease end that the client believes it has.
     belief: Option<(Token, u64)>,
 }
 
@@ -152,7 +152,7 @@ impl World {
             0..7 => self.send(client, choice),
             7..9 => {
                 if let Some((client, copy)) = recent(&self.requests, choice) {
-                    // Not even a copy with a shorter ttl may shorten what was announced.
+                    // Even a duplicate with a shorter TTL must not shorten an announced lease.
                     let ttl = copy.ttl >> (who % 2);
                     self.acquire(client, Call { ttl, ..copy });
                 }
@@ -180,7 +180,7 @@ impl World {
         assert!(self.engine.run_timers(&mut self.keys, now));
     }
 
-    /// Ends a turn of the event loop. Replies leave after that.
+    /// Writes the AOF, as the server does in each event loop iteration before it sends replies.
     fn write_file(&mut self) {
         self.engine.announcements.mark_stored();
         self.file.clone_from(&self.keys.keys);
@@ -318,8 +318,8 @@ impl World {
     }
 }
 
-/// Runs the same random histories each time. Returns how many grants came by message, or a history that ends with a
-/// false belief.
+/// Runs a fixed set of random histories. Returns the number of grants delivered by message, or a history in which a
+/// client overestimates its lease.
 fn search(mistake: Option<Mistake>) -> Result<usize, Vec<[u8; 3]>> {
     let mut runner = TestRunner::deterministic();
     let histories = prop::collection::vec(any::<[u8; 3]>(), 200);

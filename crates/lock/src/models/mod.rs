@@ -1,5 +1,4 @@
-//! Models that are too simple to be wrong, and the same histories run by them and by what ships. Unit tests
-//! make the histories up, and so do fuzzers.
+//! Simple reference models that the real code is compared with. Property tests and fuzzers generate the histories.
 
 #![allow(
     clippy::expect_used,

@@ -1,7 +1,7 @@
-//! Random histories of one exclusive lock, against a model that is too simple to be wrong.
+//! Compares the rules with a naive model, on random histories of one exclusive lock.
 //!
-//! The rules work on what a key holds: bytes and a deadline. The model knows no bytes; it keeps the
-//! holder as a struct, and for the token only whether it rose.
+//! The rules work on a key's bytes and deadline. The model keeps the holder as a struct, and checks only that new
+//! tokens rise.
 
 use crate::fence::{Fence, Token};
 use crate::lease::{Deadline, Ttl};
@@ -44,15 +44,15 @@ impl Keyspace {
     }
 }
 
-/// The holder, as one would tell it to a colleague.
+/// The model's view of the lock's holder.
 #[derive(Clone, Debug)]
 struct Holder {
     owner: &'static str,
-    /// `None`: by a plain `SET`.
+    /// `None` for a lock written by a plain `SET`.
     token: Option<Token>,
     holds: u64,
     request: Option<u8>,
-    /// The last millisecond; `None`: for ever.
+    /// The last millisecond of the lease, or `None` if it never expires.
     until: Option<i64>,
 }
 
@@ -83,12 +83,12 @@ pub enum Op {
     Clock(i64),
 }
 
-/// Any bytes are something that may happen, so that a fuzzer can think of it too.
+/// Maps arbitrary bytes to a valid operation, so that a fuzzer can generate histories.
 impl From<[u8; 5]> for Op {
     fn from([kind, owner, ttl, request, flags]: [u8; 5]) -> Self {
         let owner = ["a", "b", "lk1:1:1:a"][usize::from(owner % 3)];
         let ttl = i64::from(ttl % 49) + 1;
-        // Some(true): the token of the present hold; Some(false): another one.
+        // `Some(true)` passes the current holder's token, and `Some(false)` a wrong one.
         let with_token = [None, Some(true), Some(false)][usize::from(flags % 3)];
         match kind % 19 {
             0..6 => Self::Acquire {
@@ -114,7 +114,7 @@ impl From<[u8; 5]> for Op {
     }
 }
 
-/// The token that an op names, and whether a hold with `token` may be touched under it.
+/// Returns the `TOKEN` argument for an operation, and whether a hold with `token` should accept it.
 fn named(with_token: Option<bool>, token: Option<Token>) -> (Option<Token>, bool) {
     match with_token {
         None => (None, true),
@@ -123,7 +123,7 @@ fn named(with_token: Option<bool>, token: Option<Token>) -> (Option<Token>, bool
     }
 }
 
-/// The key and the model, which are told the same.
+/// The stored key and the model, which receive the same operations.
 #[derive(Default)]
 struct Pair {
     keyspace: Keyspace,
@@ -138,7 +138,7 @@ impl Pair {
         UnixMicros(self.now.unsigned_abs() * 1_000)
     }
 
-    /// Lets something happen.
+    /// Applies one operation to both the key and the model.
     fn act(&mut self, op: &Op) -> Result<(), TestCaseError> {
         let now = self.now;
         self.keyspace.expire(UnixMillis(now));
@@ -319,7 +319,7 @@ impl Pair {
         Ok(())
     }
 
-    /// What an operator sees is what the model knows.
+    /// Asserts that the stored lock matches the model.
     fn compare(&self) -> Result<(), TestCaseError> {
         let hold = match self.keyspace.state() {
             LockState::Exclusive(hold) => Some(hold),
@@ -339,7 +339,7 @@ impl Pair {
     }
 }
 
-/// The rules do what the model does.
+/// Checks that the rules and the model agree after every step of `history`.
 pub fn check(history: impl IntoIterator<Item = Op>) -> Result<(), TestCaseError> {
     let mut pair = Pair {
         now: 1_000_000,

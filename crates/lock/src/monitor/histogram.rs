@@ -1,16 +1,16 @@
-//! Durations in fixed buckets, as Prometheus wants them: the difference of two readings is the histogram of the time
-//! in between.
+//! Prometheus-style histograms. The buckets are fixed, so subtracting two readings gives the histogram of the interval
+//! between them.
 
 /// The upper bounds of the buckets, inclusive. They are part of the names of `INFO` fields.
 pub const BOUNDS_MS: [u64; 14] = [
     1, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 60_000, 600_000,
 ];
 
-/// See the [module](self).
+/// A histogram of durations, with the buckets of [`BOUNDS_MS`].
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [u64; BOUNDS_MS.len()],
-    /// All durations, including those above the last bound.
+    /// The number of recorded durations, including those above the last bound.
     pub count: u64,
     pub sum_ms: u64,
 }

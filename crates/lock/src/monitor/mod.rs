@@ -1,5 +1,4 @@
-//! What operators are told about holds and waits that have ended: the slow log, and histograms. No decision about a
-//! lock depends on it.
+//! The slow log and the histograms of completed holds and waits. They are for monitoring only, and never affect a lock.
 
 mod histogram;
 mod patterns;
@@ -16,7 +15,7 @@ use crate::queue::{Obstacle, Waiter};
 use crate::record::{Owner, OwnerBuf};
 use crate::time::Now;
 
-/// See the [module](self).
+/// Records completed holds and waits.
 #[derive(Debug, Default)]
 pub struct Monitor {
     pub log: SlowLog,
@@ -24,7 +23,8 @@ pub struct Monitor {
     pub slow_hold_ms: u64,
     /// The shortest wait that is logged.
     pub slow_wait_ms: u64,
-    /// Locks that are held and waited for at length on purpose. They would dominate every measure of time.
+    /// Keys that are held for a long time on purpose, such as leader locks. They are excluded from the histograms,
+    /// which they would dominate.
     pub long_held: KeyPatterns,
     pub hold_times: Histogram,
     pub wait_times: Histogram,
@@ -33,8 +33,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Records that an owner released its last hold. The token tells when that began, so nothing is kept for a lock
-    /// while it is held.
+    /// Records that an owner released its last hold. The token is the grant's timestamp, so no state is needed while a
+    /// lock is held.
     pub fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
         let held_ms = age_ms(token, now);
         if !self.long_held.matches(lock.key) {

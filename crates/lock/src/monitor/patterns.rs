@@ -1,12 +1,12 @@
-//! Sets of keys, as an operator writes them: `leader:* *:election scheduler`.
+//! Key patterns from the configuration, such as `leader:* *:election scheduler`.
 //!
-//! They are matched on every release, so a pattern is only a prefix and a suffix.
+//! They are matched on every release, so for speed a pattern may contain only one `*`.
 
 use std::str::FromStr;
 
 const MAX_PATTERNS: usize = 32;
 
-/// See the [module](self).
+/// A list of key patterns, parsed from a space-separated string.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct KeyPatterns(Vec<Pattern>);
 

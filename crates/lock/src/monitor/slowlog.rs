@@ -10,18 +10,18 @@ use crate::time::{Now, UnixMillis};
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 
-/// Longer keys are not logged. Whole, they would make the log's memory unbounded; truncated, they could not be checked
-/// against a reader's key patterns.
+/// Longer keys are not logged. Storing them would make the log's memory unbounded, and a truncated key could not be
+/// checked against the reader's ACL.
 const MAX_KEY_LEN: usize = 1_024;
 
-/// What an entry is about.
+/// The kind of a slow log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
     /// A long hold was released.
     Hold,
-    /// A long wait ended with the lock.
+    /// A long wait ended with a grant.
     Wait,
-    /// A long wait ended without it.
+    /// A long wait ended without a grant.
     Timeout,
     /// A lease expired while a request waited.
     Expired,
@@ -39,11 +39,11 @@ pub struct Entry {
     pub owner: Option<OwnerBuf>,
     pub token: Option<Token>,
     pub duration_ms: Option<u64>,
-    /// Who held the lock when the owner asked for it.
+    /// The lock's holder when `owner` requested it.
     pub holder: Option<OwnerBuf>,
 }
 
-/// See the [module](self).
+/// A bounded log of recent events, with one ring buffer per kind.
 #[derive(Debug, Default)]
 pub struct SlowLog {
     /// Newest first.

@@ -1,4 +1,4 @@
-//! Joining and leaving.
+//! Adding, updating and removing waiters.
 
 use super::{Client, Entry, Patience, Progress, Ticket, WaitTable, Waiter};
 use crate::lease::Ttl;
@@ -10,9 +10,8 @@ use crate::watchdog::ClientId;
 use std::mem;
 use std::rc::Rc;
 
-/// Joining and leaving.
 impl<C: Client> WaitTable<C> {
-    /// Puts a request at the end of the queue of each of its locks, or back to the rank that it kept.
+    /// Adds a waiter to the queue of each of its locks: at the end, or at its earlier position if `rank` is given.
     pub fn join(&mut self, locks: Locks, waiter: Waiter<C>, rank: Option<Rank>) -> Ticket {
         let ticket = Ticket(rank.map_or(self.next_ticket, |rank| rank.number));
         self.next_ticket += 1;
@@ -55,7 +54,7 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Makes the first request of a queue check again which queues it heads, since another may get ahead of it.
+    /// Clears the first waiter's cached count of the queues it heads, since a returning waiter may move ahead of it.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
@@ -65,9 +64,9 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Removes a waiter from its queues, wherever it is. `None` if it no longer waits.
+    /// Removes a waiter from its queues. Returns `None` if it is no longer waiting.
     ///
-    /// The next in line may be granted now, so the lock is marked.
+    /// Schedules a recheck of each queue that it headed, since the next waiter may now get the lock.
     pub fn leave(&mut self, ticket: Ticket) -> Option<Waiter<C>> {
         let locks = self.waiters.get(&ticket)?.locks.clone();
         let headed: Locks = locks
@@ -81,8 +80,8 @@ impl<C: Client> WaitTable<C> {
         Some(entry.waiter)
     }
 
-    /// The client of a waiter is gone. A request that blocked it leaves the queue. A kept place
-    /// stays for as long as it would have without this question.
+    /// Detaches a blocked client. A `BLOCK` waiter leaves the queue, while a `QUEUE` waiter stays for its keep time.
+    /// Returns the client, and whether the waiter stays.
     pub fn client_gone(&mut self, handle: C::Handle, now: SteadyMillis) -> Option<(C, bool)> {
         let ticket = *self.blocked.get(&handle)?;
         if let Some(client) = self.end_poll(ticket, now) {
@@ -92,8 +91,8 @@ impl<C: Client> WaitTable<C> {
         Some((client, false))
     }
 
-    /// Ends the pending question of a kept place, whose time starts now. `None` if there is no such
-    /// question.
+    /// Takes the blocked client of a `QUEUE` waiter, and restarts the keep time. Returns `None` if there is no such
+    /// client.
     pub(super) fn end_poll(&mut self, ticket: Ticket, now: SteadyMillis) -> Option<C> {
         self.change_patience(ticket, |waiter| {
             let Patience::Kept(kept) = &mut waiter.patience else {
@@ -105,8 +104,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// The request of a kept place is sent again. Returns the client that still waits for the
-    /// answer to an earlier question.
+    /// Updates a `QUEUE` waiter for a retry. Returns the client that is still blocked on the previous attempt, if any.
     pub fn ask_again(
         &mut self,
         ticket: Ticket,
@@ -124,7 +122,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Makes a kept place that of the connection which asks for it now.
+    /// Assigns a `QUEUE` waiter to the connection that retried it.
     pub(crate) fn move_to(&mut self, ticket: Ticket, client_id: ClientId) {
         let before = self.waiter(ticket).map(|waiter| waiter.client_id);
         if let Some(before) = before.filter(|before| *before != client_id) {
@@ -137,7 +135,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Changes how a waiter waits.
+    /// Applies `change` to a waiter, and updates the indexes of timeouts, blocked clients and orphans.
     fn change_patience<R>(
         &mut self,
         ticket: Ticket,
@@ -206,9 +204,8 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Iterates over the locks of a request to find out whether all are free: the one to check
-    /// after `looked_at` others, or `None` after the last. The first is the one that was last
-    /// [found held](WaitTable::found_held).
+    /// Returns the waiter's lock at index `looked_at`, or `None` past the last. The order is rotated to start at the
+    /// lock last [found held](WaitTable::found_held), which is the most likely to be held still.
     pub fn wanted(&self, ticket: Ticket, looked_at: usize) -> Option<&LockName> {
         let entry = self.waiters.get(&ticket)?;
         let len = entry.locks.len();
@@ -216,7 +213,7 @@ impl<C: Client> WaitTable<C> {
         entry.locks.get(index).filter(|_| looked_at < len)
     }
 
-    /// Notes that the lock that comes after `looked_at` others is held.
+    /// Records that the lock which [`wanted`](Self::wanted) returned for `looked_at` is held.
     pub fn found_held(&mut self, ticket: Ticket, looked_at: usize) {
         if let Some(entry) = self.waiters.get_mut(&ticket) {
             let len = entry.locks.len().max(1);
@@ -254,7 +251,7 @@ impl<C: Client> WaitTable<C> {
         Some(*entry)
     }
 
-    /// Keeps `long` in step with the length of a queue.
+    /// Updates the `long` index after a queue's length has changed.
     fn note_len(&mut self, name: &LockName, before: usize, after: usize) {
         let class = |len: usize| len.checked_ilog2().filter(|class| *class > 0);
         let (before, after) = (class(before), class(after));
@@ -309,7 +306,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Frees memory that is no longer needed after many have waited. Call it from time to time.
+    /// Frees the spare queue and empty per-database maps. Call it periodically.
     pub fn give_back(&mut self) {
         self.spare = None;
         self.queues.retain(|_, queues| !queues.is_empty());

@@ -1,4 +1,4 @@
-//! When a queue needs attention.
+//! Schedules timeouts, and rechecks of contended locks.
 
 use super::{Client, Sweep, Ticket, WaitTable, Waiter};
 use crate::holders::Holder;
@@ -9,18 +9,17 @@ use crate::time::{SteadyMillis, UnixMillis};
 use crate::wakeup::Wakeup;
 use std::fmt::Debug;
 
-/// A wait whose time is over.
+/// A wait that has timed out.
 #[derive(Debug)]
 pub enum TimedOut<C> {
-    /// The client of a question: its place is kept.
+    /// The `BLOCK` timeout of a `QUEUE` request expired. The request stays queued.
     Poll(C),
-    /// A waiter, which has left.
+    /// The waiter timed out, and was removed from its queues.
     Waiter(Waiter<C>),
 }
 
-/// When to check which lock.
 impl<C: Client> WaitTable<C> {
-    /// Notes the state of a lock: who holds it, and until when.
+    /// Caches a contended lock's holder and deadline.
     pub fn note_state(&mut self, name: &LockName, state: &LockState<'_>) {
         let queue = self.queue(name.as_lock());
         if let Some(holder) = queue.and_then(|queue| queue.holder.changed(state)) {
@@ -29,7 +28,7 @@ impl<C: Client> WaitTable<C> {
         self.note_deadline(name, state.next_expiry());
     }
 
-    /// Notes who holds a lock.
+    /// Caches a contended lock's holder.
     pub fn note_holder(&mut self, name: &LockName, holder: Holder) {
         let queue = self.queues.get_mut(&name.db);
         if let Some(queue) = queue.and_then(|queues| queues.get_mut(&name.key))
@@ -41,9 +40,8 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Notes when the current lease expires, so that the lock is checked then. An earlier check
-    /// stays where it is: it will see the new deadline, and so a lock that is renewed all the time
-    /// costs nothing here.
+    /// Caches the lease's deadline, and schedules a recheck for then. An earlier recheck is kept, since it will see the
+    /// new deadline. Frequent renewals therefore need no rescheduling.
     pub fn note_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
         let Some(queue) = self.queue_mut(name) else {
             return;
@@ -65,7 +63,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Schedules a check of a contended lock.
+    /// Schedules an immediate recheck of a contended lock.
     pub fn look_again(&mut self, name: LockName) {
         let mark = self.next_mark;
         if let Some(queue) = self.queue_mut(&name)
@@ -86,10 +84,10 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Notes that others changed or deleted the key of a contended lock.
+    /// Schedules a recheck because a contended lock's key was changed or deleted outside the module.
     ///
-    /// The key is read when the lock is checked. If the lock is free then but was not deleted, its
-    /// lease has expired in between.
+    /// The key is not read until the recheck. If the lock is free by then but was not deleted, its lease must have
+    /// expired.
     pub fn mark(&mut self, name: LockName, is_taken_away: bool) {
         if let Some(queue) = self.queue_mut(&name) {
             queue.is_taken_away = is_taken_away;
@@ -98,7 +96,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Notes that whole databases may have been emptied.
+    /// Schedules a recheck of every contended lock, for example after `FLUSHDB` or a quiet time.
     pub fn mark_all(&mut self) {
         match &mut self.sweep {
             Some(sweep) => sweep.is_outdated = true,
@@ -114,7 +112,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Marks at least `count` locks that were waited for when whole databases changed, if there are so many.
+    /// Advances the sweep that `mark_all` started by at least `count` locks, or to its end.
     fn go_on_marking(&mut self, count: usize) {
         let Some(sweep) = self.sweep else {
             return;
@@ -138,7 +136,7 @@ impl<C: Client> WaitTable<C> {
         };
     }
 
-    /// When the table needs attention next.
+    /// When the next recheck, timeout or orphan check is due.
     pub fn next_wakeup(&self) -> Wakeup {
         if self.is_empty() {
             return Wakeup::default();
@@ -151,8 +149,8 @@ impl<C: Client> WaitTable<C> {
         .and_at(self.orphans.next_due().map(SteadyMillis::as_micros))
     }
 
-    /// Removes one waiter whose time is over at `now`. If only the question of a kept place has
-    /// timed out, the place stays and its client is returned.
+    /// Takes one wait that has timed out at `now`. If only the `BLOCK` timeout of a `QUEUE` request expired, the
+    /// request stays queued.
     pub fn take_timed_out(&mut self, now: SteadyMillis) -> Option<TimedOut<C>> {
         let &(_, ticket) = self.timeouts.first().filter(|(until, _)| *until <= now)?;
         if let Some(client) = self.end_poll(ticket, now) {
@@ -161,8 +159,8 @@ impl<C: Client> WaitTable<C> {
         self.leave(ticket).map(TimedOut::Waiter)
     }
 
-    /// Up to `count` locks to check, because others changed their keys or their leases seem to have
-    /// expired. Each is returned once.
+    /// Takes up to `count` locks that are due for a recheck, because they were marked or their lease seems to have
+    /// expired.
     pub fn take_due(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
         self.go_on_marking(count);
         for _ in 0..count {

@@ -1,22 +1,20 @@
-//! Fair queues: one for every lock that somebody waits for, and nothing for all others.
+//! FIFO wait queues. Only a lock that has waiters has a queue.
 //!
-//! A request that finds its lock held [joins](WaitTable::join) the queue in the same step. Whenever
-//! the lock may be free, the engine [offers](WaitTable::offer) it to the head of the queue, until
-//! nobody more can be granted. So nobody overtakes, and no wake-up can get lost.
+//! A request that finds its lock held [joins](WaitTable::join) the queue in the same step. Whenever the lock may be
+//! free, the engine [offers](WaitTable::offer) it to the head of the queue, until no more waiters can be granted. So no
+//! request overtakes another, and no wake-up is lost.
 //!
-//! A request for several locks has one ticket in all their queues. It is granted when it is the
-//! head of each of them and all locks are free. Until then it holds none. This is the only reason
-//! why a lock can be free while somebody waits for it.
+//! A multi-key request has the same ticket in each of its queues. It is granted when it heads all of them and all locks
+//! are free, and holds none until then. A lock can therefore be free although it has waiters.
 //!
-//! Most requests block their client. Others keep a place and ask again from time to time, see
+//! A `BLOCK` request blocks its client. A `QUEUE` request keeps its place while the client retries periodically. See
 //! [`Patience`].
 //!
-//! The table knows when it needs attention [next](WaitTable::next_wakeup): when a lease expires,
-//! when a wait times out, or at once if a lock was [marked](WaitTable::mark) because its key was
-//! changed by others or the head of its queue has left.
+//! The table reports when the timer must [next](WaitTable::next_wakeup) fire: when a lease expires, when a wait times
+//! out, or immediately if a lock was [marked](WaitTable::mark) because its key changed or its first waiter left.
 //!
-//! Every operation is O(log n) in the number of waiters, times the number of locks that the waiter wants. A
-//! hand-over also looks at each request of the new holder that waits for the same lock.
+//! Queue operations are O(log n) in the number of waiters, times the number of locks in the request. A hand-over also
+//! visits the new holder's other requests for the same lock.
 
 mod changes;
 mod due;
@@ -47,7 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
 
-/// A waiter and where it stands.
+/// A waiter and the locks that it waits for.
 #[derive(Debug)]
 struct Entry<C> {
     waiter: Waiter<C>,
@@ -55,61 +53,61 @@ struct Entry<C> {
     progress: Progress,
 }
 
-/// How far a request for several locks has come. Without this, releasing its locks one by one would
-/// take quadratic time.
+/// Cached checks for a multi-key waiter. Without them, releasing its locks one by one would take quadratic time.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Of how many locks, counted from the first, it heads the queue. It stays there until it
-    /// leaves, or a place returns to its rank.
+    /// The waiter is known to head the queues of its first `headed` locks. Reset when another waiter resumes an earlier
+    /// position.
     headed: usize,
-    /// The lock that was last found to be held. It is checked first.
+    /// The index of the lock that was last found held, which is checked first.
     held: usize,
 }
 
-/// Those who wait for one lock.
+/// The waiters of one lock, and the lock's cached state.
 #[derive(Debug, Default)]
 struct Queue {
     holder: Holder,
-    /// Whether the key may have been deleted since `holder` was noted.
+    /// Whether the key may have been deleted since `holder` was cached.
     is_taken_away: bool,
-    /// All of them, in order of arrival.
+    /// All waiters, in order of arrival.
     tickets: BTreeSet<Ticket>,
-    /// Those of them that want other locks too.
+    /// The waiters that also need other locks.
     several: BTreeSet<Ticket>,
-    /// Those of them that want the lock alone.
+    /// The waiters that want the lock exclusively.
     alone: BTreeSet<Ticket>,
-    /// When the next hold expires, as far as is known. If others have changed the key, it only
-    /// tells whether the key may have expired since, see [`WaitTable::mark`].
+    /// The earliest known lease deadline. After an outside change to the key, [`WaitTable::mark`] sets it to 0, so that
+    /// a missing key counts as expired, or to `None` if the key was deleted.
     deadline: Option<Deadline>,
     /// When this lock is checked next, unless it is [marked](WaitTable::mark). Never later than
     /// `deadline`, but possibly earlier, because a renewal does not move it.
     recheck_after: Option<Deadline>,
-    /// The number of its mark, if it is marked.
+    /// The lock's key in `WaitTable::marked`, if an immediate recheck is scheduled.
     mark: Option<u64>,
     sharers: RefCell<Option<Box<sharers::Note>>>,
 }
 
 impl Queue {
-    /// Whether the last hold that is known here has expired.
+    /// Whether the cached deadline has been reached.
     fn has_expired(&self, now: UnixMicros) -> bool {
         self.deadline
             .is_some_and(|deadline| deadline.left(now.as_millis()) == 0)
     }
 }
 
-/// How many requests of one owner may wait for one lock if they can be granted together, as re-entries or copies.
+/// The maximum number of re-entrant or `REQID` requests that one owner may queue for one lock, since they may all be
+/// granted in one step.
 const MAX_OF_OWNER: usize = 100;
 
-/// Among how many queues of similar length the longest are searched.
+/// The maximum number of queues per length class that `contended` examines.
 const SORTED: usize = 1_000;
 
-/// Tickets whose locks must all be checked, because whole databases have changed.
+/// The progress of an incremental recheck of all waiters' locks.
 #[derive(Clone, Copy, Debug)]
 struct Sweep {
     next: Ticket,
     end: Ticket,
-    /// Whether databases have changed since it began, so that another one follows. To begin anew each time would
-    /// never reach the last tickets while somebody empties databases over and over.
+    /// Whether another sweep must follow this one. Restarting instead would never reach the last waiters while a client
+    /// flushes repeatedly.
     is_outdated: bool,
 }
 
@@ -119,35 +117,34 @@ pub struct WaitTable<C: Client> {
     /// Ordered, so that neighbours in a queue are neighbours in memory. Boxed, because nearly half
     /// of the map's slots are empty.
     waiters: BTreeMap<Ticket, Box<Entry<C>>>,
-    /// Trees, because a hash table grows in one step and would stall the server.
+    /// The queues by database and key. These are trees because resizing a large hash table would stall the server.
     queues: BTreeMap<i32, BTreeMap<Rc<[u8]>, Box<Queue>>>,
-    /// The last queue that became empty, for the next one: a lock that passes between two clients has a new queue each
-    /// time.
+    /// The last emptied queue, kept for reuse. A lock that alternates between two clients would otherwise allocate a
+    /// queue at each hand-over.
     spare: Option<Box<Queue>>,
-    /// All places in queues, by owner.
+    /// All waiters, indexed by owner.
     owners: Owners,
     /// The known holders of contended locks.
     holders: Holders,
     /// The waiters whose clients are blocked.
     blocked: BTreeMap<C::Handle, Ticket>,
-    /// How many kept places each connection has asked for.
+    /// The number of `QUEUE` waiters per connection.
     kept_by: BTreeMap<ClientId, usize>,
     pub orphans: Orphans,
     /// Queues with at least two requests, by the binary logarithm of their length.
     long: BTreeMap<u32, BTreeSet<LockName>>,
-    /// When each lock is checked.
+    /// The rechecks that are scheduled for when a lease expires.
     rechecks: BTreeSet<(Deadline, LockName)>,
     /// When each wait times out, unless it has no limit.
     timeouts: BTreeSet<(SteadyMillis, Ticket)>,
-    /// Locks to check now, in the order in which they were marked. So nobody can delay the checks of others by
-    /// changing some locks over and over.
+    /// The locks to recheck immediately. FIFO order keeps frequently changed locks from starving the others.
     marked: BTreeMap<u64, LockName>,
     next_mark: u64,
-    /// Re-entries and copies that wait for the end of a quiet time, and not for their lock.
+    /// Re-entries and retries that are waiting only for a quiet time to end.
     pub(crate) held_back: BTreeSet<Ticket>,
     sweep: Option<Sweep>,
     next_ticket: u64,
-    /// How many places have returned to their ranks.
+    /// Counts waiters that resumed an earlier position. A change invalidates the `sharers` caches.
     returns: u64,
     /// Where the search for the [oldest](WaitTable::oldest) request starts.
     exempt_before: Cell<Ticket>,
@@ -178,14 +175,12 @@ impl<C: Client> Default for WaitTable<C> {
     }
 }
 
-/// Reading.
 impl<C: Client> WaitTable<C> {
-    /// Whether nobody waits for anything.
     pub fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 
-    /// The full name of a lock that somebody waits for.
+    /// Returns the owned name of `lock` without allocating, or `None` if it has no waiters.
     pub fn name(&self, lock: Lock<'_>) -> Option<LockName> {
         if self.waiters.is_empty() {
             return None;
@@ -197,7 +192,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// The full name of a lock to [wait](Self::join) for. All waiters share the bytes of its key.
+    /// Returns an owned name for `lock`, sharing the key's bytes with its queue if it has one.
     pub fn shared_name(&self, lock: Lock<'_>) -> LockName {
         self.name(lock).unwrap_or_else(|| lock.into())
     }
@@ -207,7 +202,7 @@ impl<C: Client> WaitTable<C> {
         self.waiters.len()
     }
 
-    /// How many of them have a client that is blocked.
+    /// The number of waiters whose client is blocked.
     pub fn blocked_len(&self) -> usize {
         self.blocked.len()
     }
@@ -222,7 +217,7 @@ impl<C: Client> WaitTable<C> {
         self.queue(lock).map_or(0, |queue| queue.tickets.len())
     }
 
-    /// Whether a request waits for a lock ahead of this rank. `None` is the end of the queue.
+    /// Whether `lock` has a waiter ahead of position `rank`. `None` stands for the end of the queue.
     pub fn has_ahead(&self, lock: Lock<'_>, rank: Option<Rank>) -> bool {
         let head = self.queue(lock).and_then(|queue| queue.tickets.first());
         head.is_some_and(|head| rank.is_none_or(|rank| head.0 < rank.number))
@@ -241,8 +236,8 @@ impl<C: Client> WaitTable<C> {
         self.queue_of(name.as_lock()).next()
     }
 
-    /// Up to `count` contended locks of a database with the lengths of their queues, longest first.
-    /// Among more than [`SORTED`] queues of similar length, the choice is arbitrary.
+    /// Returns up to `count` contended locks of a database with their queue lengths, longest first. The result is
+    /// approximate if more than `SORTED` queues have a similar length.
     pub fn contended(&self, db: i32, count: usize) -> Vec<(Rc<[u8]>, usize)> {
         let mut found = Vec::new();
         for names in self.long.values().rev() {
@@ -276,19 +271,17 @@ impl<C: Client> WaitTable<C> {
         self.owners.of(owner)
     }
 
-    /// Who held a lock when it was last looked at, if somebody waits for it and that lease runs on.
+    /// The cached holder of a contended lock, or `None` if its lease has expired or the cache may be stale.
     pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&Holder> {
         let queue = self.queue(name.as_lock())?;
         let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
         (!is_over && !queue.is_taken_away && self.sweep.is_none()).then_some(&queue.holder)
     }
 
-    /// Who holds the locks that somebody waits for.
     pub(super) fn holders(&self) -> &Holders {
         &self.holders
     }
 
-    /// A request that waits.
     pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter<C>> {
         Some(&self.waiters.get(&ticket)?.waiter)
     }
@@ -298,18 +291,18 @@ impl<C: Client> WaitTable<C> {
         self.waiter(*self.blocked.get(&handle)?)
     }
 
-    /// Whether a kept place has expired but was not removed yet.
+    /// Whether a `QUEUE` waiter's keep time has expired, although the timer has not removed it yet.
     pub fn is_abandoned(&self, ticket: Ticket, now: SteadyMillis) -> bool {
         self.waiter(ticket)
             .is_some_and(|waiter| waiter.patience.is_abandoned(now))
     }
 
-    /// Whether a kept place has [lost its connection](Orphans), and has not asked again yet.
+    /// Whether a `QUEUE` waiter has [lost its connection](Orphans) and has not been retried since.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
         self.orphans.is_closed(waiter.client_id) && waiter.patience.grant_channel().is_some()
     }
 
-    /// The request of this owner with this id that waits for a lock.
+    /// Finds a lock's `QUEUE` waiter by owner and request id.
     pub fn find(
         &self,
         name: &LockName,
@@ -326,8 +319,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// The requests for several locks ahead of a place in a queue, nearest first. `None` is the end
-    /// of the queue.
+    /// The multi-key waiters ahead of `place`, nearest first. `None` stands for the end of the queue.
     pub(super) fn nearest_several_before(
         &self,
         name: &LockName,
@@ -357,8 +349,8 @@ impl<C: Client> WaitTable<C> {
         queues.get_mut(&name.key).map(Box::as_mut)
     }
 
-    /// Checks the limits for a request that waits for all of these locks. `owner` is given if the request can be granted
-    /// together with others of the same owner.
+    /// Checks the queue limits for a new waiter. Pass `owner` for a re-entrant or `REQID` request, and the connection
+    /// as `keeper` for a `QUEUE` request.
     pub fn check_room(
         &self,
         locks: &[LockName],

@@ -21,7 +21,7 @@ use std::fmt::Debug;
 pub enum Offer<C> {
     /// Nobody is granted now: the queue is empty, or its head has to go on waiting.
     Declined,
-    /// The head of the queue is granted. Offer again: the next one may be, too.
+    /// The first waiter was granted the lock. If it got a share, the next waiter may get one too.
     Accepted(HandOver<C>),
     /// The head of the queue [wants](WaitTable::wanted) other locks too, and heads all their
     /// queues. [Grant](WaitTable::grant_all) it if the others are free as well.
@@ -32,14 +32,13 @@ pub enum Offer<C> {
 #[derive(Debug)]
 pub struct HandOver<C> {
     pub token: Token,
-    /// What is granted: one lock, or all that the new holder asked for.
+    /// The granted locks: one, or all locks of a multi-key request.
     pub locks: SmallVec<[Passed; 1]>,
-    /// The requests that were granted: the head of the queue, and others of the same owner that are
-    /// now a re-entry or a copy. Never empty.
+    /// The granted requests: the first waiter, then any re-entries and duplicates from the same owner. Never empty.
     pub granted: SmallVec<[Granted<C>; 1]>,
 }
 
-/// One lock that is passed on.
+/// One lock of a hand-over.
 #[derive(Debug)]
 pub struct Passed {
     pub name: LockName,
@@ -55,18 +54,15 @@ pub struct Granted<C> {
     pub rank: Rank,
     pub waiter: Waiter<C>,
     pub locks: Locks,
-    /// The number of its hold among those granted to the owner together, from 0. Copies of a
-    /// request share one hold.
+    /// The index of this request's hold within the hand-over. Duplicates of a request share one hold.
     pub hold: usize,
 }
 
-/// Granting.
 impl<C: Client> WaitTable<C> {
-    /// Offers a lock to the head of its queue. `state` was read for the owner and the request of
-    /// the head. `is_released`: the last holder has just released the lock.
+    /// Offers a lock to its first waiter, for which `state` must have been read. `is_released` says that the last
+    /// holder has just released it.
     ///
-    /// The granted requests have left the queue. The caller writes the locks and answers the
-    /// clients.
+    /// Removes granted requests from the queue. The caller must store the locks and reply to the clients.
     pub fn offer(
         &mut self,
         name: &LockName,
@@ -93,7 +89,7 @@ impl<C: Client> WaitTable<C> {
                 return Ok(Offer::Declined);
             }
             if !after_expiry {
-                // It was released before its deadline.
+                // Clear the cached deadline, so that the later hand-over is not reported as an expiry.
                 self.note_state(name, state);
             }
             return Ok(if self.heads_all(ticket) {
@@ -124,7 +120,7 @@ impl<C: Client> WaitTable<C> {
                 ))
             }
             Acquired::NoTokenLeft => Err(Refusal::NoTokenLeft),
-            // A free lock would have been granted, so somebody has a share.
+            // The lock is shared, and this waiter cannot join its holders.
             _ => {
                 self.note_state(name, state);
                 Ok(Offer::Declined)
@@ -162,7 +158,7 @@ impl<C: Client> WaitTable<C> {
         Ok(self.accept(ticket, token, locks, now, max_ttl, fence))
     }
 
-    /// Removes the granted request from its queues, and those that are granted with it.
+    /// Builds the hand-over, and dequeues the granted waiter together with its owner's re-entries and duplicates.
     fn accept(
         &mut self,
         ticket: Ticket,
@@ -184,7 +180,7 @@ impl<C: Client> WaitTable<C> {
         }]);
         for passed in &mut locks {
             if self.queue(passed.name.as_lock()).is_none() {
-                // Nobody else waits for it.
+                // The lock has no other waiters.
                 continue;
             }
             self.grant_same_owner(passed, &mut granted, now, max_ttl, fence);
@@ -204,8 +200,8 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Grants other requests for the lock by its new holder, the owner of the first in `granted`,
-    /// if they are now a re-entry or a copy.
+    /// Also grants the new holder's other waiting requests for this lock, if they are re-entries or duplicates. The new
+    /// holder is the owner of `granted[0]`.
     fn grant_same_owner(
         &mut self,
         passed: &mut Passed,
@@ -246,7 +242,7 @@ impl<C: Client> WaitTable<C> {
                             *put = more;
                             next
                         }
-                        // The hold of the last granted request with the same id.
+                        // A duplicate shares the hold of the last granted request with the same id.
                         Acquired::Repeated(_, lease) => {
                             put.deadline = lease.or(put.deadline);
                             repeated
@@ -275,7 +271,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Whether no trace of any waiter is left.
+    /// Whether the table and all of its indexes are empty.
     #[cfg(any(test, feature = "models"))]
     pub(crate) fn holds_nothing(&self) -> bool {
         self.contended_len() == 0

@@ -3,12 +3,12 @@
 use super::{Client, Ticket, WaitTable};
 use crate::time::SteadyMillis;
 
-/// How many exempt requests one search skips. The next search continues behind them.
+/// The maximum number of exempt waiters that one search skips. The next search resumes from there.
 const SKIPPED_AT_ONCE: usize = 5_000;
 
 impl<C: Client> WaitTable<C> {
-    /// When the oldest request for a key that is not exempt began to wait. `None` if there is none, or if it is still
-    /// hidden behind very many exempt ones.
+    /// When the oldest waiter on a non-exempt key began to wait. `None` if there is none, or if this call reached its
+    /// scan limit first.
     pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<SteadyMillis> {
         let candidates = self.waiters.range(self.exempt_before.get()..);
         for (ticket, entry) in candidates.take(SKIPPED_AT_ONCE) {

@@ -1,12 +1,12 @@
-//! Kept places whose connection has closed.
+//! Orphans: `QUEUE` waiters whose connection has closed.
 //!
-//! The process may have died, or only lost a connection. So its places are notified, and dropped unless they ask again
-//! within a second. Meanwhile they are granted nothing and nobody overtakes them. All places of a dead process share
-//! that second. A live one may need longer for thousands of places, so the second starts anew whenever a place with
-//! the same channel comes back.
+//! The client may have crashed, or only lost a connection. So each orphan is notified, and dropped unless it is retried
+//! within a second. Meanwhile it is neither granted nor overtaken. All orphans of a connection share that grace period.
+//! A live client may need longer to retry thousands, so the period restarts whenever a waiter with the same channel is
+//! retried.
 //!
-//! This is only for clients that [listen for grants](crate::announcements). A script that connects anew for each
-//! request relies on its keep time.
+//! This applies only to clients that [subscribe to grants](crate::announcements). Others, such as a script that
+//! reconnects for each request, rely on their keep time.
 
 use super::Ticket;
 use crate::time::SteadyMillis;
@@ -17,45 +17,45 @@ use std::rc::Rc;
 /// The delay before the notification. Without it, a client that closes its connection after each request would spin.
 const NOTIFY_AFTER_MS: u64 = 200;
 
-/// The time to ask again after the notification.
+/// How long a client has to retry after the notification.
 const GRACE_MS: u64 = 1_000;
 
-/// The same after a write pause, which leaves clients in their timeouts and back-offs.
+/// The grace period after a write pause. It is longer because clients may still be in a timeout or back-off.
 const GRACE_AFTER_PAUSE_MS: u64 = 3_000;
 
 /// One step of work on closed connections.
 pub(crate) enum OrphanStep {
     Notify(Ticket),
-    /// The place has to leave its queue, unless it is [spared](Orphans::spare).
+    /// The waiter must leave its queue, unless [`Orphans::spare`] extends its grace period.
     Drop(Ticket),
-    /// A connection has no more places for this phase.
+    /// All waiters of one connection have been notified, or all have been dropped.
     Advanced,
 }
 
-/// See the [module](self).
+/// Tracks `QUEUE` waiters by connection, to drop those whose client has died.
 #[derive(Debug, Default)]
 pub struct Orphans {
-    /// The places that depend on a connection.
+    /// The waiters that become orphans if their connection closes.
     pub(super) places: BTreeSet<(ClientId, Ticket)>,
     closed: BTreeSet<ClientId>,
     /// Closed connections in the order in which they are due, with the first ticket that was not notified yet.
     to_notify: VecDeque<(SteadyMillis, ClientId, Ticket)>,
     to_drop: BTreeSet<(SteadyMillis, ClientId)>,
-    /// The channels of places that came back, and until when that spares their other places.
+    /// The channels of recently retried orphans, each with the extended deadline for its other orphans.
     returning: BTreeMap<Rc<[u8]>, SteadyMillis>,
-    /// How many of them were left by the last clean-up.
+    /// The size of `returning` after its last clean-up.
     returning_kept: usize,
-    /// Nothing is dropped before this.
+    /// No orphan is dropped before this time, which a write pause sets.
     reprieve: SteadyMillis,
 }
 
 impl Orphans {
-    /// Whether the end of a connection can matter.
+    /// Whether any waiter would be orphaned by a disconnect.
     pub fn are_possible(&self) -> bool {
         !self.places.is_empty()
     }
 
-    /// Notes the end of a connection.
+    /// Schedules the notification of a closed connection's waiters.
     pub fn connection_closed(&mut self, client: ClientId, now: SteadyMillis) {
         if self.next_place(client, Ticket::FIRST).is_some() && self.closed.insert(client) {
             let due = SteadyMillis(now.0 + NOTIFY_AFTER_MS);
@@ -63,12 +63,12 @@ impl Orphans {
         }
     }
 
-    /// Notes that the server holds back writes now, so that nobody can ask again.
+    /// Extends the grace period, because clients cannot retry while writes are paused.
     pub fn writes_paused(&mut self, now: SteadyMillis) {
         self.reprieve = SteadyMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }
 
-    /// Notes that a place of a closed connection was asked for again.
+    /// Records that an orphan was retried, which extends the grace period of the others on its channel.
     pub(crate) fn came_back(&mut self, channel: Rc<[u8]>, now: SteadyMillis) {
         if self.returning.len() > 2 * self.returning_kept {
             self.returning.retain(|_, until| *until > now);
@@ -78,7 +78,8 @@ impl Orphans {
             .insert(channel, SteadyMillis(now.0 + GRACE_MS));
     }
 
-    /// Puts off the connection whose places are being dropped, if places with this channel are still coming back.
+    /// Postpones dropping the current connection's orphans if others on `channel` were retried recently. Returns
+    /// whether it did.
     pub(crate) fn spare(&mut self, channel: &[u8], now: SteadyMillis) -> bool {
         if let Some(&until) = self.returning.get(channel)
             && until > now
@@ -141,7 +142,7 @@ impl Orphans {
 mod tests {
     use super::*;
 
-    /// Does what is due. Returns the tickets that were notified, and those that were dropped.
+    /// Runs all due steps. Returns the notified tickets and the dropped tickets.
     fn run(orphans: &mut Orphans, now: u64) -> [Vec<u64>; 2] {
         let (mut notified, mut dropped) = (Vec::new(), Vec::new());
         while let Some(step) = orphans.step(SteadyMillis(now)) {

@@ -1,34 +1,36 @@
-//! What the search for deadlocks has learnt about the holders of a shared lock.
+//! A cache for the deadlock search: which holders of a shared lock are themselves waiting.
 //!
-//! Only holders that wait themselves can be part of a cycle. Without this note, every request that joins the queue would
-//! go through all holders or all waiters to find them.
+//! Only those holders can be part of a cycle. Without the cache, every new waiter would scan all holders or all waiters
+//! to find them.
 
 use super::{Client, Ticket, WaitTable};
 use crate::fence::Token;
 use crate::name::LockName;
 use crate::record::OwnerBuf;
 
-/// The owners that hold a share of a lock and wait for some lock, as far as they have been looked for.
+/// The holders of a shared lock that were found to be waiting for some lock.
 #[derive(Debug)]
 pub(crate) struct WaitingSharers {
-    /// Some may have released their shares since, or have stopped waiting.
+    /// May include owners that have since released their share or stopped waiting.
     pub(crate) owners: Vec<OwnerBuf>,
-    /// The first request that was not looked at.
+    /// The first ticket that has not been scanned yet.
     pub(crate) next: Ticket,
 }
 
-/// [`WaitingSharers`], and what must not have changed for it to be complete.
+/// A cache entry, with the values that show whether it is still valid.
 #[derive(Debug)]
 pub(super) struct Note {
     sharers: WaitingSharers,
-    /// A new holder has a higher token.
+    /// The lock's highest token, which changes when the lock gets a new holder.
     highest: Option<Token>,
-    /// A place that returns to its rank has an old ticket.
+    /// The value of `WaitTable::returns`. A returning waiter reuses an old ticket, which an incremental scan would
+    /// miss.
     returns: u64,
 }
 
 impl<C: Client> WaitTable<C> {
-    /// Takes what is known of a lock whose highest token is this.
+    /// Takes a lock's cache entry, or returns an empty one if it is missing or stale. `highest` is the lock's current
+    /// highest token.
     pub(crate) fn take_sharers(&self, name: &LockName, highest: Option<Token>) -> WaitingSharers {
         let note = self
             .queue(name.as_lock())
@@ -42,7 +44,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Keeps it for as long as somebody waits for the lock.
+    /// Caches `sharers` for as long as the lock has a queue.
     pub(crate) fn note_sharers(
         &self,
         name: &LockName,
@@ -58,17 +60,17 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// The ticket of the next request.
+    /// The ticket that the next waiter will get.
     pub(crate) fn end(&self) -> Ticket {
         Ticket(self.next_ticket)
     }
 
-    /// At most how many requests wait from a ticket on.
+    /// An upper bound on the number of waiters with ticket `first` or later.
     pub(crate) fn len_from(&self, first: Ticket) -> usize {
         usize::try_from(self.next_ticket - first.0).map_or(self.len(), |len| len.min(self.len()))
     }
 
-    /// The owners of the requests from a ticket on.
+    /// The tickets and owners of all waiters, starting at ticket `first`.
     pub(crate) fn owners_from(&self, first: Ticket) -> impl Iterator<Item = (Ticket, &OwnerBuf)> {
         let waiters = self.waiters.range(first..);
         waiters.map(|(ticket, entry)| (*ticket, &entry.waiter.owner))

@@ -1,4 +1,4 @@
-//! A request that waits: for what, for how long, and how its client is told.
+//! A waiting request, its timeouts, and how its client is notified.
 
 use crate::announcements::{CHANNEL_SUFFIX, MAX_TTL_PER_KEEP};
 use crate::delivery::Answer;
@@ -15,14 +15,13 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::rc::Rc;
 
-/// A place in the queues. Tickets are numbered in the order of arrival and never used again.
+/// Identifies a waiter and orders it in its queues. Tickets rise in order of arrival, and are never reused for another
+/// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub(super) u64);
 
 impl Ticket {
-    /// The lowest that there can be.
     pub(crate) const FIRST: Self = Self(0);
-    /// The highest.
     pub(crate) const LAST: Self = Self(u64::MAX);
 
     pub(crate) fn rank(self, since: SteadyMillis) -> Rank {
@@ -38,37 +37,36 @@ pub trait Client {
     /// Identifies the client while it is blocked.
     type Handle: Copy + Debug + Ord;
 
-    /// See [`Self::Handle`].
     fn handle(&self) -> Self::Handle;
 
-    /// Tells it what becomes of its request.
+    /// Unblocks the client with this reply.
     fn answer(self, answer: Answer);
 }
 
 /// How a request waits.
 #[derive(Debug)]
 pub enum Patience<C> {
-    /// Its client is blocked, until this moment or for ever.
+    /// `BLOCK`: the client is blocked until this deadline, or indefinitely for `None`.
     Blocked(C, Option<SteadyMillis>),
-    /// Its place is kept while the client asks again from time to time.
+    /// `QUEUE`: the place is kept as long as the client retries periodically.
     Kept(Kept<C>),
 }
 
-/// A place that belongs to a request, not to a connection.
+/// The state of a `QUEUE` waiter, whose place belongs to its request id instead of a connection.
 #[derive(Debug)]
 pub struct Kept<C> {
-    /// How many milliseconds it is kept after each answer.
+    /// How long the place is kept after each reply.
     pub keep_ms: u64,
-    /// Until when it is kept. Ignored while a client waits for an answer.
+    /// When the place expires. Ignored while `poll` is set.
     pub until: SteadyMillis,
-    /// Where the grant is published.
+    /// The `NOTIFY` channel.
     pub channel: Option<Rc<[u8]>>,
-    /// The client that waits for an answer, and until when.
+    /// For `QUEUE` with `BLOCK`: the blocked client and its deadline.
     pub poll: Option<(C, SteadyMillis)>,
 }
 
 impl<C> Patience<C> {
-    /// When the wait needs attention if nothing happens before.
+    /// When the wait next times out, if ever.
     pub(super) fn ends(&self) -> Option<SteadyMillis> {
         match self {
             Self::Blocked(_, until) => *until,
@@ -76,13 +74,12 @@ impl<C> Patience<C> {
         }
     }
 
-    /// Whether it is a kept place that has expired. The timer removes it, which can be a little
-    /// later.
+    /// Whether this is a `QUEUE` waiter whose keep time has expired. The timer may remove it slightly later.
     pub(crate) fn is_abandoned(&self, now: SteadyMillis) -> bool {
         self.unattended().is_some_and(|kept| kept.until <= now)
     }
 
-    /// The kept place, if no client is waiting for its reply.
+    /// The `QUEUE` state, if the waiter has no blocked client.
     pub(crate) fn unattended(&self) -> Option<&Kept<C>> {
         match self {
             Self::Kept(kept) if kept.poll.is_none() => Some(kept),
@@ -90,7 +87,7 @@ impl<C> Patience<C> {
         }
     }
 
-    /// The channel of a kept place whose client [listens for grants](crate::announcements).
+    /// The `NOTIFY` channel, if its name opts in to [grant messages](crate::announcements).
     pub(crate) fn grant_channel(&self) -> Option<&Rc<[u8]>> {
         let Self::Kept(kept) = self else {
             return None;
@@ -100,7 +97,7 @@ impl<C> Patience<C> {
             .filter(|name| name.ends_with(CHANNEL_SUFFIX))
     }
 
-    /// The client that is to be answered when the wait is over.
+    /// Takes the blocked client, if there is one.
     pub(crate) fn into_client(self) -> Option<C> {
         match self {
             Self::Blocked(client, _) => Some(client),
@@ -108,7 +105,7 @@ impl<C> Patience<C> {
         }
     }
 
-    /// The client that is blocked.
+    /// The blocked client, if there is one.
     pub(super) fn client(&self) -> Option<&C> {
         match self {
             Self::Blocked(client, _) => Some(client),
@@ -117,47 +114,48 @@ impl<C> Patience<C> {
     }
 }
 
-/// What a request found in its way when it arrived, for the [monitor](crate::monitor).
+/// The lock and holder that blocked a request when it arrived, for the [slow log](crate::monitor).
 #[derive(Debug)]
 pub struct Obstacle {
-    /// Of several locks, the first that was held.
+    /// For a multi-key request, the first of its locks that was held.
     pub lock: LockName,
     pub holder: Option<OwnerBuf>,
 }
 
-/// A request that waits.
+/// A queued acquire request.
 #[derive(Debug)]
 pub struct Waiter<C> {
     pub owner: OwnerBuf,
     pub ttl: Ttl,
     pub request: Option<RequestIdBuf>,
     pub mode: Mode,
-    /// For how many locks it waits.
+    /// The number of locks in the request.
     pub places: usize,
     /// Whether the watchdog is to renew the lease once it is granted.
     pub watch: bool,
-    /// The connection that sent the last question.
+    /// The connection that sent the request, or its latest retry.
     pub client_id: ClientId,
-    /// The ACL user of that connection.
+    /// The ACL user that sent the request.
     pub user: Rc<User>,
-    /// Whether the ACL listed the user when the request arrived. Only then can its rights be checked again, and does
-    /// a missing user mean a deleted one.
+    /// Whether the ACL listed the user when the request arrived. Permissions are rechecked only if so, since an
+    /// unlisted user would look like a deleted one.
     pub has_acl_user: bool,
-    /// When it began to wait.
+    /// When the request began to wait.
     pub since: SteadyMillis,
-    /// Whether an earlier grant expired before its client asked for it.
+    /// Whether an earlier grant expired before the client claimed it.
     pub has_missed_grant: bool,
     pub obstacle: Obstacle,
     pub patience: Patience<C>,
 }
 
 impl<C> Waiter<C> {
-    /// For whom the state of its lock is to be read.
+    /// The requester to pass when reading the lock's state for this waiter.
     pub fn asker(&self) -> Asker<'_> {
         self.asked().asker()
     }
 
-    /// Where its grant is announced. A client that has missed one may get no messages, and needs the time to poll.
+    /// The channel for a grant message, or `None` if the client must claim its grant by retrying. A client that missed
+    /// an earlier grant may not be receiving messages, so it must retry too.
     pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
         let keep_ms = self.patience.unattended()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
@@ -166,7 +164,7 @@ impl<C> Waiter<C> {
         self.patience.grant_channel()
     }
 
-    /// What it is granted. A kept place whose client is not waiting for a reply gets a
+    /// The request with the TTL that it would be granted now. A `QUEUE` waiter without a blocked client gets a
     /// [provisional lease](crate::unclaimed), unless the grant is announced.
     pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.patience.unattended().map_or(self.ttl, |kept| {
@@ -180,7 +178,7 @@ impl<C> Waiter<C> {
         }
     }
 
-    /// What it asked for.
+    /// The request as the client sent it.
     pub fn asked(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner.as_owner(),
@@ -192,17 +190,17 @@ impl<C> Waiter<C> {
     }
 }
 
-/// Limits on places in queues. A request for several locks has several places.
+/// Limits on the number of waiters. For `total` and `per_user`, a multi-key request counts once per lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// On this server.
+    /// `lock.max-waiters`: the limit for the whole server.
     pub total: u64,
-    /// For one lock.
+    /// `lock.max-waiters-per-key`: the limit for one lock.
     pub per_lock: u64,
-    /// For the clients of one user.
+    /// `lock.max-waiters-per-user`: the limit for one ACL user.
     pub per_user: u64,
-    /// Kept places, for one connection.
+    /// `lock.max-waiters-per-client`: the limit on one connection's `QUEUE` waiters.
     pub per_client: u64,
-    /// Blocked clients. Some connections must stay available for releases.
+    /// The limit on blocked clients, which leaves some connections available for releases.
     pub blocked: u64,
 }

@@ -1,7 +1,7 @@
-//! Tells with one read of memory that a segment lacks a request.
+//! A Bloom filter that rules out a request in a segment with one memory access.
 //!
-//! Nearly every request is new, and has to be missed in every segment. An index that is seven eighths full
-//! takes one in four of them for a possible match, and then follows two pointers into memory that is in no cache.
+//! Nearly every request is new, so its lookup misses in every segment. Without the filter, a hash index that is 7/8
+//! full would treat one in four misses as a possible match, and follow two pointers into uncached memory.
 
 /// A Bloom filter that keeps the four bits of a fingerprint in one word.
 #[derive(Debug)]

@@ -1,13 +1,12 @@
-//! The results of recent requests, for copies that arrive later.
+//! Remembers the results of recent requests, so that retries are idempotent.
 //!
-//! Client libraries resend a command when its answer does not arrive. It must not take effect
-//! twice: a second release would end an outer hold, and a second acquire would take a lock that was
-//! released. So the results of requests with a `REQID` are remembered for [`KEPT_MS`], and so is
-//! the end of each hold.
+//! Client libraries resend a command when its reply does not arrive. It must not take effect twice: a second release
+//! would release an outer hold, and a second acquire would retake a released lock. So the results of requests with a
+//! `REQID` are remembered for `KEPT_MS`, as are releases by token.
 //!
-//! An acquire and its release share one entry of randomly seeded fingerprints, however long the names are. A false
-//! match needs 73 equal bits for a request and 62 for a hold. Beyond the memory limit the oldest [`Segment`] is
-//! dropped early, and [`Replays::window_ms`] says so.
+//! An acquire and its release share one fixed-size entry of randomly seeded fingerprints. A false match needs 73 equal
+//! bits for a request, and 62 for a hold. At the memory limit the oldest segment is dropped early, which shows in
+//! [`Replays::window_ms`].
 
 mod filter;
 mod segment;
@@ -22,16 +21,17 @@ use segment::{Entry, KIND_BITS, Kind, SLOT_BYTES, Segment};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hash};
 
-/// The least time for which a request is remembered, if memory allows.
+/// The minimum time for which a request is remembered, if memory allows.
 pub(crate) const KEPT_MS: u64 = 30_000;
 
-/// For how long a segment is written to.
+/// The age at which a segment is closed and a new one started.
 const SEGMENT_MS: u64 = 10_000;
 
-/// Into how many segments the memory is divided at least. A look-up reads all, and one is dropped at a time.
+/// A segment may use at most this fraction (1/N) of the memory limit. More segments would slow lookups, and fewer would
+/// drop more entries at once.
 const MIN_SEGMENTS: usize = 8;
 
-/// The slots of the smallest segment, and of the largest, whose allocation takes about a millisecond.
+/// The bounds on a segment's slots. Allocating the largest segment takes about a millisecond.
 const MIN_SLOTS: usize = 1 << 8;
 const MAX_SLOTS: usize = 1 << 19;
 const _: () = assert!(MAX_SLOTS <= segment::POSITIONS);
@@ -46,20 +46,20 @@ pub(crate) enum Did {
     Acquire(Token),
     /// The answer to a release.
     Release(Done),
-    /// The request is over: it gave up its place, or its hold has ended.
+    /// The acquire was withdrawn, or its lock has been released.
     End,
 }
 
-/// A request of an owner for a lock.
+/// Identifies a remembered request, together with its lock and owner.
 #[derive(Clone, Copy, Hash)]
 pub(crate) enum Subject<'a> {
     Acquire(RequestId<'a>),
     Release(RequestId<'a>),
-    /// The release that ended the hold under this token, if it named both the token and an id.
+    /// Marks that the hold with this token was released by a request with both `TOKEN` and `REQID`.
     ReleaseWithId(Token),
 }
 
-/// See the [module](self).
+/// A cache of recent results, bounded by age and memory.
 #[derive(Debug, Default)]
 pub struct Replays {
     /// The memory limit.
@@ -77,13 +77,13 @@ impl Replays {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// For how many milliseconds back all requests are remembered, up to the time that is promised.
+    /// How far back, in milliseconds, all requests are still remembered. At most `KEPT_MS`.
     pub fn window_ms(&self, now: SteadyMillis) -> u64 {
         self.forgotten
             .map_or(KEPT_MS, |at| now.0.saturating_sub(at.0).min(KEPT_MS))
     }
 
-    /// The result of an earlier copy of an acquire.
+    /// The result of an earlier acquire with the same request id.
     pub(crate) fn acquire(
         &self,
         lock: Lock<'_>,
@@ -96,14 +96,14 @@ impl Replays {
         }
     }
 
-    /// Whether the owner has ended the hold under this token.
+    /// Whether `owner` has released the hold with this token.
     pub(crate) fn has_ended(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
         self.by_hold(self.salt(lock, owner) ^ token.get())
             .is_some_and(|entry| entry.kind() == Kind::Released)
     }
 
-    /// Whether a release without an id can be a copy of the one that ended this hold. A forced release has an id, so
-    /// that the holder learns of its loss.
+    /// Whether this hold was released other than by `TOKEN` with `REQID`. Only then may a release without an id count
+    /// as a retry. A forced release passes both, so that the real holder's release reports the loss.
     pub(crate) fn was_released_without_id(
         &self,
         lock: Lock<'_>,
@@ -116,7 +116,7 @@ impl Replays {
                 .is_none()
     }
 
-    /// What is remembered of a request.
+    /// Looks up the remembered result of a request.
     pub(crate) fn find(
         &self,
         lock: Lock<'_>,
@@ -137,7 +137,7 @@ impl Replays {
             .segments
             .iter()
             .find_map(|segment| segment.by_request(request))?;
-        // With the salt of another lock or owner, the value is out of range.
+        // If the entry belongs to another lock or owner, the wrong salt almost always gives an invalid value.
         let value = entry.value() ^ salt;
         match entry.kind() {
             Kind::Granted | Kind::Released => Token::new(value).map(Did::Acquire),
@@ -168,7 +168,7 @@ impl Replays {
         self.push(Entry::new(request, kind, value ^ salt), now);
     }
 
-    /// Remembers that the owner has ended the hold under this token.
+    /// Remembers that `owner` has released the hold with this token.
     pub(crate) fn note_ended(
         &mut self,
         lock: Lock<'_>,
@@ -183,7 +183,7 @@ impl Replays {
         {
             return;
         }
-        // The older entry will be dropped too soon, so this one names its request again.
+        // Any entry for the grant is in an older segment that expires sooner, so copy its request fingerprint.
         let request = self.by_hold(hold).map_or(hold, |entry| entry.request);
         self.push(Entry::new(request, Kind::Released, hold), now);
     }
@@ -210,7 +210,7 @@ impl Replays {
         }
     }
 
-    /// The segment to write to. A new one is sized by the traffic that the last one saw.
+    /// Returns the segment to write to. Starts a new one if needed, sized by the previous segment's traffic.
     fn writable(&mut self, now: SteadyMillis) -> Option<&mut Segment> {
         let wanted = match self.segments.front() {
             None => Some(0),

@@ -1,4 +1,4 @@
-//! The entries of a few seconds, found by request or by hold.
+//! A segment of the replay cache: a few seconds of entries, indexed by request and by hold.
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 
@@ -6,14 +6,14 @@ use super::filter::Filter;
 use crate::time::SteadyMillis;
 use hashbrown::HashTable;
 
-/// What became of a request.
+/// The outcome of a remembered request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Granted,
-    /// It was granted, and the hold has been released.
+    /// An acquire that was granted, and has since been released.
     Released,
     GaveUp,
-    /// It was a release.
+    /// A release. The entry's value encodes its reply.
     Replied,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Entry {
     packed: u64,
 }
 
-/// How many bits the value of an entry lacks to 64.
+/// The number of low bits of `Entry::packed` that store the [`Kind`].
 pub(super) const KIND_BITS: u32 = 2;
 
 impl Entry {
@@ -50,10 +50,10 @@ impl Entry {
     }
 }
 
-/// How many entries a [`Position`] tells apart.
+/// The number of entries that a [`Position`] can address.
 pub(super) const POSITIONS: usize = 1 << (8 * size_of::<Position>());
 
-/// Where an entry is in its segment, in three bytes.
+/// An entry's index in its segment, stored in three bytes.
 #[derive(Clone, Copy, Debug)]
 struct Position([u8; 3]);
 
@@ -71,7 +71,7 @@ impl Position {
     }
 }
 
-/// The positions of entries by one of their fingerprints.
+/// A hash index from a fingerprint to the position of its entry.
 #[derive(Debug)]
 struct Index(HashTable<Position>);
 
@@ -85,7 +85,7 @@ impl Index {
         self.0.find(spread(key), is_match).map(|at| at.get())
     }
 
-    /// Makes the entry at this position the one that its key finds.
+    /// Indexes the entry at `position`, replacing any earlier entry with the same key.
     fn point_to(&mut self, entries: &[Entry], position: Position, key_of: impl Fn(Entry) -> u64) {
         let key_at = |at: &Position| entries.get(at.get()).map_or(0, |entry| key_of(*entry));
         let key = key_at(&position);
@@ -95,17 +95,18 @@ impl Index {
     }
 }
 
-/// The holds of one lock and owner differ in their low bits only, and the table needs the high ones too.
+/// Mixes a key's bits. The holds of one lock and owner differ only in their low bits, but the hash table also uses the
+/// high bits.
 fn spread(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// The bytes for each slot: an entry in seven of eight, a position and a control byte in each index, and a byte
-/// of the filter.
+/// The memory per slot: 7/8 of an entry (the load factor), a position and a control byte in each of two indexes, and
+/// one filter byte.
 pub(super) const SLOT_BYTES: usize =
     size_of::<Entry>() * 7 / 8 + 2 * (size_of::<Position>() + 1) + 1;
 
-/// See the [module](self).
+/// A fixed-capacity list of entries, with its indexes.
 #[derive(Debug)]
 pub(super) struct Segment {
     entries: Vec<Entry>,

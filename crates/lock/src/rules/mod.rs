@@ -1,7 +1,7 @@
-//! The rules of a lock: what each request does to those who hold it.
+//! The rules that decide an acquire, a release or a renewal.
 //!
-//! A rule looks at the present state and answers with a decision that carries what to write. It
-//! changes nothing but the fence, so a caller that fails half-way has at most wasted a token.
+//! Each rule takes the lock's current state, and returns a decision that includes the data to write. Rules change
+//! nothing but the token counter, so a caller that fails halfway wastes at most a token.
 
 mod state;
 
@@ -14,7 +14,7 @@ use crate::share::MAX_DEADLINE;
 use crate::time::{UnixMicros, UnixMillis};
 use std::num::NonZeroU32;
 
-/// When a lease ends that begins at `now`. That of a share has to fit into a score.
+/// The deadline of a lease that starts at `now`. A share's deadline is capped to fit a sorted set score.
 pub fn lease(is_shared: bool, ttl: Ttl, now: UnixMillis) -> Deadline {
     let deadline = ttl.deadline(now);
     if is_shared {
@@ -27,39 +27,38 @@ pub fn lease(is_shared: bool, ttl: Ttl, now: UnixMillis) -> Deadline {
 /// How a request wants to hold a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Alone.
+    /// As the only holder.
     Exclusive {
-        /// Whether the owner that already holds the lock gets one hold more.
+        /// Whether an owner that already holds the lock may re-enter it.
         reentrant: bool,
     },
-    /// Beside others that want the same.
+    /// Together with other shared holders.
     Shared {
-        /// The most that may hold it then, the new one counted. `None`: any number.
+        /// The maximum number of holders, including the requester. `None` means no limit.
         limit: Option<NonZeroU32>,
     },
 }
 
 impl Mode {
-    /// Whether it is side by side.
     pub(crate) fn is_shared(self) -> bool {
         matches!(self, Self::Shared { .. })
     }
 }
 
-/// What an acquire asks for.
+/// The parameters of an acquire.
 #[derive(Clone, Copy, Debug)]
 pub struct Acquire<'a> {
     pub owner: Owner<'a>,
     pub ttl: Ttl,
     pub request: Option<RequestId<'a>>,
     pub mode: Mode,
-    /// The token under which this very request was granted before, if that is remembered. The lock itself
-    /// knows the last request alone.
+    /// The token of this request's earlier grant, from the replay cache. The stored lock remembers only the latest
+    /// request id.
     pub granted: Option<Token>,
 }
 
 impl<'a> Acquire<'a> {
-    /// For whom the state is to be read.
+    /// The requester to pass when reading the lock's state.
     pub fn asker(&self) -> Asker<'a> {
         Asker {
             owner: self.owner,
@@ -73,21 +72,21 @@ impl<'a> Acquire<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Put {
     pub value: Encoded,
-    /// `None`: never.
+    /// `None` if the key never expires.
     pub deadline: Option<Deadline>,
 }
 
-/// What makes a grant, once it is written.
+/// The data to store for a grant.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Write {
-    /// The record of an owner that has the lock alone.
+    /// The record of an exclusive lock.
     Record(Put),
-    /// A share that ends at this deadline, beside those of others.
+    /// A share with this deadline, added to any existing shares.
     Share(Deadline),
 }
 
 impl Write {
-    /// When the lease that it makes ends; `None`: never.
+    /// The deadline of the granted lease, or `None` if it never expires.
     pub fn deadline(&self) -> Option<Deadline> {
         match self {
             Self::Record(put) => put.deadline,
@@ -96,17 +95,17 @@ impl Write {
     }
 }
 
-/// The answer to an [`Acquire`].
+/// The decision on an [`Acquire`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Acquired {
-    /// The lock is the owner's once `Write` is done.
+    /// A new grant, which takes effect when the caller stores the `Write`.
     Granted(Token, Write),
-    /// The owner holds it once more, under the token of its first hold.
+    /// A re-entry, which increments the hold count and keeps the token.
     Reentered(Token, Put),
-    /// The request was sent again and gets its first answer. Its lease begins anew: it ends at this
-    /// deadline once that is written, or lasts longer anyway.
+    /// A retry of a granted request, which gets the same token and restarts the lease. The deadline is `None` if the
+    /// current lease already lasts longer.
     Repeated(Token, Option<Deadline>),
-    /// Somebody holds it in a way that leaves no room, or waits for it.
+    /// The lock is held in a conflicting mode, is at its limit, or has waiters ahead of this request.
     Busy,
     /// The owner has [`MAX_HOLDS`] holds already.
     TooManyHolds,
@@ -114,12 +113,11 @@ pub enum Acquired {
     NoTokenLeft,
 }
 
-/// Decides an acquire. `is_queued` says whether somebody waits whom the request must not overtake.
+/// Decides an acquire. `is_queued` says whether there are waiters that the request must not overtake.
 ///
-/// A re-entry keeps the token and sets the lease to the longer of what is left and `ttl`, so an
-/// inner hold never shortens the outer one. A foreign hold has no token to give again: its owner
-/// is refused like anybody else. A share is not re-entrant, and an owner that has one gets neither
-/// a second nor the lock alone.
+/// A re-entry keeps the token and never shortens the lease, so that inner code cannot cut short an outer hold. A lock
+/// that other software wrote has no token, and cannot be re-entered. Nor can a share be re-entered, or upgraded to an
+/// exclusive lock.
 pub fn acquire(
     state: &LockState<'_>,
     asked: &Acquire<'_>,
@@ -154,7 +152,7 @@ pub fn acquire(
     }
 }
 
-/// Grants a lock that is free, or has room.
+/// Mints a token, and grants a lock that the caller has found available.
 fn grant(asked: &Acquire<'_>, now: UnixMicros, fence: &mut Fence) -> Acquired {
     let Some(token) = fence.mint(now) else {
         return Acquired::NoTokenLeft;
@@ -162,7 +160,8 @@ fn grant(asked: &Acquire<'_>, now: UnixMicros, fence: &mut Fence) -> Acquired {
     Acquired::Granted(token, grant_under(token, asked, now))
 }
 
-/// What makes a grant under a token. Several locks that are granted together have one token.
+/// Builds the data to store for a grant. The token is a parameter because a multi-key grant uses one token for all
+/// locks.
 pub fn grant_under(token: Token, asked: &Acquire<'_>, now: UnixMicros) -> Write {
     let lease = lease(asked.mode.is_shared(), asked.ttl, now.as_millis());
     match asked.mode {
@@ -180,7 +179,7 @@ pub fn grant_under(token: Token, asked: &Acquire<'_>, now: UnixMicros) -> Write 
     }
 }
 
-/// Decides a request for a lock that one owner has alone.
+/// Decides an exclusive request for a lock that is already held exclusively.
 fn acquire_held(
     hold: &Hold<'_>,
     asked: &Acquire<'_>,
@@ -218,49 +217,49 @@ fn acquire_held(
     }
 }
 
-/// What came of a release or a renewal, with the numbers that it is answered with.
+/// The result of a release or renewal. The discriminant is the integer reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Done {
     Yes = 1,
-    /// Somebody else holds the lock, or the owner holds it by another grant.
+    /// Another owner holds the lock, or the token does not match.
     NotYours = 0,
     /// Nobody holds the lock: it expired, or was never held.
     NoLock = -1,
 }
 
-/// The answer to a release.
+/// The decision on a release.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Released {
-    /// One hold ended, under this token if it had one, and this is left of the lock.
+    /// One hold was released. Carries its token, if it had one, and the lock's remaining state.
     Ended(Option<Token>, Remainder),
-    /// Somebody else holds the lock, or the owner holds it by another grant.
+    /// Another owner holds the lock, or the token does not match.
     NotYours,
     /// Nobody holds the lock.
     NoLock,
 }
 
-/// What is left of a lock of which one hold ended.
+/// The state of a lock after one hold is released, which the caller must store.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Remainder {
-    /// Nothing: the lock is free once its key is deleted.
+    /// No hold remains: delete the key, or hand the lock over.
     Free,
-    /// Other holds of the same owner: the record is to be written over the old one.
+    /// The owner still has holds: overwrite the record with this one.
     Record(Put),
-    /// Other holds of the same owner, in a foreign hash: their number is to be written into it.
+    /// The owner still has holds in another library's hash lock: store this count.
     HashCount(u64),
-    /// What others share of it, if any do: the owner's share is to be taken out.
+    /// The lock is shared: remove the owner's share, and keep any others.
     OtherShares,
 }
 
 impl Remainder {
-    /// Whether the hold that ended was the owner's last.
+    /// Whether the released hold was the owner's last.
     pub fn is_last(&self) -> bool {
         matches!(self, Self::Free | Self::OtherShares)
     }
 }
 
-/// Decides a release of one hold, by one very grant when a token is given.
+/// Decides the release of one hold. If `token` is given, it must match the hold's token.
 pub fn release(state: &LockState<'_>, owner: Owner<'_>, token: Option<Token>) -> Released {
     if *state == LockState::Free {
         return Released::NoLock;
@@ -276,7 +275,7 @@ pub fn release(state: &LockState<'_>, owner: Owner<'_>, token: Option<Token>) ->
     Released::Ended(own.token, remainder)
 }
 
-/// What is left of a hold when its owner ends one.
+/// The state of an exclusive lock after its owner releases one hold.
 fn remainder_of(hold: &Hold<'_>, owner: Owner<'_>) -> Remainder {
     let holds = hold.holds - 1;
     match hold.layout {
@@ -298,19 +297,18 @@ fn remainder_of(hold: &Hold<'_>, owner: Owner<'_>) -> Remainder {
     }
 }
 
-/// The answer to a renewal.
+/// The decision on a renewal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Renewed {
-    /// The lease of the hold under this token, if it has one, ends at this deadline once it is
-    /// written.
+    /// The renewal succeeds. Carries the hold's token, if it has one, and the new deadline to store.
     Until(Option<Token>, Deadline),
-    /// Somebody else holds the lock, or the owner holds it by another grant.
+    /// Another owner holds the lock, or the token does not match.
     NotYours,
-    /// Nobody holds the lock. A lost lock is never taken back.
+    /// Nobody holds the lock. A renewal never reacquires a lost lock.
     NoLock,
 }
 
-/// Decides a renewal: `ttl` from now *replaces* what is left of the lease, longer or shorter.
+/// Decides a renewal. The new deadline is `ttl` from now, even if that shortens the lease.
 pub fn renew(
     state: &LockState<'_>,
     owner: Owner<'_>,

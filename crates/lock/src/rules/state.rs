@@ -1,4 +1,4 @@
-//! What the key of a lock says, as far as a request has to know.
+//! The state of a lock, as read from its key.
 
 use crate::fence::Token;
 use crate::lease::Deadline;
@@ -6,29 +6,29 @@ use crate::record::{Owner, Record, RequestId};
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
-/// What the key of a lock says.
+/// A lock's state, limited to the details that one request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockState<'a> {
     /// Nobody holds the lock.
     Free,
-    /// One owner holds it alone.
+    /// One owner holds the lock exclusively.
     Exclusive(Hold<'a>),
-    /// One or more owners hold it side by side.
+    /// One or more owners hold shares of the lock.
     Shared(Shares),
 }
 
-/// For whom the state of a lock is read. It says as much of those who share the lock as this one
-/// has to know.
+/// The request for which a lock's state is read. It selects the details to load from a shared lock, which can have many
+/// holders.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker<'a> {
     pub owner: Owner<'a>,
     pub request: Option<RequestId<'a>>,
-    /// Whether it has to know how many share the lock.
+    /// Whether the holders must be counted, as `LIMIT` requires.
     pub counts: bool,
 }
 
 impl<'a> Asker<'a> {
-    /// An owner that has asked for nothing yet.
+    /// A requester without a request id or a limit.
     pub fn of(owner: Owner<'a>) -> Self {
         Self {
             owner,
@@ -38,21 +38,21 @@ impl<'a> Asker<'a> {
     }
 }
 
-/// Those who share a lock, as far as one owner's request has to know.
+/// A summary of a shared lock's holders, as seen by one requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
-    /// The share of the owner that the state was read for.
+    /// The requester's own share, if it has one.
     pub own: Option<Share>,
     /// How many hold the lock. Counted only for a request with a limit.
     pub count: Option<usize>,
-    /// When the first of them expires.
+    /// The earliest deadline of any share.
     pub next_expiry: Deadline,
-    /// The highest token among them.
+    /// The highest token of any share.
     pub highest: Option<Token>,
 }
 
 impl Shares {
-    /// Whether no more than these may hold the lock by `limit`.
+    /// Whether the number of holders has reached `limit`. True if they were not counted.
     pub(super) fn is_full(&self, limit: NonZeroU32) -> bool {
         self.count
             .is_none_or(|count| u32::try_from(count).map_or(true, |count| count >= limit.get()))
@@ -62,36 +62,35 @@ impl Shares {
 /// One owner's share of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// `None` when somebody took it out of the set by hand.
+    /// `None` if the token's member was manually removed from the sorted set.
     pub token: Option<Token>,
     pub deadline: Deadline,
-    /// Whether it was granted to the very request that the state was read for.
+    /// Whether the share was granted under the requester's `REQID`, which makes the request a retry.
     pub is_repeated: bool,
 }
 
-/// The grant by which one owner holds a lock.
+/// The token and deadline of one owner's hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// Foreign layouts have none.
+    /// `None` for a lock that other software wrote.
     pub token: Option<Token>,
-    /// `None`: until it is released or deleted.
+    /// `None` if the lock never expires.
     pub deadline: Option<Deadline>,
 }
 
 impl Own {
-    /// Whether it is the very grant that a request names, if it names one.
+    /// Whether `token` matches this hold. `None` matches any hold.
     pub fn is_by(&self, token: Option<Token>) -> bool {
         token.is_none() || token == self.token
     }
 }
 
 impl LockState<'_> {
-    /// Whether it is held side by side.
     pub fn is_shared(&self) -> bool {
         matches!(self, Self::Shared(_))
     }
 
-    /// The grant by which `owner`, for whom the state was read, holds the lock.
+    /// Returns `owner`'s hold, if it has one. The state must have been read for the same owner.
     pub fn own(&self, owner: Owner<'_>) -> Option<Own> {
         match self {
             Self::Free => None,
@@ -106,7 +105,7 @@ impl LockState<'_> {
         }
     }
 
-    /// The highest token that is known of those who hold the lock.
+    /// The highest token among the lock's holders.
     pub fn highest_token(&self) -> Option<Token> {
         match self {
             Self::Free => None,
@@ -115,7 +114,8 @@ impl LockState<'_> {
         }
     }
 
-    /// Whether a hold may have been granted to a request with an id. A share does not say so.
+    /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, whose state does not
+    /// record that.
     pub fn may_have_request(&self) -> bool {
         match self {
             Self::Free => false,
@@ -130,7 +130,7 @@ impl LockState<'_> {
         }
     }
 
-    /// When a hold of the lock expires next.
+    /// The earliest deadline among the lock's holders.
     pub fn next_expiry(&self) -> Option<Deadline> {
         match self {
             Self::Free => None,
@@ -140,19 +140,19 @@ impl LockState<'_> {
     }
 }
 
-/// The hold of an owner that has a lock alone.
+/// The state of an exclusively held lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold<'a> {
-    /// Who holds the lock. Foreign layouts know no limit of length.
+    /// The holder's name. It can have any length if other software wrote the lock.
     pub owner: Cow<'a, [u8]>,
-    /// How often, at least 1.
+    /// The hold count, at least 1.
     pub holds: u64,
     pub layout: Layout<'a>,
     /// `None` when the key has no TTL: the lock is held until it is released or deleted.
     pub deadline: Option<Deadline>,
 }
 
-/// How a hold is written down.
+/// The storage format of an exclusive lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout<'a> {
     /// A record of this module.
@@ -168,7 +168,7 @@ pub enum Layout<'a> {
 }
 
 impl<'a> Hold<'a> {
-    /// What the value of a string key says.
+    /// Interprets a string value as one of this module's records, or else as a plain lock.
     pub fn of_string(value: &'a [u8], deadline: Option<Deadline>) -> Self {
         match Record::parse(value) {
             Some(record) => Self {
@@ -189,7 +189,7 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// What the only field of a hash and its value say. `None` when the value is no count.
+    /// Interprets a single-field hash as a lock. Returns `None` unless `count` is a positive integer.
     pub fn of_hash(owner: Vec<u8>, count: &[u8], deadline: Option<Deadline>) -> Option<Self> {
         let holds = std::str::from_utf8(count).ok()?.parse::<i64>().ok()?;
         Some(Self {
@@ -200,7 +200,7 @@ impl<'a> Hold<'a> {
         })
     }
 
-    /// The token of the grant. Foreign layouts have none.
+    /// The grant's token, or `None` for a lock that other software wrote.
     pub fn token(&self) -> Option<Token> {
         match self.layout {
             Layout::Module { token, .. } => Some(token),
@@ -208,7 +208,7 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// Whether it is the owner's.
+    /// Whether `owner` is the holder.
     pub fn is_of(&self, owner: Owner<'_>) -> bool {
         *self.owner == *owner.bytes()
     }

@@ -1,7 +1,7 @@
-//! Keys of the server, open.
+//! Handles to open keys.
 //!
-//! A module has one key open at a time, and calls no command meanwhile: either could delete the value that it
-//! looks at. Whoever does gets a panic, which ends the command.
+//! Only one key may be open at a time, and no command may be called meanwhile, since either could free the value being
+//! read. A violation panics, which aborts the current command.
 
 mod view;
 mod write;
@@ -23,15 +23,15 @@ use view::READ;
 
 const READ_WRITE: c_int = (raw::REDISMODULE_READ | raw::REDISMODULE_WRITE).cast_signed();
 
-/// Whether a key is open. See the [module](self).
+/// Whether a key is currently open.
 static IS_OPEN: MainThread<Cell<bool>> = MainThread(Cell::new(false));
 
-/// Makes sure that no key is open.
+/// Panics if a key is open.
 pub(crate) fn assert_closed() {
     assert!(!IS_OPEN.0.get(), "a key is open");
 }
 
-/// Runs `f` while the server has a key open that is looked at.
+/// Runs `f` with `IS_OPEN` set, for a callback in which the server itself has opened a key.
 pub(crate) fn while_open<R>(f: impl FnOnce() -> R) -> R {
     let before = IS_OPEN.0.replace(true);
     defer! { IS_OPEN.0.set(before) }
@@ -48,7 +48,7 @@ pub struct OpenKey<'c> {
 }
 
 impl<'c> OpenKey<'c> {
-    /// Opens a key of the selected database to look at it.
+    /// Opens a key of the selected database for reading.
     pub fn new(ctx: Context<'c>, name: Str<'c>) -> Self {
         Self::open(ctx, ctx.db(), Name::borrowed(name), READ)
     }
@@ -66,8 +66,8 @@ impl<'c> OpenKey<'c> {
 
     fn view(ctx: Context<'c>, name: Str<'_>, mode: c_int) -> KeyView<'c> {
         assert_closed();
-        // SAFETY: context and name are alive, and outlive the handle. It is closed by the one who opens it, and no
-        // other key is open until then.
+        // SAFETY: the context and the name outlive the handle. `close` closes it, and no other key is opened until
+        // then.
         let view = unsafe {
             KeyView::from_raw(api!(RedisModule_OpenKey(ctx.as_raw(), name.as_raw(), mode)).cast())
         };
@@ -76,14 +76,14 @@ impl<'c> OpenKey<'c> {
     }
 
     fn close(&mut self) {
-        // SAFETY: the handle came from the server and is given back here; null, which stands for no
-        // key, takes its place. Null is allowed.
+        // SAFETY: the handle is open or null, and both are allowed. It is set to null below, so it is never closed
+        // twice.
         unsafe { api!(RedisModule_CloseKey(self.view.raw)) };
         self.view.raw = ptr::null_mut();
         IS_OPEN.0.set(false);
     }
 
-    /// Runs `f` with the key closed, for what may call commands.
+    /// Closes the key, runs `f`, and reopens the key, so that `f` can call commands.
     pub fn while_closed<R>(&mut self, f: impl FnOnce(Context<'c>, Str<'_>) -> R) -> R {
         self.close();
         let result = f(self.ctx, self.name.as_str());
@@ -91,14 +91,13 @@ impl<'c> OpenKey<'c> {
         result
     }
 
-    /// Whether it is this key.
+    /// Whether this is the key `name` in database `db`.
     pub fn is(&self, db: i32, name: &[u8]) -> bool {
         let own = self.name.bytes();
-        // Mostly it is named by its very bytes.
+        // Fast path: `name` is usually the same slice.
         self.db == db && (ptr::eq(own, name) || own == name)
     }
 
-    /// The key's name.
     pub fn name(&self) -> Str<'_> {
         self.name.as_str()
     }

@@ -1,4 +1,4 @@
-//! Looking at keys.
+//! Read access to keys.
 
 use crate::api::{OK, api};
 use crate::panic::guard;
@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 
 pub(super) const READ: c_int = raw::REDISMODULE_READ.cast_signed();
 
-/// What a key holds.
+/// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     String,
@@ -18,7 +18,7 @@ pub enum Kind {
     Other,
 }
 
-/// A key that is open, to be looked at. One that does not exist looks empty.
+/// A read-only view of an open key. A missing key appears empty.
 pub struct KeyView<'k> {
     /// Null when the key was opened for reading and does not exist.
     pub(super) raw: *mut raw::RedisModuleKey,
@@ -30,11 +30,11 @@ pub struct KeyView<'k> {
 pub struct Scores {
     pub min: f64,
     pub max: f64,
-    /// Whether `min` and `max` themselves are left out.
+    /// Whether the bounds are exclusive.
     pub is_open: bool,
 }
 
-/// From which side a range is walked through.
+/// The end of a score range at which iteration starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Lowest,
@@ -43,7 +43,7 @@ pub enum Side {
 
 impl KeyView<'_> {
     /// # Safety
-    /// `raw` is null, or a key that is open for `'k`, and nobody writes to it as long as the view is borrowed.
+    /// `raw` must be null, or a key that stays open for `'k` and is not written while the view is borrowed.
     pub(crate) unsafe fn from_raw(raw: *mut raw::RedisModuleKey) -> Self {
         Self {
             raw,
@@ -51,9 +51,9 @@ impl KeyView<'_> {
         }
     }
 
-    /// What the key holds; `None` without a key.
+    /// The value's type, or `None` if the key does not exist.
     pub fn kind(&self) -> Option<Kind> {
-        // SAFETY: the handle is open or null, and the server takes both.
+        // SAFETY: the handle is open or null, and the server accepts both.
         match isize::try_from(unsafe { api!(RedisModule_KeyType(self.raw)) }) {
             Ok(raw::REDISMODULE_KEYTYPE_EMPTY) => None,
             Ok(raw::REDISMODULE_KEYTYPE_STRING) => Some(Kind::String),
@@ -73,14 +73,14 @@ impl KeyView<'_> {
         (at >= 0).then_some(at)
     }
 
-    /// The value of a string; empty for another.
+    /// The string value. Empty if the key is missing or has another type.
     pub fn string(&self) -> &[u8] {
         if self.raw.is_null() {
             return &[];
         }
         let mut len = 0;
-        // SAFETY: the handle is open. The server answers with a pointer to as many bytes as it says, or with null for
-        // another value. They stay until the key is written or closed, which nobody does while this is borrowed.
+        // SAFETY: the handle is open. The server returns a pointer to `len` bytes, or null for another type. The bytes
+        // stay valid until the key is written or closed, which the borrow of `self` prevents.
         unsafe {
             let start = api!(RedisModule_StringDMA(self.raw, &raw mut len, READ));
             if start.is_null() {
@@ -90,16 +90,16 @@ impl KeyView<'_> {
         }
     }
 
-    /// Field and value of a hash that has just one, or the first `MAX` bytes of each.
+    /// The field and value of a single-field hash, each truncated to `MAX` bytes.
     pub fn only_field<const MAX: usize>(&self) -> Option<(Vec<u8>, Vec<u8>)> {
-        // SAFETY: the handle is open or null, and the server takes both.
+        // SAFETY: the handle is open or null, and the server accepts both.
         let length = unsafe { api!(RedisModule_ValueLength(self.raw)) };
         if self.kind() != Some(Kind::Hash) || length != 1 {
             return None;
         }
         let mut found = None;
-        // SAFETY: the handle is open. `collect_field` gets back the pointer to `found`, which outlives the scan; the
-        // cursor is destroyed by the one who made it.
+        // SAFETY: the handle is open. `collect_field` receives the pointer to `found`, which outlives the scan. The
+        // cursor is destroyed after its last use.
         unsafe {
             let cursor = api!(RedisModule_ScanCursorCreate());
             while found.is_none()
@@ -115,12 +115,12 @@ impl KeyView<'_> {
         found
     }
 
-    /// The score of a member of a sorted set; `None` for another value.
+    /// The score of a sorted set member. `None` if it is missing, or the key has another type.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         self.score_of(OwnedStr::new(member).as_str())
     }
 
-    /// The same for a member that many commands ask for.
+    /// Like [`score`](Self::score), but caches the server string for a frequently used member.
     pub fn score_of_constant(&self, member: &'static [u8]) -> Option<f64> {
         self.score_of(constant(member))
     }
@@ -130,7 +130,7 @@ impl KeyView<'_> {
             return None;
         }
         let mut score = 0.0;
-        // SAFETY: the handle is open and the member is alive. The score is written where there is one.
+        // SAFETY: the handle is open, `member` is a live string, and `score` is a valid output location.
         let found = unsafe {
             api!(RedisModule_ZsetScore(
                 self.raw,
@@ -141,15 +141,15 @@ impl KeyView<'_> {
         (found == OK).then_some(score)
     }
 
-    /// Walks through a range of a sorted set from one side, for as long as `next` wants more. Another value has no
-    /// members.
+    /// Calls `next` for each member in a score range, until it returns false. Does nothing unless the key is a sorted
+    /// set.
     pub fn walk(&self, range: Scores, from: Side, mut next: impl FnMut(&[u8], f64) -> bool) {
         let (key, is_open) = (self.raw, c_int::from(range.is_open));
         if key.is_null() {
             return;
         }
-        // SAFETY: the handle is open. Each member is a string of the
-        // caller's, freed here after its last use. The walk is stopped by the one who began it.
+        // SAFETY: the handle is open. We own each returned member, and `OwnedStr` frees it. The range iterator is
+        // stopped at the end.
         unsafe {
             let begun = match from {
                 Side::Lowest => api!(RedisModule_ZsetFirstInScoreRange(
@@ -183,7 +183,7 @@ impl KeyView<'_> {
     }
 }
 
-/// Takes a copy of the first field that a scan comes by.
+/// The scan callback that copies the first field and its value.
 unsafe extern "C" fn collect_field<const MAX: usize>(
     _key: *mut raw::RedisModuleKey,
     field: *mut raw::RedisModuleString,

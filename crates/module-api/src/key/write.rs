@@ -1,8 +1,7 @@
-//! Changing keys.
+//! Write access to keys.
 //!
-//! A write does all that the plain command for it would do: it changes the key, replicates that
-//! command with absolute times, touches `WATCH`es, and sends the command's keyspace events once the key is
-//! closed.
+//! Each write has all effects of the equivalent Redis command. It changes the key, replicates that command with
+//! absolute times, invalidates `WATCH`, and queues the command's keyspace notifications.
 
 use super::{Kind, OpenKey, READ_WRITE};
 use crate::api::api;
@@ -14,14 +13,14 @@ use std::ffi::{CStr, c_void};
 use std::ops::{Deref, DerefMut};
 use std::ptr;
 
-/// What the server takes for the deadline of a key that has none.
+/// The expiry value that means "no TTL".
 const NEVER: i64 = raw::REDISMODULE_NO_EXPIRE as i64;
 
-/// A key that is open to be changed. What happened to it is told soon after it is closed.
+/// A key that is open for writing. Its keyspace notifications are sent after it is closed.
 pub struct Key<'c>(OpenKey<'c>);
 
 impl<'c> Key<'c> {
-    /// Opens a key of `db`, which is selected. One that has expired is deleted by this.
+    /// Opens a key in `db`, which must be the selected database. Opening an expired key deletes it.
     pub fn new(ctx: Context<'c>, db: i32, name: Name<'c>) -> Self {
         Self(OpenKey::open(ctx, db, name, READ_WRITE))
     }
@@ -32,7 +31,7 @@ impl<'c> Key<'c> {
             Some(Kind::String) => self.deadline(),
             None => None,
             Some(_) => {
-                // It may have many members. The server frees them on another thread.
+                // Unlink, so that a value with many members is freed in the background.
                 // SAFETY: the handle is open for writing.
                 unsafe { api!(RedisModule_UnlinkKey(self.view.raw)) };
                 None
@@ -45,8 +44,9 @@ impl<'c> Key<'c> {
             unsafe { api!(RedisModule_SetAbsExpire(raw, deadline.unwrap_or(NEVER))) };
         }
         let mut digits = itoa::Buffer::new();
-        // SAFETY: context and strings are alive, and each letter of the format has its arguments: a string of the
-        // server, or a buffer and its length. The server makes a string of the buffer at less cost than of a number.
+        // The deadline is passed as text, which is cheaper than having the server format it.
+        // SAFETY: the context and strings are valid. Each `s` in the format gets a server string, and each `b` a buffer
+        // and its length.
         unsafe {
             match deadline.map(|at| digits.format(at)) {
                 Some(at) => api!(RedisModule_Replicate(
@@ -76,14 +76,14 @@ impl<'c> Key<'c> {
         }
     }
 
-    /// Makes these bytes the value of a string, or of a key that does not exist.
+    /// Overwrites a string value in place, or creates it.
     ///
-    /// The server would free the value and make another one for `StringSet`, and once more when `StringDMA` reads it.
+    /// `StringSet` would reallocate the value, and the next `StringDMA` would do so again.
     fn fill(&mut self, bytes: &[u8]) {
         let mut len = 0;
-        // SAFETY: the handle is open for writing, and has a string or nothing. The server answers with a pointer to as
-        // many bytes as it says, which are of this key alone until it is written again, and just as many are written.
-        // They cannot be those of `bytes`, which the key does not lend while it is borrowed to be changed.
+        // SAFETY: the handle is open for writing, and the key is a string or empty. The server returns an unshared
+        // buffer of `len` bytes, and exactly that many are written. `bytes` cannot overlap it, because `self` is
+        // borrowed mutably.
         unsafe {
             api!(RedisModule_StringTruncate(self.view.raw, bytes.len()));
             let start = api!(RedisModule_StringDMA(
@@ -103,8 +103,8 @@ impl<'c> Key<'c> {
     pub fn expire_at(&mut self, at: i64) {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(at);
-        // SAFETY: the handle is open for writing, the name is alive, and each letter of the format
-        // has its argument: a string of the server, a buffer and its length.
+        // SAFETY: the handle is open for writing, and the name is valid. The format `sb` gets a server string, then a
+        // buffer and its length.
         unsafe {
             api!(RedisModule_SetAbsExpire(self.view.raw, at));
             api!(RedisModule_Replicate(
@@ -123,8 +123,8 @@ impl<'c> Key<'c> {
     pub fn set_field(&mut self, field: &[u8], value: &[u8]) {
         let (field, value) = (OwnedStr::new(field), OwnedStr::new(value));
         let (field, value) = (field.as_str().as_raw(), value.as_str().as_raw());
-        // SAFETY: the handle is open for writing and all strings are alive. The list of pairs ends
-        // with a null pointer; each letter of the format has its string.
+        // SAFETY: the handle is open for writing, and all strings are valid. The `HashSet` arguments end with a null
+        // pointer, and the format `sss` gets three strings.
         unsafe {
             api!(RedisModule_HashSet(
                 self.view.raw,
@@ -145,8 +145,8 @@ impl<'c> Key<'c> {
         self.written(EventClass::Hash, c"hset");
     }
 
-    /// Adds members to a sorted set or moves their scores, like `ZADD key score member ...`. Scores are integers that
-    /// a double holds.
+    /// Adds or updates sorted set members, like `ZADD key score member ...`. Scores must be exactly representable as
+    /// doubles.
     pub fn add_members<M: AsRef<[u8]>>(&mut self, members: &[(i64, M)]) {
         let mut words = Vec::with_capacity(2 * members.len());
         for (score, member) in members {
@@ -154,7 +154,7 @@ impl<'c> Key<'c> {
             let member = OwnedStr::new(member.as_ref());
             #[expect(clippy::cast_precision_loss, reason = "the caller sees to that")]
             let score = *score as f64;
-            // SAFETY: the handle is open for writing; the member is alive, and null stands for no options.
+            // SAFETY: the handle is open for writing; the member is valid, and null stands for no options.
             unsafe {
                 api!(RedisModule_ZsetAdd(
                     self.view.raw,
@@ -174,7 +174,7 @@ impl<'c> Key<'c> {
         let words = members.iter().map(|member| OwnedStr::new(member.as_ref()));
         let words: Vec<OwnedStr> = words.collect();
         for word in &words {
-            // SAFETY: the handle is open for writing; the member is alive, and null stands for no answer.
+            // SAFETY: the handle is open for writing, the member is valid, and the output pointer may be null.
             unsafe {
                 api!(RedisModule_ZsetRem(
                     self.view.raw,
@@ -189,8 +189,7 @@ impl<'c> Key<'c> {
 
     /// Deletes the key, like `DEL key`.
     pub fn delete(&mut self) {
-        // SAFETY: the handle is open for writing, the name is alive, and the format's letter has
-        // its string.
+        // SAFETY: the handle is open for writing, and the format `s` gets the key's name, which is valid.
         unsafe {
             api!(RedisModule_DeleteKey(self.view.raw));
             api!(RedisModule_Replicate(
@@ -203,7 +202,7 @@ impl<'c> Key<'c> {
         self.written(EventClass::Generic, c"del");
     }
 
-    /// Tells an event of the module's own, after those of what was written until now.
+    /// Queues a module-specific keyspace notification, after those of the earlier writes.
     pub fn notify(&self, event: &'static CStr) {
         self.tell(EventClass::Module, event);
     }
@@ -212,11 +211,11 @@ impl<'c> Key<'c> {
         tell_later(self.db, self.name(), class, event);
     }
 
-    /// Replicates a command on the key with these words.
+    /// Replicates `command key words...`.
     fn replicate(&self, command: &CStr, words: &[OwnedStr]) {
         let mut words: Vec<_> = words.iter().map(|word| word.as_str().as_raw()).collect();
-        // SAFETY: context, name and words are alive, and each letter of the format has its
-        // arguments: a string of the server, a vector of such and its length.
+        // SAFETY: the context, name and words are valid. The format `sv` gets a server string, then an array of them
+        // and its length.
         unsafe {
             api!(RedisModule_Replicate(
                 self.ctx.as_raw(),
@@ -229,9 +228,9 @@ impl<'c> Key<'c> {
         }
     }
 
-    /// What every write ends with.
+    /// Finishes a write: signals the key as modified, and queues its keyspace notification.
     fn written(&self, class: EventClass, event: &'static CStr) {
-        // SAFETY: context and name are alive.
+        // SAFETY: context and name are valid.
         unsafe {
             api!(RedisModule_SignalModifiedKey(
                 self.ctx.as_raw(),

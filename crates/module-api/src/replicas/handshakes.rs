@@ -1,19 +1,20 @@
-//! Tells which `PSYNC` or `SYNC` makes a replica of its connection.
+//! Determines which `PSYNC` and `SYNC` requests turn their connection into a replica.
 //!
-//! A command filter sees a command before the server has looked at it. The command's statistics say afterwards whether
-//! it was refused. A request is left out only on such evidence: one too many costs a pause, and one too few a second
-//! holder.
+//! A command filter sees a request before it runs. `INFO commandstats` shows afterwards whether it was refused. When in
+//! doubt, a request is counted: a false positive only pauses grants, while a false negative could give a lock two
+//! holders.
 
 use std::collections::BTreeMap;
 
-/// How many connections are remembered that want only a snapshot. The filter does not see them close.
+/// The maximum number of snapshot-only connections to remember. A limit is needed because the filter does not see
+/// disconnects.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 
-/// The commands by which a replica introduces itself.
+/// The commands of the replication handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Psync,
-    /// What a replica falls back on when its `PSYNC` is refused.
+    /// The fallback for a replica whose `PSYNC` is refused.
     Sync,
     Replconf,
 }
@@ -48,7 +49,7 @@ impl Calls {
     }
 }
 
-/// The arguments of a `PSYNC`. Both are empty for a `SYNC`, which names no history.
+/// The arguments of a `PSYNC`. Both are empty for `SYNC`, which has none.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) id: Vec<u8>,
@@ -62,13 +63,13 @@ enum Pending {
     SnapshotOnly { client: u64 },
 }
 
-/// See the [module](self). `calls` is always a way to read the present statistics.
+/// Tracks replication handshakes. The methods take a `calls` function that reads a command's current statistics.
 #[derive(Debug)]
 pub(super) struct Handshakes {
-    /// With the statistics from before it.
+    /// The last command seen, with its statistics from before it ran.
     pending: Option<(Pending, Calls)>,
-    /// Connections that have asked for only a snapshot, and whether the server has agreed to close them after it.
-    /// `redis-cli --rdb` opens one, and so does a full resync over two connections.
+    /// Connections that sent `REPLCONF rdb-only 1`, and whether the server accepted that. Both `redis-cli --rdb` and a
+    /// dual-channel full resync open such a connection.
     snapshot_clients: BTreeMap<u64, bool>,
 }
 
@@ -78,7 +79,7 @@ impl Handshakes {
         snapshot_clients: BTreeMap::new(),
     };
 
-    /// The server is about to look at a command. Returns what [`settle`](Self::settle) says of the one before.
+    /// Records a command that is about to run. Returns the result of [`settle`](Self::settle) for the previous one.
     pub(super) fn note(
         &mut self,
         command: Command,
@@ -98,7 +99,8 @@ impl Handshakes {
     }
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
-        // A backup goes on to `SYNC` even if its user may not send `REPLCONF`. No replica asks in this way.
+        // A backup tool sends `SYNC` even if the ACL denied its `REPLCONF rdb-only`. No real replica sends that
+        // sequence.
         let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
         if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;
@@ -117,7 +119,7 @@ impl Handshakes {
         (*value.last()? == b"1").then_some(Pending::SnapshotOnly { client })
     }
 
-    /// Returns the last command if it is a request that may have made a replica, once.
+    /// Resolves the pending command. Returns it if it was a sync request that is not known to have been refused.
     pub(super) fn settle(&mut self, calls: impl Fn(Command) -> Calls) -> Option<Request> {
         match self.pending.take()? {
             (Pending::Sync(command, request), before) => {
@@ -143,7 +145,7 @@ mod tests {
     enum Outcome {
         Accepted,
         Refused,
-        /// The command waits for the end of a pause, or `CONFIG RESETSTAT` has cleared its trace.
+        /// The command is delayed by a pause, or `CONFIG RESETSTAT` has erased its statistics.
         Unknown,
     }
     use Outcome::{Accepted, Refused, Unknown};
@@ -151,7 +153,7 @@ mod tests {
     const SECOND_CONNECTION: &str =
         "REPLCONF capa eof rdb-only 1 rdb-channel 1 main-ch-client-id 1 listening-port 6379";
 
-    /// The replication ids of the requests that count.
+    /// Runs `commands`, and returns the replication ids of those counted as replicas.
     fn counted(commands: &[(Option<u64>, &str, Outcome)]) -> Vec<String> {
         let mut handshakes = Handshakes::NONE;
         let mut calls = [Calls::default(); 3];

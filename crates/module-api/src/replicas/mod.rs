@@ -1,4 +1,4 @@
-//! What a primary can hear from its replicas, and ask them.
+//! Lets a primary observe its replicas' sync requests, and request acknowledgements.
 
 mod handshakes;
 
@@ -16,13 +16,13 @@ use std::marker::PhantomData;
 use std::ptr;
 
 impl Context<'_> {
-    /// Has each replica acknowledge its offset at once. The request itself advances the offset, and stays out of the
-    /// append-only file. It is left out while the server is paused, which promises its replicas a fixed offset.
+    /// Sends `REPLCONF GETACK` to all replicas, but not to the AOF. This advances the replication offset, so it is
+    /// skipped during a write pause, when the offset must stay fixed.
     pub fn ask_replicas_to_acknowledge(self) {
         if self.is_paused() {
             return;
         }
-        // SAFETY: the context is alive, and each `c` of the format has its text, which ends with a NUL.
+        // SAFETY: the context is valid, and each `c` in the format gets a NUL-terminated string.
         unsafe {
             api!(RedisModule_Replicate(
                 self.as_raw(),
@@ -35,8 +35,8 @@ impl Context<'_> {
     }
 }
 
-/// Reports each `PSYNC` and `SYNC` that may make a replica to [`Module::on_sync_request`]. No event and no statistic
-/// says where a replica wants to go on, so this is a [`Filter`].
+/// Reports replicas' `PSYNC` and `SYNC` requests to [`Module::on_sync_request`]. It uses a [`Filter`], because no event
+/// or statistic reveals the position that a replica requests.
 #[derive(Debug, Default)]
 pub struct SyncRequests(Filter);
 
@@ -76,7 +76,7 @@ impl<M: Module> Listener for ForModule<M> {
             return;
         };
         let arguments: Vec<&[u8]> = (1..).map_while(|index| incoming.word(index)).collect();
-        // Redis 7.0 does not tell, and has no second connection either.
+        // Redis 7.0 gives no client id, but has no dual-channel resync either.
         let client = incoming.client_id();
         with_state::<M, _>(|shared| {
             let earlier = (HANDSHAKES.0.borrow_mut()).note(command, &arguments, client, calls);
@@ -91,15 +91,15 @@ fn report(module: &mut impl Module, request: Option<Request>) {
     }
 }
 
-/// The statistics of a command. There are none before its first call.
+/// Reads a command's counters from `INFO commandstats`. They are zero before its first call.
 fn calls(command: Command) -> Calls {
     let field = match command {
         Command::Psync => c"cmdstat_psync",
         Command::Sync => c"cmdstat_sync",
         Command::Replconf => c"cmdstat_replconf",
     };
-    // SAFETY: a filter has no context, and these functions need none. The names end with a NUL. So does the line, which
-    // is read before the data that it belongs to is freed.
+    // SAFETY: these functions accept a null context, and the names are NUL-terminated. `line` is a C string that
+    // belongs to `data`, and is parsed before `data` is freed.
     unsafe {
         let section = c"commandstats".as_ptr();
         let data = api!(RedisModule_GetServerInfo(ptr::null_mut(), section));

@@ -34,7 +34,7 @@ pub(super) fn all() -> Vec<Example> {
     [of_proofs(), of_returns()].concat()
 }
 
-/// Server 0 is replaced by server 1, and gets a replica back.
+/// Histories in which server 1 replaces server 0, and a replica then returns to server 0.
 fn of_returns() -> Vec<Example> {
     let mut all = Vec::new();
     let mut add = |rule, parts: &[&[Step]]| all.push((rule, THREE, parts.concat()));
@@ -66,7 +66,7 @@ fn of_returns() -> Vec<Example> {
     let woken = &[Thaw(0), Follow(2, 0), Wait(5_000), Acquire(0)];
     add(Rule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
 
-    // It has only renewed the lease, which expires at the old primary.
+    // The other primary has only renewed the lease, which still expires on the old primary.
     let held = &[Acquire(0), Sync(1), Sync(2)];
     let renewed = &[Wait(TTL - 2_000), Renew(1)];
     add(Rule::OwnHistory, &[held, replaced, renewed, returned]);
@@ -85,7 +85,7 @@ fn of_returns() -> Vec<Example> {
     ];
     add(Rule::NoStrangers, &[held, replaced, renewed, vouched]);
 
-    // The replica changes sides once more.
+    // The replica switches back to the other primary during the quiet time.
     let wavered = &[
         Wait(LAG + 1_000),
         Follow(2, 0),
@@ -98,7 +98,7 @@ fn of_returns() -> Vec<Example> {
         &[replaced, wavered, &[Acquire(1)], returned],
     );
 
-    // Since its restart, server 0 has had one replica.
+    // Server 0 has seen only one replica since its restart.
     let restarted = &[Cut(1), Restart(0), Wait(QUIET + 1_000)];
     add(
         Rule::UnseenServer,
@@ -130,7 +130,7 @@ fn of_proofs() -> Vec<Example> {
     add(Rule::NotQuiet, THREE, &[lossy, &hand_over(2, 1)]);
     add(Rule::MaxTtl, unprotected, &[lossy, &hand_over(2, 1)]);
 
-    // The old primary vouches for two successors.
+    // The old primary gives proofs to two successors.
     let first = &hand_over(0, 2);
     add(Rule::Addressee, THREE, &[first, planned]);
     add(
@@ -139,7 +139,7 @@ fn of_proofs() -> Vec<Example> {
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
 
-    // Server 2 waits out its quiet time with the help of one of the two.
+    // Server 2 completes its quiet time with the old or the new primary as its replica.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
         Rule::OnePrimary,
@@ -167,7 +167,7 @@ fn of_proofs() -> Vec<Example> {
         &[held, with_new, &[Restore(1)], planned, expired],
     );
 
-    // Of five servers it needs neither.
+    // With five servers, server 2 gets a majority without the old or the new primary.
     let rival = &[Promote(2), Follow(3, 2), Follow(4, 2)];
     let grant = &[Wait(QUIET), Acquire(2)];
     let join = &[Follow(3, 1)];
@@ -179,7 +179,7 @@ fn of_proofs() -> Vec<Example> {
     add(Rule::ShortGap, FIVE, &[rival, planned, grant, join, carry]);
     add(Rule::LagMargin, FIVE, &[rival, grant, planned, join, carry]);
 
-    // A server that stood still counts replicas that have left.
+    // A stalled server still counts replicas that have left.
     let wake = &[Thaw(0), Wait(5_000)];
     add(
         Rule::FreshMajority,

@@ -1,6 +1,6 @@
-//! Runs the decision through promotions, restarts, restored backups and partitions.
+//! Model tests of the failover rules, under promotions, restarts, restored backups and partitions.
 //!
-//! `REDIS_LOCK_HISTORIES` says how many random histories are run, and `REDIS_LOCK_SEED` chooses other ones.
+//! `REDIS_LOCK_HISTORIES` sets the number of random histories, and `REDIS_LOCK_SEED` their seed.
 
 #![allow(clippy::indexing_slicing, clippy::panic, reason = "these are tests")]
 
@@ -20,7 +20,7 @@ fn run(layout: Layout, steps: &[Step]) -> Result<u64, Violation> {
     Ok(world.accepted_proofs)
 }
 
-/// One step, or a few that often come together.
+/// Generates one random step, or a short sequence that is common in practice.
 fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
     let (at, other) = (random.usize(..servers), random.usize(..servers));
     let step = match random.u8(..31) {
@@ -135,7 +135,7 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
             ],
         ),
         (THREE, &[Cut(1), Cut(2), Wait(2 * QUIET), Sync(1)]),
-        // The replica that stayed clears the doubt that the other one raised.
+        // Replica 2 returns from a backup and is distrusted, but replica 1 then confirms the primary.
         (
             THREE,
             &[

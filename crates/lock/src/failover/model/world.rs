@@ -1,6 +1,6 @@
-//! One lock on servers that replicate as Redis does. `Failover`, `Quiet` and `Fence` are the code that ships.
+//! Simulates one lock on servers that replicate as Redis does, using the real `Failover`, `Quiet` and `Fence`.
 //!
-//! The model assumes what `docs/guarantees.md` lists. Each assumption is marked where it is made.
+//! The model makes the assumptions listed in `docs/guarantees.md`. Each is marked where it applies.
 
 use crate::failover::{
     Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
@@ -17,7 +17,7 @@ pub(super) const LAG: u64 = 2_000;
 pub(super) const QUIET: u64 = TTL + LAG + 200;
 const CRON: u64 = 1_000;
 
-/// Server 0 is the first primary.
+/// The servers of a simulation. Server 0 starts as the primary.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Layout {
     pub(super) servers: usize,
@@ -26,7 +26,7 @@ pub(super) struct Layout {
     pub(super) unprotected: Option<usize>,
 }
 
-/// The first number is the server, except in `Wait`.
+/// An event in a history. The first field is the server's index, except in `Wait`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Milliseconds pass, and replication goes on.
@@ -36,7 +36,7 @@ pub(super) enum Step {
     Release(usize),
     Promote(usize),
     Follow(usize, usize),
-    /// Both in one transaction.
+    /// `Acquire` and `Follow` in one transaction.
     AcquireAndFollow(usize, usize),
     /// Cuts a replica off from its primary, until it syncs or follows.
     Cut(usize),
@@ -71,7 +71,7 @@ struct Hold {
     until: u64,
 }
 
-/// What is replicated. Histories are numbered in the order of their promotions.
+/// A server's replicated state. `history` stands for the replication id, and increases with each promotion.
 #[derive(Clone, Copy, Default)]
 struct Data {
     history: u64,
@@ -93,7 +93,7 @@ impl Data {
     }
 }
 
-/// A replica's connection, as its primary sees it. It stays when the replica leaves without a word.
+/// A replica's last acknowledgement, as its primary sees it. It remains if the replica leaves without disconnecting.
 #[derive(Clone, Copy)]
 struct Ack {
     time: u64,
@@ -111,14 +111,14 @@ struct Server {
     inherited: Data,
     backup: Data,
     is_connected: bool,
-    /// Whether a restart has hidden that it was part of another history than that of its backup.
+    /// Whether a restore or a chained sync has erased the evidence that this server followed another primary.
     has_forgotten: bool,
     acks: [Option<Ack>; 5],
-    /// Whether it writes to its replicas to have them acknowledge.
+    /// Whether this primary is writing to its replicas to get fresh acknowledgements.
     asks_replicas: bool,
-    /// The last acknowledgement that this primary had from its majority before it lost that.
+    /// The last acknowledgement from a majority, while this primary was not in doubt.
     last_contact: Option<Ack>,
-    /// As counted last, which can be before a freeze.
+    /// The result of the last replica count, which may predate a freeze.
     has_majority: bool,
     failover: Failover,
     quiet: Quiet,
@@ -130,9 +130,9 @@ pub(super) struct World {
     servers: Vec<Server>,
     time: u64,
     histories: u64,
-    /// What the last client to be granted the lock believes, in true time.
+    /// The lease that the latest holder believes it has, in simulation time without clock offsets.
     holder: Option<Hold>,
-    /// The history in which the lock was last renewed.
+    /// The replication id of the primary that last renewed the lock.
     renewed_in: Option<ReplicationId>,
     proof: Option<Proof>,
     pub(super) accepted_proofs: u64,
@@ -238,7 +238,8 @@ impl World {
         }
     }
 
-    /// Assumption: not before the primary has noticed the silence, or it would accept writes beside its successor.
+    /// Assumption: late acknowledgements arrive only after the primary has noticed losing its majority. Otherwise it
+    /// would keep accepting writes alongside its successor.
     fn deliver_late_acks(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if !server.has_majority {
@@ -249,7 +250,8 @@ impl World {
         }
     }
 
-    /// After a long freeze the count of replicas is stale for a moment. The lag allows for a short one.
+    /// Resumes a frozen server. After a long freeze its replica count is briefly stale. `LAG` already covers a short
+    /// freeze.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
         if self.servers[at].quiet.is_looking_around(self.now(at)) {
@@ -338,14 +340,14 @@ impl World {
         self.holder = Some(hold(self.time));
     }
 
-    /// The holder's token, if this server would take a request with it.
+    /// The holder's token, if server `at` would accept it in a renewal or release.
     fn held_token(&self, at: usize) -> Option<Token> {
         let holder = self.holder.filter(|hold| self.time < hold.until)?;
         self.lock(at)
             .filter(|token| *token == holder.token && self.accepts_writes(at))
     }
 
-    /// Assumption: nobody renews while two primaries would let them.
+    /// Assumption: no client renews while two primaries would both accept the renewal.
     fn renew(&mut self, at: usize) {
         let renews = |at: &usize| {
             let server = &self.servers[*at];
@@ -413,7 +415,7 @@ impl World {
         self.sync(at);
     }
 
-    /// Ends the connections of all who follow this server.
+    /// Disconnects all replicas of server `at`.
     fn drop_replicas(&mut self, at: usize) {
         self.servers[at].acks = Default::default();
         for replica in &mut self.servers {
@@ -431,7 +433,8 @@ impl World {
             .servers
             .get_disjoint_mut([at, from])
             .expect("two servers");
-        // Assumption: within a quiet time, no replica returns from a backup that has all that its majority confirmed.
+        // Assumption: within one quiet time, no replica returns from a backup that contains every write the majority
+        // acknowledged.
         let is_disguised = replica.has_forgotten
             && replica.data.history == source.data.history
             && source.last_contact.is_some_and(|contact| {
@@ -444,7 +447,7 @@ impl World {
             let from = Some(replica.data.position());
             source.failover.isolation.asked_to_sync(from, now);
         }
-        // A chained sync hides as much as a backup does.
+        // Like a restore, syncing from another replica hides which primary this one followed before.
         replica.has_forgotten = !source.is_primary
             && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
@@ -469,7 +472,7 @@ impl World {
         };
     }
 
-    /// The marker of a server that was quiet leads to the same quiet time as a restart from a backup.
+    /// Restarts a primary from its AOF. If it was in a quiet time, its marker file makes it start a full one again.
     fn recover(&mut self, at: usize) {
         if !self.servers[at].is_primary {
             return;
@@ -484,7 +487,8 @@ impl World {
         }
     }
 
-    /// A real server notices its successor sooner, unless it is still loading that server's data.
+    /// Fetches a proof. The model notices the successor only now, which is the worst case: a real server notices
+    /// sooner, unless it is still loading.
     fn fetch(&mut self, at: usize) {
         let now = self.now(at);
         let server = &mut self.servers[at];
@@ -496,7 +500,7 @@ impl World {
         let Some(proof) = self.proof.filter(|_| self.is_quiet(at)) else {
             return;
         };
-        // Assumption: of more than three servers, no third primary renews during a planned failover.
+        // Assumption: with more than three servers, no third primary renews during a planned failover.
         let is_third = |id| id != proof.end.id && id != proof.successor;
         if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
             return;
@@ -514,7 +518,7 @@ impl World {
         {
             server.quiet.end();
             self.accepted_proofs += 1;
-            // Assumption: a primary that somebody vouches for has had two replicas, if there are two.
+            // Assumption: if two replicas exist, a primary that accepts a proof has seen both.
             if self.layout.servers > 2 {
                 server.failover.isolation.saw_replicas(2);
             }
