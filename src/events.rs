@@ -11,7 +11,7 @@ use std::ffi::CStr;
 /// Some Valkey versions leave the client in the database of an event that a module receives. A `MOVE`, or a `COPY` to
 /// another database, is then replicated in the wrong database and lost. On those versions the module uses `Topic::Keys`
 /// instead, which reports removed and overwritten keys, but not TTL changes.
-pub(crate) struct Listening {
+pub(crate) struct Subscriptions {
     /// Events that can free a lock or change its TTL.
     locks: Subscription,
     /// Client disconnects. This adds overhead to every connect and disconnect.
@@ -38,7 +38,7 @@ pub(crate) struct Needs {
     pub(crate) evictions: bool,
 }
 
-impl Default for Listening {
+impl Default for Subscriptions {
     fn default() -> Self {
         Self {
             locks: Subscription::new(&LOCKS),
@@ -97,7 +97,7 @@ fn has_event_db_bug(version: &str) -> bool {
     (first..fixed).contains(&version)
 }
 
-impl Listening {
+impl Subscriptions {
     /// Subscribes to the permanent topics, and enables the Valkey workaround if needed.
     pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");

@@ -72,7 +72,7 @@ impl Guardable {
             return refuse("guards can't be nested");
         }
         // The server compares names only up to a NUL, so it finds `SET` for "set\0" whenever their hashes collide.
-        if is_divided(name) || name.contains(&0) {
+        if has_separator(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
         let full_name = full_name(name, first);
@@ -130,14 +130,14 @@ impl Guardable {
 
 /// Whether `name` contains the subcommand separator `|`. `COMMAND INFO` splits names on it, so an argument with
 /// millions of them would block the server for seconds.
-fn is_divided(name: &[u8]) -> bool {
+fn has_separator(name: &[u8]) -> bool {
     name.contains(&b'|')
 }
 
 /// Builds `name|subcommand`, if the first argument could be a subcommand.
 fn full_name(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
     first
-        .filter(|first| first.len() <= MAX_SUBCOMMAND && !is_divided(first))
+        .filter(|first| first.len() <= MAX_SUBCOMMAND && !has_separator(first))
         .map(|first| [name, b"|", first].concat())
 }
 

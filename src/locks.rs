@@ -1,7 +1,7 @@
 //! The module's in-memory state. The locks themselves are in the keyspace.
 
 use super::deprecated::state::Deprecated;
-use super::events::Listening;
+use super::events::Subscriptions;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
 use super::memory::FullServer;
@@ -38,7 +38,7 @@ pub(crate) struct Locks {
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
-    pub(crate) listening: Listening,
+    pub(crate) listening: Subscriptions,
     /// Whether the timer should stop unneeded subscriptions, which cannot be done from an event handler.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,

@@ -24,7 +24,7 @@ impl Marker {
     }
 
     /// Updates the cached state in case the file was deleted externally.
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn refresh(&mut self) {
         self.is_on_disk &= self.path.try_exists().unwrap_or(true);
     }
 

@@ -62,7 +62,7 @@ impl Module for Locks {
         self.listening.start::<Self>(ctx, needs);
         while let Some((db, key)) = ctx.next_expired() {
             let key = key.into();
-            self.engine.waits.look_again(LockName { db, key });
+            self.engine.waits.schedule_recheck(LockName { db, key });
         }
         let calls = self.node.next_due().map(SteadyMillis::as_micros);
         let marker = self.marker_due().map(SteadyMillis::as_micros);
@@ -140,7 +140,7 @@ impl Module for Locks {
     }
 
     fn on_key_event(&mut self, ctx: Context<'_>, event: &CStr, key: Str<'_>) -> bool {
-        self.look_again(ctx, key, Change::of_event(event))
+        self.schedule_recheck(ctx, key, Change::of_event(event))
     }
 
     fn on_sync_request(&mut self, id: &[u8], offset: &[u8]) {
@@ -152,7 +152,7 @@ impl Module for Locks {
     }
 
     fn reply(message: &Message) -> Result<Reply, Error> {
-        message.tell()
+        message.to_reply()
     }
 
     fn on_answered(&mut self, ctx: Context<'_>, message: Message) -> bool {
@@ -183,7 +183,7 @@ impl Module for Locks {
 }
 
 /// The time budget for a batch of timer work. No new slice starts after it is used up.
-const AT_ONCE_US: u64 = 1_000;
+const TIME_BUDGET_US: u64 = 1_000;
 
 /// The number of coordinator wake-ups published in one batch, chosen to take at most a millisecond.
 const CALLS_AT_ONCE: usize = 1_000;
@@ -207,7 +207,7 @@ impl Locks {
         } else {
             Keys::new(ctx)
         };
-        let end = now.steady.0.saturating_add(AT_ONCE_US);
+        let end = now.steady.0.saturating_add(TIME_BUDGET_US);
         loop {
             let accepts_writes = self.engine.run_timers(&mut keys, now);
             now = clocks();
@@ -225,7 +225,7 @@ impl Locks {
 
     /// Frees the records of expired quorum votes, for up to a millisecond. The timer continues with the rest.
     fn forget_expired_promises(&mut self, now: Now) {
-        let end = now.steady.0.saturating_add(AT_ONCE_US);
+        let end = now.steady.0.saturating_add(TIME_BUDGET_US);
         loop {
             self.has_expired_promises = self.node.give_back(now, SLICE);
             if !self.has_expired_promises || steady_clock().0 >= end {
@@ -282,14 +282,14 @@ impl Locks {
             self.engine.stats.evicted += 1;
             self.eviction.log(ctx, self.engine.stats.evicted);
         }
-        self.listening.has_event_db_bug && self.look_again(ctx, name, change.into())
+        self.listening.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
     }
 
     /// Schedules a recheck of a changed key that has waiters. Returns whether the timer has new work.
     ///
     /// The key must not be opened here. If it was just given a past expiry, Redis 7.0 would delete it, and replicate
     /// the deletion before the command that caused it.
-    fn look_again(&mut self, ctx: Context<'_>, key: Str<'_>, change: Change) -> bool {
+    fn schedule_recheck(&mut self, ctx: Context<'_>, key: Str<'_>, change: Change) -> bool {
         let lock = Lock {
             db: ctx.db(),
             key: key.bytes(),
@@ -318,7 +318,7 @@ impl Locks {
     }
 
     /// Whether the module needs key events, because it has waiters or active quorum votes.
-    fn minds_keys(&self) -> bool {
+    fn needs_key_events(&self) -> bool {
         !self.engine.waits.is_empty() || !self.node.is_idle()
     }
 
@@ -352,7 +352,7 @@ impl Locks {
     /// The subscriptions that the module currently needs.
     fn needs(&self) -> Needs {
         Needs {
-            changes: self.minds_keys(),
+            changes: self.needs_key_events(),
             clients: !self.engine.watches.is_empty() || self.engine.waits.orphans.are_possible(),
             sleeps: !self.engine.announcements.is_empty(),
             evictions: self.eviction.is_possible(),

@@ -10,19 +10,19 @@ use lock::watchdog::ClientId;
 use module_api::{Blocked, Context, Handle, Reply};
 
 /// The client that sent the current command.
-pub(crate) struct Asker<'c> {
+pub(crate) struct CommandCaller<'c> {
     ctx: Context<'c>,
     /// Whether the reply must include the owner, because the server generated it.
-    tells_owner: bool,
+    returns_owner: bool,
 }
 
-impl<'c> Asker<'c> {
-    pub(crate) fn new(ctx: Context<'c>, tells_owner: bool) -> Self {
-        Self { ctx, tells_owner }
+impl<'c> CommandCaller<'c> {
+    pub(crate) fn new(ctx: Context<'c>, returns_owner: bool) -> Self {
+        Self { ctx, returns_owner }
     }
 }
 
-impl Caller for Asker<'_> {
+impl Caller for CommandCaller<'_> {
     type Client = Waiter;
 
     fn client_id(&self) -> ClientId {
@@ -46,7 +46,7 @@ impl Caller for Asker<'_> {
     }
 
     fn block(&self) -> Option<Waiter> {
-        Waiter::new(self.ctx, self.tells_owner)
+        Waiter::new(self.ctx, self.returns_owner)
     }
 }
 
@@ -55,17 +55,17 @@ impl Caller for Asker<'_> {
 pub(crate) struct Waiter {
     client: Blocked<Locks>,
     /// Whether the reply must include the generated owner.
-    tells_owner: bool,
+    returns_owner: bool,
 }
 
 impl Waiter {
     /// Blocks the current command's client. Returns `None` if the server refused, in which case it has already sent an
     /// error.
-    pub(crate) fn new(ctx: Context<'_>, tells_owner: bool) -> Option<Self> {
+    pub(crate) fn new(ctx: Context<'_>, returns_owner: bool) -> Option<Self> {
         let client = Blocked::new(ctx)?;
         Some(Self {
             client,
-            tells_owner,
+            returns_owner,
         })
     }
 
@@ -85,7 +85,7 @@ impl Client for Waiter {
     fn answer(self, answer: Answer) {
         self.client.answer(Message {
             answer,
-            tells_owner: self.tells_owner,
+            returns_owner: self.returns_owner,
         });
     }
 }
@@ -94,19 +94,19 @@ impl Client for Waiter {
 pub(crate) struct Message {
     pub(crate) answer: Answer,
     /// Whether the reply must include the generated owner.
-    tells_owner: bool,
+    returns_owner: bool,
 }
 
 impl Message {
     /// Builds the reply, and marks a grant as delivered.
-    pub(crate) fn tell(&self) -> Result<Reply, Error> {
+    pub(crate) fn to_reply(&self) -> Result<Reply, Error> {
         match &self.answer {
             Answer::Granted(granted) => {
-                granted.was_told();
-                let owner = self.tells_owner.then(|| granted.owner.as_owner());
+                granted.mark_delivered();
+                let owner = self.returns_owner.then(|| granted.owner.as_owner());
                 Ok(grant(granted.token, owner))
             }
-            Answer::InVain => Ok(Reply::Nil),
+            Answer::NotGranted => Ok(Reply::Nil),
             Answer::Queued => Ok(QUEUED),
             Answer::Refused(refusal) => Err(refusal.clone().into()),
         }

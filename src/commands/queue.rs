@@ -7,7 +7,7 @@ use crate::locks::Locks;
 use crate::waiter::Waiter as BlockedClient;
 use arguments::{DEFAULT_COUNT, Options, Word, required};
 use lock::name::Lock;
-use lock::queue::{Patience, Waiter};
+use lock::queue::{WaitState, Waiter};
 use lock::rules::Mode;
 use lock::time::SteadyMillis;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
@@ -56,9 +56,9 @@ fn describe(waiter: &Waiter<BlockedClient>, now: SteadyMillis) -> Reply {
         Mode::Shared { limit: None } => ("shared", None),
         Mode::Shared { limit } => ("limit", limit),
     };
-    let way = match &waiter.patience {
-        Patience::Blocked(..) => "block",
-        Patience::Kept(_) => "queue",
+    let way = match &waiter.wait_state {
+        WaitState::Blocked(..) => "block",
+        WaitState::Kept(_) => "queue",
     };
     let limit = limit.map_or(Reply::Nil, |limit| Reply::Integer(limit.get().into()));
     Reply::fields([

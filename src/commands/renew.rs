@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::keys::Keys;
 use crate::locks::Locks;
 use crate::reply;
-use crate::waiter::Asker;
+use crate::waiter::CommandCaller;
 use arguments::{Options, Word, owner, required, ttl};
 use lock::engine::Lease;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
@@ -49,7 +49,7 @@ impl Command<Locks> for Renew {
             watch: watchdog,
         };
         let (mut keys, lock) = Keys::with_named(ctx, key);
-        let caller = Asker::new(ctx, false);
+        let caller = CommandCaller::new(ctx, false);
         let engine = &mut module.engine;
         let done = engine.renew(&mut keys, lock, &lease, clocks(), &caller)?;
         Ok(reply::done(done))

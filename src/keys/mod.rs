@@ -24,7 +24,7 @@ use module_api::{Context, Key, Kind, Name, OwnedStr, Str};
 use redirection::redirection;
 use std::ffi::CStr;
 use std::ptr;
-use writes::{Answer, ask};
+use writes::{Writable, probe_write};
 
 /// The keyspace notification name for a lock event.
 fn name_of(event: LockEvent) -> &'static CStr {
@@ -56,12 +56,12 @@ pub(crate) struct Keys<'c> {
     /// The cached result of the write probe. One probe is enough, since the server refuses writes for all keys alike.
     accepts_writes: Option<bool>,
     /// How many more reads may remove expired shares.
-    tidying: u32,
+    cleanups_left: u32,
 }
 
 /// The number of reads per command or callback that also remove expired shares. This bounds the work when hundreds of
 /// locks are read. Remaining expired shares are ignored until a later command removes them.
-const TIDYING: u32 = 4;
+const MAX_CLEANUPS: u32 = 4;
 
 impl<'c> Keys<'c> {
     /// Creates the keyspace for a callback or a multi-key command.
@@ -74,7 +74,7 @@ impl<'c> Keys<'c> {
             db,
             client_db: db,
             accepts_writes: None,
-            tidying: TIDYING,
+            cleanups_left: MAX_CLEANUPS,
         }
     }
 
@@ -82,7 +82,7 @@ impl<'c> Keys<'c> {
     pub(crate) fn read_only(ctx: Context<'c>) -> Self {
         let mut keys = Self::new(ctx);
         keys.accepts_writes = Some(false);
-        keys.tidying = 0;
+        keys.cleanups_left = 0;
         keys
     }
 
@@ -143,10 +143,10 @@ impl<'c> Keys<'c> {
     }
 
     /// Probes whether the server would accept a client's write to this lock.
-    fn ask(&mut self, lock: Lock<'_>) -> Answer {
+    fn probe_write(&mut self, lock: Lock<'_>) -> Writable {
         self.open = None;
         self.select(lock.db);
-        ask(self.ctx, lock.key)
+        probe_write(self.ctx, lock.key)
     }
 }
 
@@ -164,12 +164,12 @@ impl Keyspace for Keys<'_> {
         asker: Asker<'_>,
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal> {
-        let drops = self.tidying > 0;
-        self.tidying = self.tidying.saturating_sub(1);
+        let drops = self.cleanups_left > 0;
+        self.cleanups_left = self.cleanups_left.saturating_sub(1);
         key::state(self.key(lock), asker, now, drops)
     }
 
-    fn has_others_in_reach(&self) -> bool {
+    fn can_read_other_keys(&self) -> bool {
         !self.ctx.is_in_cluster()
     }
 
@@ -252,18 +252,18 @@ impl Keyspace for Keys<'_> {
 
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool {
         if self.accepts_writes.is_none() {
-            self.accepts_writes = match self.ask(lock) {
-                Answer::Yes => Some(true),
-                Answer::NotNow => Some(false),
+            self.accepts_writes = match self.probe_write(lock) {
+                Writable::Yes => Some(true),
+                Writable::NotNow => Some(false),
                 // This result concerns only this key, so do not cache it.
-                Answer::NotHere => None,
+                Writable::NotHere => None,
             };
         }
         self.accepts_writes != Some(false)
     }
 
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal> {
-        (self.ctx.is_in_cluster() && self.ask(lock) == Answer::NotHere)
+        (self.ctx.is_in_cluster() && self.probe_write(lock) == Writable::NotHere)
             .then(|| redirection(self.ctx, lock.key))
     }
 

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 
 /// Whether the server would accept a client's write to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Writable {
     Yes,
     /// The server currently refuses all writes.
     NotNow,
@@ -19,11 +19,11 @@ pub(super) enum Answer {
 
 /// Probes with `PEXPIREAT key 1 GT`, a write that never changes anything. In a cluster the result is `NotHere` if the
 /// slot has moved, or if it is migrating and the key is already gone.
-pub(super) fn ask(ctx: Context<'_>, key: &[u8]) -> Answer {
+pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     match probe(ctx, key) {
-        Value::Error(_, kind) if is_about_server(kind) => Answer::NotNow,
-        Value::Error(..) => Answer::NotHere,
-        _ => Answer::Yes,
+        Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,
+        Value::Error(..) => Writable::NotHere,
+        _ => Writable::Yes,
     }
 }
 

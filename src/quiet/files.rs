@@ -40,7 +40,7 @@ impl Locks {
     /// to it.
     pub(super) fn restore_markers(&mut self, ctx: Context<'_>) {
         for (marker, _) in self.markers() {
-            marker.look_again();
+            marker.refresh();
         }
         self.write_missing_markers(ctx);
     }

@@ -73,7 +73,7 @@ impl Locks {
 
     /// Updates the quiet times on each cron tick.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
-        if !mem::replace(&mut self.quiet.is_start_over, true) {
+        if !mem::replace(&mut self.quiet.is_startup_done, true) {
             // Startup is over. An AOF that is loaded later must not end the quiet time.
             self.quiet.safe_file = None;
             self.restore_markers(ctx);

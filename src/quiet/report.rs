@@ -14,7 +14,7 @@ pub(crate) enum Reason {
     Started = 1,
     Promoted = 2,
     LacksReplicas = 3,
-    StoodStill = 4,
+    Stalled = 4,
     MayBeReplaced = 5,
 }
 
@@ -65,7 +65,7 @@ impl Report {
                     may have followed another primary."
                 .to_owned();
         }
-        let cause = if reason == Reason::StoodStill {
+        let cause = if reason == Reason::Stalled {
             "it stalled and may have been replaced. The wait ends by itself."
         } else if self.was_promoted {
             "it was promoted and may not know all locks that are held. After a planned failover, LOCK.QUIET END PROOF \
@@ -78,7 +78,7 @@ impl Report {
         if reason == Reason::LacksReplicas {
             sentences.push("The countdown starts once min-replicas-to-write is met.".to_owned());
         }
-        if let Some(why) = self.rejection.filter(|_| reason != Reason::StoodStill) {
+        if let Some(why) = self.rejection.filter(|_| reason != Reason::Stalled) {
             sentences.push(format!("The last proof was refused: {why}."));
         }
         sentences.join(" ")
@@ -92,8 +92,8 @@ impl Report {
             Reason::LacksReplicas
         } else if matches!(quiet.doubt, Some(Doubt::Replaced { .. })) {
             Reason::MayBeReplaced
-        } else if quiet.is_looking_around(now) {
-            Reason::StoodStill
+        } else if quiet.is_recovering_from_stall(now) {
+            Reason::Stalled
         } else if quiet.doubt.is_some() {
             Reason::LacksReplicas
         } else if self.was_promoted {

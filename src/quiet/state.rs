@@ -16,7 +16,7 @@ pub(crate) struct QuietTimes {
     /// Set only during startup, and only if the settings make the AOF durable.
     pub(super) safe_file: Option<SafeFile>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
-    pub(super) is_start_over: bool,
+    pub(super) is_startup_done: bool,
     /// Whether every write is synced to disk before its reply.
     pub(super) is_durable: bool,
     /// A file that exists while the AOF may lack ordinary locks.

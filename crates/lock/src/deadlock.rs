@@ -36,7 +36,7 @@ const MAX_SHARED_CHECKED: usize = 2;
 const MAX_STEPS_SHOWN: usize = 8;
 
 /// The request that is about to wait.
-pub(super) struct Asking<'a> {
+pub(super) struct NewWaiter<'a> {
     pub(super) owner: &'a OwnerBuf,
     pub(super) user: &'a User,
     pub(super) mode: Mode,
@@ -68,27 +68,27 @@ pub(super) fn cycle<C: Client>(
     table: &WaitTable<C>,
     undelivered: &[Undelivered],
     keys: &mut impl Keyspace,
-    asking: &Asking<'_>,
+    new_waiter: &NewWaiter<'_>,
     locks: &[LockName],
     max_steps: usize,
 ) -> Option<String> {
-    if !may_be_waited_for(table, keys, asking) {
+    if !may_be_waited_for(table, keys, new_waiter) {
         return None;
     }
     let mut search = Search {
         table,
         undelivered,
-        asking,
+        new_waiter,
         steps: Vec::new(),
         seen: HashSet::new(),
         waits: VecDeque::new(),
         left: max_steps,
     };
     search.waits.extend(locks.iter().map(|lock| Wait {
-        owner: asking.owner.clone(),
+        owner: new_waiter.owner.clone(),
         lock: lock.clone(),
         place: None,
-        mode: asking.mode,
+        mode: new_waiter.mode,
         after: None,
     }));
     search.run(keys)
@@ -105,12 +105,12 @@ pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
 fn may_be_waited_for<C: Client>(
     table: &WaitTable<C>,
     keys: &mut impl Keyspace,
-    asking: &Asking<'_>,
+    new_waiter: &NewWaiter<'_>,
 ) -> bool {
     let mut shared = table.holders().shared();
-    table.holders().has(asking.owner)
+    table.holders().has(new_waiter.owner)
         || shared.len() > MAX_SHARED_CHECKED
-        || shared.any(|lock| has_share(keys, lock, asking.owner, asking.now))
+        || shared.any(|lock| has_share(keys, lock, new_waiter.owner, new_waiter.now))
 }
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
@@ -121,7 +121,7 @@ fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: U
 struct Search<'a, C: Client> {
     table: &'a WaitTable<C>,
     undelivered: &'a [Undelivered],
-    asking: &'a Asking<'a>,
+    new_waiter: &'a NewWaiter<'a>,
     steps: Vec<Step>,
     /// The owners that the search has already visited.
     seen: HashSet<OwnerBuf>,
@@ -140,7 +140,7 @@ impl<C: Client> Search<'_, C> {
                 .nearest_several_before(&wait.lock, wait.place)
                 .map(|waiter| &waiter.owner)
                 .take(self.left)
-                .find(|owner| **owner != wait.owner && *owner != self.asking.owner)
+                .find(|owner| **owner != wait.owner && *owner != self.new_waiter.owner)
                 .cloned();
             if wait.place.is_none() || before.is_none() {
                 for holder in self.holders(&wait, keys) {
@@ -166,13 +166,13 @@ impl<C: Client> Search<'_, C> {
     /// The holders of the lock that could be part of a cycle.
     fn holders(&mut self, wait: &Wait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
         if wait.place.is_some()
-            && !keys.has_others_in_reach()
-            && let Some(Holder::One(owner, _)) = self.table.holder(&wait.lock, self.asking.now)
+            && !keys.can_read_other_keys()
+            && let Some(Holder::One(owner, _)) = self.table.holder(&wait.lock, self.new_waiter.now)
         {
             return vec![owner.clone()];
         }
-        let asker = Asker::of(self.asking.owner.as_owner());
-        match keys.state(wait.lock.as_lock(), asker, self.asking.now) {
+        let asker = Asker::of(self.new_waiter.owner.as_owner());
+        match keys.state(wait.lock.as_lock(), asker, self.new_waiter.now) {
             Ok(LockState::Exclusive(hold)) => Owner::new(&hold.owner)
                 .map(OwnerBuf::from)
                 .into_iter()
@@ -186,7 +186,7 @@ impl<C: Client> Search<'_, C> {
                     return Vec::new();
                 }
                 if shares.own.is_some() {
-                    return vec![self.asking.owner.clone()];
+                    return vec![self.new_waiter.owner.clone()];
                 }
                 let known = self.table.take_sharers(&wait.lock, shares.highest);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
@@ -211,7 +211,7 @@ impl<C: Client> Search<'_, C> {
         known: WaitingSharers,
         keys: &mut impl Keyspace,
     ) -> WaitingSharers {
-        let (table, now) = (self.table, self.asking.now);
+        let (table, now) = (self.table, self.new_waiter.now);
         let waits = |owner: &OwnerBuf| table.waits_of(owner).next().is_some();
         let WaitingSharers { mut owners, next } = known;
         owners.retain(waits);
@@ -248,7 +248,7 @@ impl<C: Client> Search<'_, C> {
     /// is the requester, which closes a cycle.
     fn lead_to(&mut self, wait: &Wait, holder: &OwnerBuf, is_behind: bool) -> bool {
         let number = self.steps.len();
-        let is_asker = *holder == *self.asking.owner;
+        let is_asker = *holder == *self.new_waiter.owner;
         self.steps.push(Step {
             owner: wait.owner.clone(),
             lock: wait.lock.clone(),
@@ -264,7 +264,7 @@ impl<C: Client> Search<'_, C> {
             if let Some(waiter) = self.table.waiter(place)
                 && lock.db == db
                 && !self.table.held_back.contains(&place)
-                && waiter.user.name() == self.asking.user.name()
+                && waiter.user.name() == self.new_waiter.user.name()
             {
                 self.waits.push_back(Wait {
                     owner: holder.clone(),

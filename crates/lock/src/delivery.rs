@@ -16,7 +16,7 @@ use std::rc::Rc;
 pub enum Answer {
     Granted(Grant),
     /// The request timed out or was withdrawn, and has left the queue.
-    InVain,
+    NotGranted,
     /// The client is unblocked without the lock, but its `QUEUE` request remains valid and can be retried.
     Queued,
     Refused(Refusal),
@@ -31,24 +31,24 @@ pub struct Grant {
     pub(super) request: Option<RequestIdBuf>,
     /// For a `QUEUE` request: its keep time in milliseconds, and its queue position.
     pub(super) place: Option<(u64, Rank)>,
-    pub(super) claim: Claim,
+    pub(super) receipt: Receipt,
 }
 
 impl Grant {
     /// Records that the reply was sent to the client.
-    pub fn was_told(&self) {
-        self.claim.0.set(true);
+    pub fn mark_delivered(&self) {
+        self.receipt.0.set(true);
     }
 }
 
 /// A shared flag that records whether a grant reached any client. A request that was sent twice has one hold and two
 /// clients, and the grant is undone only if both have disconnected.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Claim(Rc<Cell<bool>>);
+pub(super) struct Receipt(Rc<Cell<bool>>);
 
-impl Claim {
+impl Receipt {
     /// Creates a flag that is already set, for a hold that a client may know about and that must never be undone.
-    pub(super) fn told() -> Self {
+    pub(super) fn delivered() -> Self {
         Self(Rc::new(Cell::new(true)))
     }
 
@@ -101,7 +101,7 @@ impl InFlight {
         if self.count == 0 {
             self.repeated.clear();
         }
-        let is_lost = grant.claim.is_void() && !is_repeated;
+        let is_lost = grant.receipt.is_void() && !is_repeated;
         let Grant {
             owner,
             token,

@@ -58,7 +58,7 @@ impl Holder {
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
-    alone: BTreeMap<OwnerBuf, usize>,
+    exclusive: BTreeMap<OwnerBuf, usize>,
     /// The shared locks that an exclusive request waits for. Other requests wait for no holder in particular.
     shared: BTreeSet<LockName>,
 }
@@ -66,7 +66,7 @@ pub(super) struct Holders {
 impl Holders {
     /// Whether an owner holds a contended lock exclusively.
     pub(super) fn has(&self, owner: &OwnerBuf) -> bool {
-        self.alone.contains_key(owner)
+        self.exclusive.contains_key(owner)
     }
 
     /// The shared locks that an exclusive request waits for.
@@ -76,7 +76,7 @@ impl Holders {
 
     pub(super) fn add(&mut self, name: &LockName, holder: &Holder, has_exclusive_waiter: bool) {
         match holder {
-            Holder::One(owner, _) => *self.alone.entry(owner.clone()).or_default() += 1,
+            Holder::One(owner, _) => *self.exclusive.entry(owner.clone()).or_default() += 1,
             _ => self.note_waiters(name, holder, has_exclusive_waiter),
         }
     }
@@ -99,10 +99,10 @@ impl Holders {
         match holder {
             Holder::Unknown => {}
             Holder::One(owner, _) => {
-                if let Some(count) = self.alone.get_mut(owner) {
+                if let Some(count) = self.exclusive.get_mut(owner) {
                     *count -= 1;
                     if *count == 0 {
-                        self.alone.remove(owner);
+                        self.exclusive.remove(owner);
                     }
                 }
             }
@@ -115,6 +115,6 @@ impl Holders {
     /// Whether no holder is known.
     #[cfg(any(test, feature = "models"))]
     pub(super) fn is_empty(&self) -> bool {
-        self.alone.is_empty() && self.shared.is_empty()
+        self.exclusive.is_empty() && self.shared.is_empty()
     }
 }

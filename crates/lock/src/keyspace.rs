@@ -46,7 +46,7 @@ pub trait Keyspace {
 
     /// Whether the current command can read other locks' keys. In a cluster it cannot: newer servers look only in the
     /// command's own slot.
-    fn has_others_in_reach(&self) -> bool {
+    fn can_read_other_keys(&self) -> bool {
         true
     }
 

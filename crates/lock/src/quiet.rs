@@ -12,11 +12,11 @@ use std::mem;
 
 /// A longer gap between heartbeats counts as a stall, as caused by a paused process, a live migration or memory
 /// pressure. Sentinels need longer than this to replace a primary.
-pub(crate) const STOOD_STILL_US: u64 = 2_000_000;
+pub(crate) const STALL_US: u64 = 2_000_000;
 
 /// How long grants are paused after a stall. Servers check their replicas once a second, but can be slow just after a
 /// migration.
-const LOOK_AROUND_MS: u64 = 5_000;
+const STALL_RECOVERY_MS: u64 = 5_000;
 
 /// Why a primary that lost contact with its replicas must not grant locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct Quiet {
     /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
     worked_at: Option<UnixMicros>,
     /// When the pause after the last stall ends.
-    looks_around_until: Option<SteadyMillis>,
+    recovering_until: Option<SteadyMillis>,
     /// Blocks grants until it is set to `None`, even after [`end`](Self::end).
     pub doubt: Option<Doubt>,
 }
@@ -46,36 +46,36 @@ impl Quiet {
     /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second.
     /// Stalls are ignored unless a failover could replace this server.
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
-        if self.stood_still(now) {
-            let end = now.steady.as_millis().0.saturating_add(LOOK_AROUND_MS);
-            self.looks_around_until = Some(SteadyMillis(end));
-            self.until = self.until.max(self.looks_around_until);
+        if self.has_stalled(now) {
+            let end = now.steady.as_millis().0.saturating_add(STALL_RECOVERY_MS);
+            self.recovering_until = Some(SteadyMillis(end));
+            self.until = self.until.max(self.recovering_until);
         }
         self.worked_at = is_replaceable.then_some(now.wall);
     }
 
     /// Whether the server stalled recently, so that its view of its replicas may be stale.
-    pub fn is_looking_around(self, now: Now) -> bool {
-        self.stood_still(now) || Some(now.steady.as_millis()) < self.looks_around_until
+    pub fn is_recovering_from_stall(self, now: Now) -> bool {
+        self.has_stalled(now) || Some(now.steady.as_millis()) < self.recovering_until
     }
 
     /// Whether the server's replica count cannot be trusted, in which case no lease may be extended.
     pub fn is_unconfirmed(self, now: Now) -> bool {
-        self.doubt == Some(Doubt::Unconfirmed) || self.stood_still(now)
+        self.doubt == Some(Doubt::Unconfirmed) || self.has_stalled(now)
     }
 
     /// Milliseconds since the last stall ended, or `None` if there was none.
     pub fn awake_for(self, now: Now) -> Option<u64> {
-        if self.stood_still(now) {
+        if self.has_stalled(now) {
             return Some(0);
         }
-        let woke_at = self.looks_around_until?.0.saturating_sub(LOOK_AROUND_MS);
+        let woke_at = self.recovering_until?.0.saturating_sub(STALL_RECOVERY_MS);
         Some(now.steady.as_millis().0.saturating_sub(woke_at))
     }
 
-    fn stood_still(self, now: Now) -> bool {
+    fn has_stalled(self, now: Now) -> bool {
         self.worked_at
-            .is_some_and(|worked_at| now.wall.0.saturating_sub(worked_at.0) > STOOD_STILL_US)
+            .is_some_and(|worked_at| now.wall.0.saturating_sub(worked_at.0) > STALL_US)
     }
 
     /// Starts a quiet time for leases of up to `ms` milliseconds, of which `passed_ms` have already
@@ -121,8 +121,8 @@ impl Quiet {
         let steady = now.steady.as_millis().0;
         let left = self.until.map_or(0, |until| until.0.saturating_sub(steady));
         let left = left.max(self.suspended_ms);
-        if self.stood_still(now) {
-            left.max(LOOK_AROUND_MS)
+        if self.has_stalled(now) {
+            left.max(STALL_RECOVERY_MS)
         } else {
             left
         }
@@ -224,11 +224,11 @@ mod tests {
         assert_eq!(quiet.left(now(9_000, 0)), 0);
         quiet.heartbeat(true, now(10_000, 0));
         assert_eq!(quiet.left(now(12_000, 2_000)), 0);
-        assert_eq!(quiet.left(now(12_001, 0)), LOOK_AROUND_MS);
+        assert_eq!(quiet.left(now(12_001, 0)), STALL_RECOVERY_MS);
         quiet.heartbeat(true, now(12_001, 0));
-        assert_eq!(quiet.left(now(12_001, 100)), LOOK_AROUND_MS - 100);
-        let later = now(12_001 + LOOK_AROUND_MS, LOOK_AROUND_MS);
-        for ms in (1_000..=LOOK_AROUND_MS).step_by(1_000) {
+        assert_eq!(quiet.left(now(12_001, 100)), STALL_RECOVERY_MS - 100);
+        let later = now(12_001 + STALL_RECOVERY_MS, STALL_RECOVERY_MS);
+        for ms in (1_000..=STALL_RECOVERY_MS).step_by(1_000) {
             quiet.heartbeat(true, now(12_001 + ms, ms));
         }
         assert_eq!(quiet.left(later), 0);

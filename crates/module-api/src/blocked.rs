@@ -152,7 +152,7 @@ unsafe extern "C" fn on_disconnect<M: Module>(
 fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient) -> Reply {
     with_state::<M, _>(|shared| {
         let reply = shared.module.on_client_gone(Handle(handle as usize));
-        shared.set_alarm(ctx);
+        shared.set_timer(ctx);
         reply
     })
     .unwrap_or(Reply::Nil)
@@ -172,7 +172,7 @@ unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mu
         let message = sent.0?;
         with_state::<M, _>(|shared| {
             if shared.module.on_answered(ctx, message) {
-                shared.set_alarm(ctx);
+                shared.set_timer(ctx);
             }
         })
     });

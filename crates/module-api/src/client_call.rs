@@ -44,7 +44,7 @@ impl<'c> Context<'c> {
     pub fn has_connection(self) -> bool {
         // Some servers list internal clients among the connections, so the client id is not enough. A real connection
         // has `DENY_BLOCKING` only in a transaction.
-        let is_made_up = self.is_in_script()
+        let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();
         // SAFETY: with a null output pointer, the server only checks whether a client with this id exists.
@@ -52,7 +52,7 @@ impl<'c> Context<'c> {
             let id = self.client_id();
             api!(RedisModule_GetClientInfoById(ptr::null_mut(), id)) == OK
         };
-        !is_made_up && exists
+        !is_internal && exists
     }
 
     /// Returns the key arguments of a command. `args` starts with the command's name.
@@ -114,7 +114,8 @@ impl<'c> Context<'c> {
             let mut len = 0;
             api!(RedisModule_CallReplyProto(reply, &raw mut len));
             let called = if len == 0 {
-                self.kept_back().map_or(Called::Unanswered, Called::Failed)
+                self.deferred_error()
+                    .map_or(Called::Unanswered, Called::Failed)
             } else {
                 api!(RedisModule_ReplyWithCallReply(self.as_raw(), reply));
                 Called::Answered
@@ -136,7 +137,7 @@ impl<'c> Context<'c> {
 
     /// Retrieves an error that Valkey deferred in the previous call. It stays buffered in the internal client, and
     /// would leak into that client's next reply. A `PING` reuses the same client, and so returns the error.
-    fn kept_back(self) -> Option<String> {
+    fn deferred_error(self) -> Option<String> {
         match call(self, c"PING", c"0", &[]) {
             Value::Error(text, _) => Some(String::from_utf8_lossy(&text).into_owned()),
             _ => None,

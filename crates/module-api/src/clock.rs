@@ -10,12 +10,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// back the cached time is ahead, and a short lease counted from the real time would expire immediately.
 pub fn wall_clock() -> u64 {
     // SAFETY: the server set these function pointers at load time, and they take no arguments.
-    let told = unsafe {
+    let from_server = unsafe {
         let functions = raw::RedisModule_Microseconds.zip(raw::RedisModule_CachedMicroseconds);
         functions.map(|(now, seen)| now().max(seen()).cast_unsigned())
     };
     // Redis 7.0 has neither function.
-    told.unwrap_or_else(|| {
+    from_server.unwrap_or_else(|| {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         u64::try_from(since_epoch.unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
     })

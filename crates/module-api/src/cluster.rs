@@ -83,7 +83,7 @@ unsafe extern "C" fn on_message<M: Module>(
         };
         with_state::<M, _>(|shared| {
             if shared.module.on_event(ctx, Event::ClusterMessage(message)) {
-                shared.set_alarm(ctx);
+                shared.set_timer(ctx);
             }
         })
     });

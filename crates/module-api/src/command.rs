@@ -4,7 +4,7 @@ use super::api::OK;
 use super::args::Args;
 use super::context::Context;
 use super::module::{Entry, Module};
-use super::news;
+use super::notifications;
 use super::panic::guard;
 use super::reply::{Reply, send, send_error, send_text};
 use super::spec::Spec;
@@ -53,14 +53,14 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
     guard(|| {
         let outcome = with_state::<M, _>(|shared| {
             let outcome = C::run(ctx, args.clone(), &mut shared.module);
-            shared.set_alarm(ctx);
+            shared.set_timer(ctx);
             outcome
         });
         // Notifications are safe to send now: the state is no longer borrowed, and no key is open.
-        if news::are_pending() && news::tell(ctx) {
+        if notifications::are_pending() && notifications::flush(ctx) {
             with_state::<M, _>(|shared| {
-                shared.has_news = true;
-                shared.set_alarm(ctx);
+                shared.has_notifications = true;
+                shared.set_timer(ctx);
             });
         }
         is_answered = true;

@@ -8,7 +8,7 @@ use super::context::Context;
 use super::key::{KeyView, while_open};
 use super::main_thread::MainThread;
 use super::module::{Event, KeyChange, Module};
-use super::news::{EventClass, is_own};
+use super::notifications::{EventClass, is_own};
 use super::panic::guard;
 use super::state::with_state;
 use super::string::Str;
@@ -176,7 +176,7 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
             if let Some(ctx) = ctx.filter(|_| !is_own(event))
                 && shared.module.on_key_event(ctx, event, key)
             {
-                shared.set_alarm(ctx);
+                shared.set_timer(ctx);
             }
         });
     });
@@ -261,21 +261,21 @@ unsafe extern "C" fn on_event<M: Module>(
             _ => None,
         };
         let is_cron = matches!(event, Event::Cron);
-        let told = with_state::<M, _>(|shared| {
+        let handled = with_state::<M, _>(|shared| {
             let is_about_key = matches!(event, Event::Key(..));
-            let tell = || shared.module.on_event(ctx, event);
+            let dispatch = || shared.module.on_event(ctx, event);
             let may_be_due = if is_about_key {
-                while_open(tell)
+                while_open(dispatch)
             } else {
-                tell()
+                dispatch()
             };
             if is_cron {
-                shared.review_alarm(ctx);
+                shared.review_timer(ctx);
             } else if may_be_due {
-                shared.set_alarm(ctx);
+                shared.set_timer(ctx);
             }
         });
-        if let (None, Some(key)) = (told, expired) {
+        if let (None, Some(key)) = (handled, expired) {
             let key = (ctx.db(), key.bytes().into());
             EXPIRED.0.borrow_mut().push(key);
         }

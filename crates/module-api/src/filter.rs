@@ -20,7 +20,7 @@ pub(crate) fn is_inside_batch() -> bool {
 
 /// A handler that a filter calls for each command.
 pub(crate) trait Listener {
-    fn hear(command: Incoming<'_>);
+    fn on_command(command: Incoming<'_>);
 }
 
 /// A filter that can be switched on and off.
@@ -63,7 +63,7 @@ impl Filter {
 struct ForModule<M>(PhantomData<M>);
 
 impl<M: Module> Listener for ForModule<M> {
-    fn hear(command: Incoming<'_>) {
+    fn on_command(command: Incoming<'_>) {
         if !is_inside_batch() {
             with_state::<M, _>(|shared| shared.module.on_command(command));
         }
@@ -73,5 +73,5 @@ impl<M: Module> Listener for ForModule<M> {
 unsafe extern "C" fn on_command<L: Listener>(raw: *mut raw::RedisModuleCommandFilterCtx) {
     // SAFETY: the server passes a command that lives until this function returns.
     let command = unsafe { Incoming::from_raw(raw) };
-    guard(|| L::hear(command));
+    guard(|| L::on_command(command));
 }

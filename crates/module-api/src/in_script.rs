@@ -44,7 +44,7 @@ pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> 
 struct Script;
 
 impl Listener for Script {
-    fn hear(command: Incoming<'_>) {
+    fn on_command(command: Incoming<'_>) {
         if !is_inside_batch() {
             return;
         }

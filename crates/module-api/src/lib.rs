@@ -16,7 +16,6 @@
 )]
 
 mod acl;
-mod alarm;
 mod alloc;
 mod api;
 mod args;
@@ -39,7 +38,7 @@ mod load;
 mod log;
 mod main_thread;
 mod module;
-mod news;
+mod notifications;
 mod other_modules;
 mod panic;
 mod precise;
@@ -49,6 +48,7 @@ mod settings;
 mod spec;
 mod state;
 mod string;
+mod timer;
 
 pub use alloc::ServerAlloc;
 pub use api::is_valkey;
@@ -66,7 +66,7 @@ pub use incoming::Incoming;
 pub use info::info_numbers;
 pub use key::{Key, KeyView, Kind, OpenKey, Scores, Side};
 pub use module::{Entry, Event, Handle, KeyChange, Module, Setting, Stated, Wakeup};
-pub use news::EventClass;
+pub use notifications::EventClass;
 pub use other_modules::{SharedSettings, is_module_loaded};
 pub use replicas::SyncRequests;
 pub use reply::{Failure, Reply, send_error};

@@ -1,10 +1,10 @@
 //! A module's global state, which one callback at a time can borrow.
 
-use super::alarm::Alarm;
 use super::context::Context;
 use super::main_thread::MainThread;
 use super::module::{Module, Wakeup};
 use super::string::OwnedStr;
+use super::timer::Timer;
 use std::cell::RefCell;
 
 /// The global cell that holds a module's state.
@@ -14,9 +14,9 @@ pub struct State<M: Module>(MainThread<RefCell<Shared<M>>>);
 #[derive(Default)]
 pub(crate) struct Shared<M: Module> {
     pub(crate) module: M,
-    pub(crate) alarm: Alarm<M>,
+    pub(crate) timer: Timer<M>,
     /// Whether deferred notifications are waiting for the timer.
-    pub(crate) has_news: bool,
+    pub(crate) has_notifications: bool,
     /// Keeps the last string returned by a setting's getter alive, so that the caller can read it.
     pub(crate) shown_setting: Option<OwnedStr>,
 }
@@ -29,20 +29,20 @@ impl<M: Module> Default for State<M> {
 
 impl<M: Module> Shared<M> {
     /// Schedules the timer for the module's next deadline.
-    pub(crate) fn set_alarm(&mut self, ctx: Context<'_>) {
+    pub(crate) fn set_timer(&mut self, ctx: Context<'_>) {
         let wakeup = self.next_wakeup(ctx);
-        self.alarm.set(ctx, wakeup);
+        self.timer.set(ctx, wakeup);
     }
 
     /// Reschedules the timer on a cron tick, and stops it if it is no longer needed.
-    pub(crate) fn review_alarm(&mut self, ctx: Context<'_>) {
+    pub(crate) fn review_timer(&mut self, ctx: Context<'_>) {
         let wakeup = self.next_wakeup(ctx);
-        self.alarm.review(ctx, wakeup);
+        self.timer.review(ctx, wakeup);
     }
 
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
         let mut wakeup = self.module.next_wakeup(ctx);
-        wakeup.at_once |= self.has_news;
+        wakeup.at_once |= self.has_notifications;
         wakeup
     }
 }

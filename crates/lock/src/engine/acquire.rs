@@ -7,7 +7,7 @@ use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
 use crate::refusal::Refusal;
-use crate::replays::{Did, Subject};
+use crate::replays::{Recorded, Subject};
 use crate::rules::{self, Acquire, Acquired, LockState};
 use crate::time::Now;
 
@@ -84,7 +84,7 @@ impl<C: Client> Engine<C> {
                 // This request resumed an earlier queue position, so waiters may be behind it. Update their queue's
                 // cached holder.
                 if let Some(name) = rank.and_then(|_| self.waits.name(lock)) {
-                    self.waits.look_again(name);
+                    self.waits.schedule_recheck(name);
                 }
                 token
             }
@@ -98,7 +98,7 @@ impl<C: Client> Engine<C> {
                 token
             }
             Acquired::Busy => {
-                if self.is_turned_away(request, caller) {
+                if self.refuses_wait(request, caller) {
                     return Ok(Outcome::Busy);
                 }
                 let arrival = Arrival {
@@ -113,9 +113,9 @@ impl<C: Client> Engine<C> {
         };
         if let Some(id) = asked.request {
             self.leave_held_back(lock, &asked);
-            let did = Did::Acquire(token);
+            let recorded = Recorded::Acquire(token);
             self.replays
-                .note(lock, owner, Subject::Acquire(id), did, steady);
+                .note(lock, owner, Subject::Acquire(id), recorded, steady);
         }
         if request.watch {
             self.watch(lock, owner, token, asked.ttl, now, caller);
@@ -140,7 +140,7 @@ impl<C: Client> Engine<C> {
             .request
             .and_then(|id| self.replays.acquire(lock, asked.owner, id))
         {
-            Some(Did::Acquire(token)) => Ok(Some(token)),
+            Some(Recorded::Acquire(token)) => Ok(Some(token)),
             Some(_) => Err(Refusal::Ended),
             None => Ok(None),
         }
@@ -197,7 +197,7 @@ impl<C: Client> Engine<C> {
             return Err(Refusal::Quiet(quiet_ms));
         }
         if !are_free || quiet_ms > 0 {
-            if self.is_turned_away(request, caller) {
+            if self.refuses_wait(request, caller) {
                 return Ok(Outcome::Busy);
             }
             return self.wait(keys, &found, request, Arrival::default(), now, caller);

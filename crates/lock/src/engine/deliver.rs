@@ -2,15 +2,15 @@
 
 use super::Engine;
 use crate::announcements;
-use crate::delivery::{Answer, Claim, Grant, Undelivered};
+use crate::delivery::{Answer, Grant, Receipt, Undelivered};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::name::Lock;
-use crate::queue::{Client, Granted, Passed, Patience, Waiter};
+use crate::queue::{Client, Granted, Passed, WaitState, Waiter};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::replays::{Did, Subject};
+use crate::replays::{Recorded, Subject};
 use crate::rules::{Asker, LockState, Released, Renewed, release, renew};
 use crate::time::{Now, SteadyMillis};
 use crate::unclaimed::{Provisional, Rank};
@@ -29,12 +29,12 @@ struct GrantedPlace<'a> {
 
 impl<C: Client> Engine<C> {
     /// Completes a grant that is already stored: remembers it for retries, starts its watchdog, and replies to its
-    /// blocked client. `claim` is called only if there is such a client.
+    /// blocked client. `receipt` is called only if there is such a client.
     pub(super) fn deliver(
         &mut self,
         granted: Granted<C>,
         token: Token,
-        claim: impl FnOnce() -> Claim,
+        receipt: impl FnOnce() -> Receipt,
         steady: SteadyMillis,
     ) {
         let waiter = granted.waiter;
@@ -46,7 +46,7 @@ impl<C: Client> Engine<C> {
             for lock in &granted.locks {
                 let (lock, owner) = (lock.as_lock(), waiter.owner.as_owner());
                 self.replays
-                    .note(lock, owner, request, Did::Acquire(token), steady);
+                    .note(lock, owner, request, Recorded::Acquire(token), steady);
             }
         }
         if waiter.watch {
@@ -57,11 +57,11 @@ impl<C: Client> Engine<C> {
                     .watch(lock.clone(), waiter.client_id, watch, steady);
             }
         }
-        let place = match &waiter.patience {
-            Patience::Blocked(..) => None,
-            Patience::Kept(kept) => Some((kept.keep_ms, granted.rank)),
+        let place = match &waiter.wait_state {
+            WaitState::Blocked(..) => None,
+            WaitState::Kept(kept) => Some((kept.keep_ms, granted.rank)),
         };
-        if let Some(client) = waiter.patience.into_client() {
+        if let Some(client) = waiter.wait_state.into_client() {
             self.in_flight.add();
             client.answer(Answer::Granted(Grant {
                 owner: waiter.owner,
@@ -69,13 +69,13 @@ impl<C: Client> Engine<C> {
                 locks: granted.locks,
                 request: waiter.request,
                 place,
-                claim: claim(),
+                receipt: receipt(),
             }));
         }
     }
 
     /// Notifies a `QUEUE` waiter of its grant over Pub/Sub. Does nothing if its client is blocked, and so gets a reply.
-    pub(super) fn tell_place(
+    pub(super) fn publish_grant(
         &mut self,
         keys: &mut impl Keyspace,
         granted: &Granted<C>,
@@ -84,7 +84,7 @@ impl<C: Client> Engine<C> {
         now: Now,
     ) {
         let (waiter, steady) = (&granted.waiter, now.steady.as_millis());
-        let (Some(kept), Some(id)) = (waiter.patience.unattended(), &waiter.request) else {
+        let (Some(kept), Some(id)) = (waiter.wait_state.unattended(), &waiter.request) else {
             return;
         };
         let place = GrantedPlace {
@@ -191,14 +191,14 @@ pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, ref
     if refusal != Refusal::NotPermitted {
         notify(keys, &waiter);
     }
-    if let Some(client) = waiter.patience.into_client() {
+    if let Some(client) = waiter.wait_state.into_client() {
         client.answer(Answer::Refused(refusal));
     }
 }
 
 /// Publishes a `QUEUE` waiter's request id to prompt a retry, unless its client is blocked.
 pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
-    if let Some(kept) = waiter.patience.unattended()
+    if let Some(kept) = waiter.wait_state.unattended()
         && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)
     {
         keys.publish(channel, id.as_request().bytes());

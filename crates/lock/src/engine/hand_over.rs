@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::deliver::{notify, refuse};
-use crate::delivery::Claim;
+use crate::delivery::Receipt;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::{Lock, LockName};
 use crate::queue::{Client, HandOver, Offer, Ticket, Waiter};
@@ -96,11 +96,11 @@ impl<C: Client> Engine<C> {
         }
         while let Some(head) = self.waits.head(name) {
             if self.steps == 0 {
-                self.waits.look_again(name.clone());
+                self.waits.schedule_recheck(name.clone());
                 return false;
             }
             self.steps -= 1;
-            if head.patience.is_abandoned(now.steady.as_millis()) {
+            if head.wait_state.is_abandoned(now.steady.as_millis()) {
                 self.stats.timeouts += 1;
                 self.monitor.wait_ended(head, None, now);
                 self.waits.take_head(name);
@@ -131,7 +131,7 @@ impl<C: Client> Engine<C> {
         let user = waiter.user.name();
         // The server keeps serving the open connections of a disabled user. A `QUEUE` request can outlive its
         // connection, so it needs this extra check.
-        let is_disabled = waiter.patience.unattended().is_some() && !keys.is_enabled(user);
+        let is_disabled = waiter.wait_state.unattended().is_some() && !keys.is_enabled(user);
         if waiter.has_acl_user && (is_disabled || !keys.permits(user, lock)) {
             return Err(Refusal::NotPermitted);
         }
@@ -252,23 +252,23 @@ impl<C: Client> Engine<C> {
         // Only a single request is recorded as unclaimed. If several of the owner's requests were granted together, a
         // retry of one must not shorten the lease that the others rely on.
         if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks) {
-            self.tell_place(keys, only, passed, token, now);
+            self.publish_grant(keys, only, passed, token, now);
         } else {
             for granted in &hand_over.granted {
                 notify(keys, &granted.waiter);
             }
         }
-        let mut claims: SmallVec<[Claim; 1]> = SmallVec::new();
+        let mut receipts: SmallVec<[Receipt; 1]> = SmallVec::new();
         for granted in hand_over.granted {
             self.monitor.wait_ended(&granted.waiter, Some(token), now);
             let hold = granted.hold;
-            let claim = || {
-                if claims.len() <= hold {
-                    claims.resize_with(hold + 1, Claim::default);
+            let receipt = || {
+                if receipts.len() <= hold {
+                    receipts.resize_with(hold + 1, Receipt::default);
                 }
-                claims.get(hold).cloned().unwrap_or_default()
+                receipts.get(hold).cloned().unwrap_or_default()
             };
-            self.deliver(granted, token, claim, steady);
+            self.deliver(granted, token, receipt, steady);
         }
     }
 
@@ -309,6 +309,6 @@ impl<C: Client> Engine<C> {
             };
             refuse(keys, waiter, refusal);
         }
-        self.waits.look_again(name.clone());
+        self.waits.schedule_recheck(name.clone());
     }
 }

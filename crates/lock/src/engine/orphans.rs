@@ -22,11 +22,11 @@ impl<C: Client> Engine<C> {
         if let Some(ticket) = self.place_of(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
             && self.waits.is_orphan(waiter)
-            && let Some(channel) = waiter.patience.grant_channel().cloned()
+            && let Some(channel) = waiter.wait_state.grant_channel().cloned()
         {
             self.waits.orphans.came_back(channel, now);
             self.waits.move_to(ticket, caller.client_id());
-            self.waits.look_again(self.waits.shared_name(lock));
+            self.waits.schedule_recheck(self.waits.shared_name(lock));
         }
     }
 
@@ -48,7 +48,7 @@ impl<C: Client> Engine<C> {
 
     fn drop_orphan(&mut self, ticket: Ticket, now: Now) {
         if let Some(waiter) = self.waits.waiter(ticket)
-            && let Some(channel) = waiter.patience.grant_channel().cloned()
+            && let Some(channel) = waiter.wait_state.grant_channel().cloned()
             && self.waits.orphans.spare(&channel, now.steady.as_millis())
         {
             return;

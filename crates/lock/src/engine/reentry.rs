@@ -7,14 +7,14 @@
 
 use super::Engine;
 use super::deliver::{notify, refuse};
-use crate::delivery::{Answer, Claim};
+use crate::delivery::{Answer, Receipt};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, Locks};
 use crate::queue::{Client, Granted, Ticket};
 use crate::refusal::Refusal;
-use crate::replays::Did;
+use crate::replays::Recorded;
 use crate::rules::{self, Acquire, Acquired, Put};
 use crate::time::Now;
 
@@ -69,7 +69,7 @@ impl<C: Client> Engine<C> {
             && let Some(ticket) = self.place_of(lock, asked)
             && self.waits.held_back.contains(&ticket)
             && let Some(waiter) = self.waits.leave(ticket)
-            && let Some(client) = waiter.patience.into_client()
+            && let Some(client) = waiter.wait_state.into_client()
         {
             client.answer(Answer::Queued);
         }
@@ -101,7 +101,7 @@ impl<C: Client> Engine<C> {
         };
         let mut asked = waiter.asked();
         if let Some(id) = asked.request
-            && let Some(Did::Acquire(token)) = self.replays.acquire(lock, asked.owner, id)
+            && let Some(Recorded::Acquire(token)) = self.replays.acquire(lock, asked.owner, id)
         {
             asked.granted = Some(token);
         }
@@ -119,17 +119,17 @@ impl<C: Client> Engine<C> {
             return;
         };
         // Only prompt a retry. If we added a hold now and the client never came back, nobody would release it.
-        if waiter.patience.unattended().is_some() {
+        if waiter.wait_state.unattended().is_some() {
             return notify(keys, &waiter);
         }
-        let (token, claim) = match self.check_waiter(keys, lock, &waiter).and(decision) {
+        let (token, receipt) = match self.check_waiter(keys, lock, &waiter).and(decision) {
             Ok((token, Some(put))) => {
                 self.reenter(keys, lock, token, &put, now);
-                (token, Claim::default())
+                (token, Receipt::default())
             }
             Ok((token, None)) => {
                 self.repeat(keys, lock, &waiter.asked(), token, current, now);
-                (token, Claim::told())
+                (token, Receipt::delivered())
             }
             Err(refusal) => return refuse(keys, waiter, refusal),
         };
@@ -140,6 +140,6 @@ impl<C: Client> Engine<C> {
             locks: Locks::from_iter([name.clone()]),
             hold: 0,
         };
-        self.deliver(granted, token, || claim, steady);
+        self.deliver(granted, token, || receipt, steady);
     }
 }

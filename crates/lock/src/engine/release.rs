@@ -7,7 +7,7 @@ use crate::name::Lock;
 use crate::queue::Client;
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::replays::{Did, Subject};
+use crate::replays::{Recorded, Subject};
 use crate::rules::{self, Asker, Done, Released, Remainder};
 use crate::time::Now;
 
@@ -51,7 +51,8 @@ impl<C: Client> Engine<C> {
     ) -> Result<Done, Refusal> {
         let steady = now.steady.as_millis();
         if let Some(id) = request
-            && let Some(Did::Release(done)) = self.replays.find(lock, owner, Subject::Release(id))
+            && let Some(Recorded::Release(done)) =
+                self.replays.find(lock, owner, Subject::Release(id))
         {
             self.stats.repetitions += 1;
             return Ok(done);
@@ -68,9 +69,9 @@ impl<C: Client> Engine<C> {
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, steady);
                     if request.is_some() && token.is_some() {
-                        let (release, did) =
-                            (Subject::ReleaseWithId(ended), Did::Release(Done::Yes));
-                        self.replays.note(lock, owner, release, did, steady);
+                        let (release, recorded) =
+                            (Subject::ReleaseWithId(ended), Recorded::Release(Done::Yes));
+                        self.replays.note(lock, owner, release, recorded, steady);
                     }
                 }
                 if let Some(ended) = ended.filter(|_| remainder.is_last()) {
@@ -99,8 +100,8 @@ impl<C: Client> Engine<C> {
             }
         };
         if let Some(id) = request {
-            let (release, did) = (Subject::Release(id), Did::Release(done));
-            self.replays.note(lock, owner, release, did, steady);
+            let (release, recorded) = (Subject::Release(id), Recorded::Release(done));
+            self.replays.note(lock, owner, release, recorded, steady);
         }
         Ok(done)
     }

@@ -57,8 +57,8 @@ impl<C: Client> Engine<C> {
                     steps = steps.saturating_sub(waiter.places - 1);
                     self.stats.timeouts += 1;
                     self.monitor.wait_ended(&waiter, None, now);
-                    if let Some(client) = waiter.patience.into_client() {
-                        client.answer(Answer::InVain);
+                    if let Some(client) = waiter.wait_state.into_client() {
+                        client.answer(Answer::NotGranted);
                     }
                 }
             }
@@ -112,8 +112,8 @@ impl<C: Client> Engine<C> {
         let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
         while let Some(name) = due.next() {
             if !keys.accepts_writes(name.as_lock()) {
-                self.waits.look_again(name);
-                due.for_each(|name| self.waits.look_again(name));
+                self.waits.schedule_recheck(name);
+                due.for_each(|name| self.waits.schedule_recheck(name));
                 return false;
             }
             self.offer(keys, &name, now);

@@ -2,17 +2,17 @@
 
 use super::deliver::refuse;
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
-use crate::deadlock::{Asking, cycle, own_cycle};
+use crate::deadlock::{NewWaiter, cycle, own_cycle};
 use crate::delivery::{Answer, Grant};
 use crate::holders::Holder;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, Locks};
-use crate::queue::{Client, Kept, Obstacle, Patience, Ticket, Waiter};
+use crate::queue::{Client, Kept, Obstacle, Ticket, WaitState, Waiter};
 use crate::quiet::Quiet;
 use crate::record::{Owner, OwnerBuf, RequestIdBuf};
 use crate::refusal::Refusal;
-use crate::replays::{Did, Subject};
+use crate::replays::{Recorded, Subject};
 use crate::rules::{Acquire, LockState, Mode};
 use crate::time::{Now, SteadyMillis};
 use crate::unclaimed::{Rank, Unclaimed};
@@ -64,7 +64,7 @@ pub(super) struct Arrival {
 
 impl<C: Client> Engine<C> {
     /// Whether a request for a busy lock fails instead of waiting. Counts the refusal if so.
-    pub(super) fn is_turned_away(
+    pub(super) fn refuses_wait(
         &mut self,
         request: &Request<'_>,
         caller: &impl Caller<Client = C>,
@@ -101,7 +101,7 @@ impl<C: Client> Engine<C> {
             && let Some(ticket) = self.waits.find(name, &owner, id)
         {
             if !self.waits.is_abandoned(ticket, steady) {
-                return Ok(self.ask_again(ticket, request, steady, caller));
+                return Ok(self.retry(ticket, request, steady, caller));
             }
             self.stats.timeouts += 1;
             if let Some(waiter) = self.waits.leave(ticket) {
@@ -116,13 +116,13 @@ impl<C: Client> Engine<C> {
         // A request that resumes its earlier position passed these checks when it first arrived.
         if arrival.rank.is_none() {
             if !arrival.is_held_back {
-                let asking = Asking {
+                let new_waiter = NewWaiter {
                     owner: &owner,
                     user: &user,
                     mode: asked.mode,
                     now: now.wall.as_millis(),
                 };
-                self.check_deadlock(keys, found, &asking, &locks)
+                self.check_deadlock(keys, found, &new_waiter, &locks)
                     .inspect_err(|_| self.monitor.deadlock(&owner, &obstacle, now))?;
             }
             let keeper = is_kept.then_some(client_id);
@@ -134,7 +134,7 @@ impl<C: Client> Engine<C> {
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
-        let Some((patience, outcome)) = self.patience(request, &user, steady, caller) else {
+        let Some((wait_state, outcome)) = self.wait_state(request, &user, steady, caller) else {
             return Ok(Outcome::Waits);
         };
         let ticket = self.waits.join(
@@ -152,7 +152,7 @@ impl<C: Client> Engine<C> {
                 since: arrival.rank.map_or(steady, |rank| rank.since),
                 has_missed_grant: arrival.rank.is_some(),
                 obstacle,
-                patience,
+                wait_state,
             },
             arrival.rank,
         );
@@ -172,16 +172,16 @@ impl<C: Client> Engine<C> {
         &mut self,
         keys: &mut impl Keyspace,
         found: &[(Lock<'_>, Found)],
-        asking: &Asking<'_>,
+        new_waiter: &NewWaiter<'_>,
         locks: &[LockName],
     ) -> Result<(), Refusal> {
         let deadlock = match found.iter().find(|(_, found)| found.is_own) {
-            Some((lock, _)) => Some(own_cycle(asking.owner.as_owner(), lock.key)),
+            Some((lock, _)) => Some(own_cycle(new_waiter.owner.as_owner(), lock.key)),
             None => cycle(
                 &self.waits,
                 &self.undelivered,
                 keys,
-                asking,
+                new_waiter,
                 locks,
                 self.max_search_steps,
             ),
@@ -206,13 +206,13 @@ impl<C: Client> Engine<C> {
     /// block.
     ///
     /// If too many clients are blocked, a `QUEUE` request gets an immediate reply instead.
-    fn patience(
+    fn wait_state(
         &self,
         request: &Request<'_>,
         user: &User,
         now: SteadyMillis,
         caller: &impl Caller<Client = C>,
-    ) -> Option<(Patience<C>, Outcome)> {
+    ) -> Option<(WaitState<C>, Outcome)> {
         Some(match request.wait {
             Wait::Keep {
                 keep_ms,
@@ -241,18 +241,18 @@ impl<C: Client> Engine<C> {
                         .map(Rc::from),
                     poll,
                 };
-                (Patience::Kept(kept), outcome)
+                (WaitState::Kept(kept), outcome)
             }
             Wait::Block(timeout) => {
-                let patience = Patience::Blocked(caller.block()?, timeout.end(now));
-                (patience, Outcome::Waits)
+                let wait_state = WaitState::Blocked(caller.block()?, timeout.end(now));
+                (wait_state, Outcome::Waits)
             }
             Wait::No | Wait::GiveUp => return None,
         })
     }
 
     /// Refreshes a `QUEUE` waiter when its request is retried.
-    fn ask_again(
+    fn retry(
         &mut self,
         ticket: Ticket,
         request: &Request<'_>,
@@ -260,12 +260,12 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller<Client = C>,
     ) -> Outcome {
         let user = caller.with_user(|name| self.users.named(name));
-        let Some((patience, outcome)) = self.patience(request, &user, now, caller) else {
+        let Some((wait_state, outcome)) = self.wait_state(request, &user, now, caller) else {
             return Outcome::Waits;
         };
         let ttl = request.asked.ttl;
         let id = caller.client_id();
-        if let Some(earlier) = self.waits.ask_again(ticket, ttl, id, patience) {
+        if let Some(earlier) = self.waits.retry(ticket, ttl, id, wait_state) {
             earlier.answer(Answer::Queued);
         }
         outcome
@@ -281,15 +281,15 @@ impl<C: Client> Engine<C> {
             *lock,
             owner,
             Subject::Acquire(id),
-            Did::End,
+            Recorded::End,
             now.steady.as_millis(),
         );
         if let Some(ticket) = self.place_of(*lock, asked)
             && let Some(waiter) = self.waits.leave(ticket)
         {
             self.monitor.wait_ended(&waiter, None, now);
-            if let Some(client) = waiter.patience.into_client() {
-                client.answer(Answer::InVain);
+            if let Some(client) = waiter.wait_state.into_client() {
+                client.answer(Answer::NotGranted);
             }
         }
     }
@@ -298,7 +298,7 @@ impl<C: Client> Engine<C> {
     /// queued.
     pub fn client_gone(&mut self, handle: C::Handle, now: Now) -> Option<(C, bool)> {
         if let Some(waiter) = self.waits.blocked_waiter(handle)
-            && matches!(waiter.patience, Patience::Blocked(..))
+            && matches!(waiter.wait_state, WaitState::Blocked(..))
         {
             self.monitor.wait_ended(waiter, None, now);
         }
@@ -323,7 +323,7 @@ impl<C: Client> Engine<C> {
         self.watches.abandon_all();
         self.watches.forget_gone(SLICE);
         while let Some(waiter) = self.waits.take_blocked() {
-            if let Some(client) = waiter.patience.into_client() {
+            if let Some(client) = waiter.wait_state.into_client() {
                 client.answer(Answer::Refused(Refusal::Demoted));
             }
         }

@@ -8,7 +8,7 @@
 use super::proof::Position;
 use super::rule::Rule;
 use super::{Timing, elapsed_ms};
-use crate::quiet::{Doubt, STOOD_STILL_US, with_drift};
+use crate::quiet::{Doubt, STALL_US, with_drift};
 use crate::time::{Now, SteadyMillis};
 use std::mem;
 
@@ -134,8 +134,8 @@ impl Isolation {
             && !(self.may_have_unseen_servers && Rule::UnseenServer.applies());
         let has_lost_majority =
             !seen.has_majority && !seen.is_in_cluster && Rule::LostMajority.applies();
-        let stood_still = seen.has_majority && is_stall(contact.at, now) && Rule::Stall.applies();
-        !is_one_of_two && (has_lost_majority || stood_still)
+        let has_stalled = seen.has_majority && is_stall(contact.at, now) && Rule::Stall.applies();
+        !is_one_of_two && (has_lost_majority || has_stalled)
     }
 
     /// Records a replica's request to sync from position `from`, which is `None` if it has no replication history.
@@ -201,13 +201,13 @@ impl Break {
 
     /// Returns the current doubt, or `None` once the primary may grant again.
     fn review(&mut self, seen: &Replication, now: Now) -> Option<Doubt> {
-        let stood_still = is_stall(self.marked_at, now);
-        if stood_still || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
+        let has_stalled = is_stall(self.marked_at, now);
+        if has_stalled || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
             let [_, newer] = self.marks;
-            let older = if stood_still { seen.end.offset } else { newer };
+            let older = if has_stalled { seen.end.offset } else { newer };
             (self.marks, self.marked_at) = ([older, seen.end.offset], now);
         }
-        if (stood_still || !seen.has_majority) && Rule::WholeQuietTime.applies() {
+        if (has_stalled || !seen.has_majority) && Rule::WholeQuietTime.applies() {
             self.safe_at = None;
         }
         // If only one replica is needed, a trusted replica's sync request is proof enough. That saves waiting for an
@@ -240,5 +240,5 @@ impl Break {
 }
 
 fn is_stall(from: Now, to: Now) -> bool {
-    elapsed_ms(from, to) > STOOD_STILL_US / 1_000
+    elapsed_ms(from, to) > STALL_US / 1_000
 }

@@ -102,7 +102,7 @@ impl Timing {
 impl Failover {
     /// Records that this primary has enough replicas to write. Call it several times a second while that is true.
     pub fn saw_majority(&mut self, quiet: Quiet, now: Now) {
-        let may_be_stale = quiet.is_looking_around(now) || self.isolation.is_in_doubt();
+        let may_be_stale = quiet.is_recovering_from_stall(now) || self.isolation.is_in_doubt();
         if may_be_stale && Rule::FreshMajority.applies() {
             return;
         }

@@ -37,23 +37,23 @@ const LIMITS: Limits = Limits {
 
 /// A result delivered to a waiter, with the request's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
+enum Delivered {
     Granted(u32),
-    InVain(u32),
+    NotGranted(u32),
     /// The client was unblocked, but the request stays queued.
     Queued(u32),
 }
 
-impl Told {
+impl Delivered {
     fn id(self) -> u32 {
-        let (Self::Granted(id) | Self::InVain(id) | Self::Queued(id)) = self;
+        let (Self::Granted(id) | Self::NotGranted(id) | Self::Queued(id)) = self;
         id
     }
 }
 
 /// How a request waits. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum WaitKind {
     No,
     Block(Option<u64>),
     Keep(u64, Option<u64>),
@@ -62,19 +62,19 @@ enum Way {
 
 /// The parameters of an acquire.
 #[derive(Clone, Debug)]
-pub struct Wish {
+pub struct Params {
     /// One lock, or several for an exclusive request without `reentrant`.
     locks: Vec<u8>,
     owner: &'static str,
     ttl: i64,
     mode: Mode,
     request: Option<u8>,
-    way: Way,
+    wait_kind: WaitKind,
 }
 
 #[derive(Clone, Debug)]
 pub enum Op {
-    Ask(Wish),
+    Ask(Params),
     /// Releases one hold. The fields select the lock and one of its holders.
     Release(u8, u8),
     /// Renews a lease. The fields are the lock, the holder's index and the TTL.
@@ -101,7 +101,7 @@ impl From<[u8; 8]> for Op {
         let [kind, lock, .., ttl, number, _] = bytes;
         let (lock, ttl) = (lock % LOCKS, u16::from(ttl % 39) + 1);
         match kind % 27 {
-            0..9 => Self::Ask(Wish::from(bytes)),
+            0..9 => Self::Ask(Params::from(bytes)),
             9..15 => Self::Release(lock, number),
             15 => Self::Renew(lock, number, ttl),
             16 => Self::Delete(lock),
@@ -115,7 +115,7 @@ impl From<[u8; 8]> for Op {
     }
 }
 
-impl From<[u8; 8]> for Wish {
+impl From<[u8; 8]> for Params {
     fn from([_, lock, owner, mode, request, ttl, number, several]: [u8; 8]) -> Self {
         const SEVERAL: [&[u8]; 4] = [&[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]];
         let request = (request % 5 < 2).then_some(request / 5 % 3);
@@ -133,14 +133,14 @@ impl From<[u8; 8]> for Wish {
                 },
             },
             request,
-            way: match number % 8 {
-                0 => Way::No,
-                1 | 2 => Way::Block(None),
-                3 if request.is_some() => Way::GiveUp,
-                4 if request.is_some() => Way::Keep(time, None),
-                5 if request.is_some() => Way::Keep(time * 8, None),
-                6 if request.is_some() => Way::Keep(time, Some(time / 2 + 1)),
-                _ => Way::Block(Some(time)),
+            wait_kind: match number % 8 {
+                0 => WaitKind::No,
+                1 | 2 => WaitKind::Block(None),
+                3 if request.is_some() => WaitKind::GiveUp,
+                4 if request.is_some() => WaitKind::Keep(time, None),
+                5 if request.is_some() => WaitKind::Keep(time * 8, None),
+                6 if request.is_some() => WaitKind::Keep(time, Some(time / 2 + 1)),
+                _ => WaitKind::Block(Some(time)),
             },
         };
         if several % 4 != 0 {
@@ -150,7 +150,7 @@ impl From<[u8; 8]> for Wish {
             locks: SEVERAL[usize::from(lock) % SEVERAL.len()].to_vec(),
             mode: Mode::Exclusive { reentrant: false },
             request: None,
-            way: Way::Block((number % 2 == 1).then_some(time)),
+            wait_kind: WaitKind::Block((number % 2 == 1).then_some(time)),
             ..one
         }
     }
@@ -168,7 +168,7 @@ fn timeout(ms: Option<u64>) -> Timeout {
 /// Collects the replies to blocked clients, and the grants whose delivery is still pending.
 #[derive(Debug, Default)]
 struct Inbox {
-    told: Vec<Told>,
+    told: Vec<Delivered>,
     refused: Vec<(u32, Refusal)>,
     grants: Vec<Grant>,
 }
@@ -190,22 +190,22 @@ impl Client for Blocked {
         let mut inbox = self.inbox.borrow_mut();
         match answer {
             Answer::Granted(grant) => {
-                inbox.told.push(Told::Granted(self.id));
+                inbox.told.push(Delivered::Granted(self.id));
                 inbox.grants.push(grant);
             }
-            Answer::InVain => inbox.told.push(Told::InVain(self.id)),
-            Answer::Queued => inbox.told.push(Told::Queued(self.id)),
+            Answer::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
+            Answer::Queued => inbox.told.push(Delivered::Queued(self.id)),
             Answer::Refused(refusal) => inbox.refused.push((self.id, refusal)),
         }
     }
 }
 
-struct Asker<'s> {
+struct TestCaller<'s> {
     id: u32,
     inbox: &'s Rc<RefCell<Inbox>>,
 }
 
-impl Caller for Asker<'_> {
+impl Caller for TestCaller<'_> {
     type Client = Blocked;
 
     fn client_id(&self) -> ClientId {
@@ -272,23 +272,23 @@ impl Default for Server {
 }
 
 impl Server {
-    fn ask(&mut self, id: u32, wish: &Wish, now: Now) -> Reply {
-        let (request, channel) = (wish.request.map(|id| [id]), id.to_be_bytes());
+    fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
+        let (request, channel) = (params.request.map(|id| [id]), id.to_be_bytes());
         let request = Request {
             asked: Acquire {
-                owner: owner(wish.owner),
-                ttl: Ttl::from_millis(wish.ttl).expect("in range"),
+                owner: owner(params.owner),
+                ttl: Ttl::from_millis(params.ttl).expect("in range"),
                 request: request
                     .as_ref()
                     .map(|id| RequestId::new(id).expect("in range")),
-                mode: wish.mode,
+                mode: params.mode,
                 granted: None,
             },
-            wait: match wish.way {
-                Way::No => Wait::No,
-                Way::Block(ms) => Wait::Block(timeout(ms)),
-                Way::GiveUp => Wait::GiveUp,
-                Way::Keep(keep_ms, poll) => Wait::Keep {
+            wait: match params.wait_kind {
+                WaitKind::No => Wait::No,
+                WaitKind::Block(ms) => Wait::Block(timeout(ms)),
+                WaitKind::GiveUp => Wait::GiveUp,
+                WaitKind::Keep(keep_ms, poll) => Wait::Keep {
                     keep_ms,
                     channel: Some(&channel),
                     poll: poll.map(|ms| timeout(Some(ms))),
@@ -298,9 +298,9 @@ impl Server {
             held_by: None,
             is_out_of_memory: false,
         };
-        let locks: Vec<[u8; 1]> = wish.locks.iter().map(|lock| [*lock]).collect();
+        let locks: Vec<[u8; 1]> = params.locks.iter().map(|lock| [*lock]).collect();
         let locks: Vec<Lock<'_>> = locks.iter().map(|key| Lock { db: 0, key }).collect();
-        let caller = Asker {
+        let caller = TestCaller {
             id,
             inbox: &self.inbox,
         };
@@ -332,13 +332,13 @@ impl Server {
             .expect("it is a lock")
     }
 
-    fn mark(&mut self, lock: u8, is_taken_away: bool) {
+    fn mark(&mut self, lock: u8, is_deleted: bool) {
         let lock = Lock {
             db: 0,
             key: &[lock],
         };
         if let Some(name) = self.engine.waits.name(lock) {
-            self.engine.waits.mark(name, is_taken_away);
+            self.engine.waits.mark(name, is_deleted);
         }
     }
 
@@ -356,7 +356,7 @@ impl Server {
         for _ in 0..1_000 {
             let grants = mem::take(&mut self.inbox.borrow_mut().grants);
             for grant in grants {
-                grant.was_told();
+                grant.mark_delivered();
                 self.engine.delivered(grant, || true);
             }
             if self.next_due(now) != Some(0) {
@@ -369,12 +369,12 @@ impl Server {
     }
 
     /// Takes the results that clients received, as replies or Pub/Sub messages.
-    fn told(&mut self) -> Vec<Told> {
+    fn told(&mut self) -> Vec<Delivered> {
         let published = self.keys.published.drain(..).map(|(channel, _)| {
             let id = channel.try_into().expect("the number of a request");
-            Told::Granted(u32::from_be_bytes(id))
+            Delivered::Granted(u32::from_be_bytes(id))
         });
-        let mut told: Vec<Told> = self.inbox.borrow_mut().told.drain(..).collect();
+        let mut told: Vec<Delivered> = self.inbox.borrow_mut().told.drain(..).collect();
         told.extend(published);
         told
     }
@@ -394,7 +394,7 @@ struct ModelHolder {
 #[derive(Clone, Debug)]
 struct ModelWaiter {
     id: u32,
-    wish: Wish,
+    params: Params,
     /// When the `BLOCK` timeout or the `QUEUE` keep time expires.
     until: Option<u64>,
     /// For `QUEUE` with `BLOCK`: when the client is unblocked.
@@ -407,17 +407,17 @@ struct ModelWaiter {
 
 impl ModelWaiter {
     fn is_kept(&self) -> bool {
-        matches!(self.wish.way, Way::Keep(..))
+        matches!(self.params.wait_kind, WaitKind::Keep(..))
     }
 
     /// The lease that this waiter would get if granted now.
     fn ttl(&self, steady: u64) -> i64 {
-        match (self.wish.way, self.poll) {
-            (Way::Keep(..), None) => {
+        match (self.params.wait_kind, self.poll) {
+            (WaitKind::Keep(..), None) => {
                 let left = self.until.expect("a place is kept for a time");
                 left.saturating_sub(steady).clamp(1, MAX_TTL).cast_signed()
             }
-            _ => self.wish.ttl,
+            _ => self.params.ttl,
         }
     }
 }
@@ -429,7 +429,7 @@ struct Model {
     holders: BTreeMap<u8, Vec<ModelHolder>>,
     /// In order of arrival.
     waiters: Vec<ModelWaiter>,
-    told: Vec<Told>,
+    told: Vec<Delivered>,
     grants: u32,
     /// The grant number of each request with an id.
     requests: BTreeMap<RequestKey, u32>,
@@ -450,32 +450,32 @@ impl Model {
         self.holders.get(&lock).map_or(&[], Vec::as_slice)
     }
 
-    fn has_room(&self, wish: &Wish, lock: u8) -> bool {
+    fn has_room(&self, params: &Params, lock: u8) -> bool {
         let holders = self.of(lock);
-        match wish.mode {
+        match params.mode {
             Mode::Exclusive { .. } => holders.is_empty(),
             Mode::Shared { limit } => {
                 holders
                     .iter()
-                    .all(|holder| holder.is_shared && holder.owner != wish.owner)
+                    .all(|holder| holder.is_shared && holder.owner != params.owner)
                     && limit.is_none_or(|limit| holders.len() < limit.get() as usize)
             }
         }
     }
 
-    fn give(&mut self, wish: &Wish, ttl: i64) {
+    fn give(&mut self, params: &Params, ttl: i64) {
         self.grants += 1;
-        for lock in &wish.locks {
+        for lock in &params.locks {
             self.holders.entry(*lock).or_default().push(ModelHolder {
-                owner: wish.owner,
+                owner: params.owner,
                 holds: 1,
-                request: wish.request,
+                request: params.request,
                 until: self.wall + ttl,
-                is_shared: matches!(wish.mode, Mode::Shared { .. }),
+                is_shared: matches!(params.mode, Mode::Shared { .. }),
                 grant: self.grants,
             });
-            if let Some(request) = wish.request {
-                let key = (*lock, wish.owner, request);
+            if let Some(request) = params.request {
+                let key = (*lock, params.owner, request);
                 self.requests.insert(key, self.grants);
             }
         }
@@ -483,29 +483,29 @@ impl Model {
 
     /// Applies the request as a retry or re-entry of its owner's hold, and returns whether it was one. With
     /// `knows_all`, any earlier request id marks a retry, not just the id stored in the lock.
-    fn try_again(&mut self, wish: &Wish, ttl: i64, knows_all: bool) -> bool {
-        let [lock] = wish.locks.as_slice() else {
+    fn try_again(&mut self, params: &Params, ttl: i64, knows_all: bool) -> bool {
+        let [lock] = params.locks.as_slice() else {
             return false;
         };
-        let wants_share = matches!(wish.mode, Mode::Shared { .. });
-        let key = wish.request.map(|request| (*lock, wish.owner, request));
+        let wants_share = matches!(params.mode, Mode::Shared { .. });
+        let key = params.request.map(|request| (*lock, params.owner, request));
         let granted = key.and_then(|key| self.requests.get(&key)).copied();
         let until = self.wall + ttl;
         let Some(holder) = self.holders.get_mut(lock).and_then(|holders| {
             holders.iter_mut().find(|holder| {
-                holder.owner == wish.owner && holder.holds > 0 && holder.is_shared == wants_share
+                holder.owner == params.owner && holder.holds > 0 && holder.is_shared == wants_share
             })
         }) else {
             return false;
         };
-        let is_repeated = wish.request.is_some()
-            && (wish.request == holder.request || knows_all && granted == Some(holder.grant));
+        let is_repeated = params.request.is_some()
+            && (params.request == holder.request || knows_all && granted == Some(holder.grant));
         if !is_repeated {
-            if wish.mode != (Mode::Exclusive { reentrant: true }) {
+            if params.mode != (Mode::Exclusive { reentrant: true }) {
                 return false;
             }
             holder.holds += 1;
-            holder.request = wish.request.or(holder.request);
+            holder.request = params.request.or(holder.request);
             if let Some(key) = key {
                 self.requests.insert(key, holder.grant);
             }
@@ -530,7 +530,7 @@ impl Model {
     fn queue(&self, lock: u8) -> impl Iterator<Item = &ModelWaiter> {
         self.waiters
             .iter()
-            .filter(move |waiter| waiter.wish.locks.contains(&lock))
+            .filter(move |waiter| waiter.params.locks.contains(&lock))
     }
 
     fn is_quiet(&self) -> bool {
@@ -542,41 +542,41 @@ impl Model {
             let Some(head) = self.queue(lock).next().cloned() else {
                 return;
             };
-            let is_next = head.wish.locks.iter().all(|lock| {
+            let is_next = head.params.locks.iter().all(|lock| {
                 self.queue(*lock)
                     .next()
                     .is_some_and(|first| first.id == head.id)
             });
             let has_room = head
-                .wish
+                .params
                 .locks
                 .iter()
-                .all(|lock| self.has_room(&head.wish, *lock));
+                .all(|lock| self.has_room(&head.params, *lock));
             if !is_next || !has_room {
                 return;
             }
             self.waiters.retain(|waiter| waiter.id != head.id);
-            self.give(&head.wish, head.ttl(self.steady));
-            self.told.push(Told::Granted(head.id));
+            self.give(&head.params, head.ttl(self.steady));
+            self.told.push(Delivered::Granted(head.id));
             let others = self.waiters.len();
-            for lock in &head.wish.locks {
+            for lock in &head.params.locks {
                 for waiter in self.waiters.clone() {
-                    if waiter.wish.owner == head.wish.owner
-                        && waiter.wish.locks == [*lock]
-                        && self.try_again(&waiter.wish, waiter.ttl(self.steady), false)
+                    if waiter.params.owner == head.params.owner
+                        && waiter.params.locks == [*lock]
+                        && self.try_again(&waiter.params, waiter.ttl(self.steady), false)
                     {
                         self.waiters.retain(|other| other.id != waiter.id);
-                        self.told.push(Told::Granted(waiter.id));
+                        self.told.push(Delivered::Granted(waiter.id));
                     }
                 }
             }
             if let (true, None, Some(until), Some(request)) =
-                (head.is_kept(), head.poll, head.until, head.wish.request)
+                (head.is_kept(), head.poll, head.until, head.params.request)
                 && self.waiters.len() == others
             {
                 self.unclaimed.insert(self.grants, until);
                 if until > self.steady + MAX_TTL {
-                    let key = (lock, head.wish.owner, request);
+                    let key = (lock, head.params.owner, request);
                     self.ranks.insert(key, (self.grants, head.rank));
                 }
             }
@@ -584,8 +584,8 @@ impl Model {
     }
 
     /// Whether [`try_again`](Self::try_again) would succeed.
-    fn holds_already(&self, wish: &Wish) -> bool {
-        self.clone().try_again(wish, wish.ttl, true)
+    fn holds_already(&self, params: &Params) -> bool {
+        self.clone().try_again(params, params.ttl, true)
     }
 
     /// Grants the requests that a quiet time held back. A `QUEUE` waiter without a blocked client is only prompted to
@@ -595,12 +595,12 @@ impl Model {
             && let Some(place) = self.waiters.iter().position(|waiter| waiter.is_held_back)
         {
             self.waiters[place].is_held_back = false;
-            if self.holds_already(&self.waiters[place].wish) {
+            if self.holds_already(&self.waiters[place].params) {
                 let waiter = self.waiters.remove(place);
                 if !waiter.is_kept() || waiter.poll.is_some() {
-                    self.try_again(&waiter.wish, waiter.wish.ttl, true);
+                    self.try_again(&waiter.params, waiter.params.ttl, true);
                 }
-                self.told.push(Told::Granted(waiter.id));
+                self.told.push(Delivered::Granted(waiter.id));
             }
         }
     }
@@ -610,7 +610,7 @@ impl Model {
     fn leads_to(
         &self,
         asker: &str,
-        who: &Wish,
+        who: &Params,
         place: Option<u32>,
         seen: &mut BTreeSet<&'static str>,
     ) -> bool {
@@ -621,18 +621,18 @@ impl Model {
                 .take_while(|waiter| place.is_none_or(|place| waiter.id != place))
                 .collect();
             let several = before.iter().rev().find(|waiter| {
-                let owner = waiter.wish.owner;
-                waiter.wish.locks.len() > 1 && owner != who.owner && owner != asker
+                let owner = waiter.params.owner;
+                waiter.params.locks.len() > 1 && owner != who.owner && owner != asker
             });
-            next.extend(several.map(|waiter| waiter.wish.owner));
+            next.extend(several.map(|waiter| waiter.params.owner));
             if place.is_some() && several.is_some() {
                 continue;
             }
-            let is_alone = |wish: &Wish| matches!(wish.mode, Mode::Exclusive { .. });
+            let is_exclusive = |params: &Params| matches!(params.mode, Mode::Exclusive { .. });
             let holders = self.of(*lock);
             if holders.iter().any(|holder| !holder.is_shared)
-                || is_alone(who)
-                || before.iter().any(|waiter| is_alone(&waiter.wish))
+                || is_exclusive(who)
+                || before.iter().any(|waiter| is_exclusive(&waiter.params))
             {
                 next.extend(holders.iter().map(|holder| holder.owner));
             }
@@ -641,30 +641,30 @@ impl Model {
             owner == asker
                 || seen.insert(owner)
                     && self.waiters.iter().any(|waiter| {
-                        waiter.wish.owner == owner
+                        waiter.params.owner == owner
                             && !waiter.is_held_back
-                            && self.leads_to(asker, &waiter.wish, Some(waiter.id), seen)
+                            && self.leads_to(asker, &waiter.params, Some(waiter.id), seen)
                     })
         })
     }
 
     /// Whether waiting would deadlock. With `gives_up`, detects only an owner that would wait for its own lock.
-    fn is_deadlock(&self, wish: &Wish, gives_up: bool) -> bool {
+    fn is_deadlock(&self, params: &Params, gives_up: bool) -> bool {
         let holds = |lock: &u8| {
             self.of(*lock)
                 .iter()
-                .any(|holder| holder.owner == wish.owner)
+                .any(|holder| holder.owner == params.owner)
         };
-        wish.locks.iter().any(holds)
-            || !gives_up && self.leads_to(wish.owner, wish, None, &mut BTreeSet::new())
+        params.locks.iter().any(holds)
+            || !gives_up && self.leads_to(params.owner, params, None, &mut BTreeSet::new())
     }
 
-    fn ask(&mut self, id: u32, wish: Wish, search_gives_up: bool) -> Reply {
-        for lock in &wish.locks {
+    fn ask(&mut self, id: u32, params: Params, search_gives_up: bool) -> Reply {
+        for lock in &params.locks {
             self.settle(*lock);
         }
-        let key = match (&*wish.locks, wish.request) {
-            ([lock], Some(request)) => Some((*lock, wish.owner, request)),
+        let key = match (&*params.locks, params.request) {
+            ([lock], Some(request)) => Some((*lock, params.owner, request)),
             _ => None,
         };
         let granted = key.and_then(|key| Some((key.0, *self.requests.get(&key)?)));
@@ -672,40 +672,48 @@ impl Model {
             return Reply::Ended;
         }
         let rank = key
-            .filter(|_| matches!(wish.way, Way::Keep(..)))
+            .filter(|_| matches!(params.wait_kind, WaitKind::Keep(..)))
             .and_then(|key| self.ranks.remove(&key))
             .filter(|(grant, _)| self.unclaimed.get(grant) > Some(&self.steady))
             .map(|(_, rank)| rank);
         let is_ahead = |waiter: &ModelWaiter| waiter.rank < rank.unwrap_or(id);
-        let is_queued = wish
+        let is_queued = params
             .locks
             .iter()
             .any(|lock| self.queue(*lock).any(is_ahead));
-        let is_held_back = self.is_quiet() && self.holds_already(&wish);
-        if is_held_back && wish.way == Way::No {
+        let is_held_back = self.is_quiet() && self.holds_already(&params);
+        if is_held_back && params.wait_kind == WaitKind::No {
             return Reply::Quiet;
         }
-        if !is_held_back && self.try_again(&wish, wish.ttl, true) {
+        if !is_held_back && self.try_again(&params, params.ttl, true) {
             return Reply::Granted;
         }
-        if !is_queued && wish.locks.iter().all(|lock| self.has_room(&wish, *lock)) {
+        if !is_queued
+            && params
+                .locks
+                .iter()
+                .all(|lock| self.has_room(&params, *lock))
+        {
             if !self.is_quiet() {
-                self.give(&wish, wish.ttl);
+                self.give(&params, params.ttl);
                 return Reply::Granted;
             }
-            if wish.way == Way::No {
+            if params.wait_kind == WaitKind::No {
                 return Reply::Quiet;
             }
         }
         let kept = self.waiters.iter().position(|waiter| {
             waiter.is_kept()
                 && key.is_some()
-                && (&waiter.wish.locks, waiter.wish.owner, waiter.wish.request)
-                    == (&wish.locks, wish.owner, wish.request)
+                && (
+                    &waiter.params.locks,
+                    waiter.params.owner,
+                    waiter.params.request,
+                ) == (&params.locks, params.owner, params.request)
         });
-        let (until, poll, reply) = match wish.way {
-            Way::No => return Reply::Busy,
-            Way::GiveUp => {
+        let (until, poll, reply) = match params.wait_kind {
+            WaitKind::No => return Reply::Busy,
+            WaitKind::GiveUp => {
                 self.grants += 1;
                 if let Some(key) = key {
                     self.ended.insert((key.0, self.grants));
@@ -714,45 +722,46 @@ impl Model {
                 if let Some(place) = kept {
                     let waiter = self.waiters.remove(place);
                     self.told
-                        .extend(waiter.poll.map(|_| Told::InVain(waiter.id)));
+                        .extend(waiter.poll.map(|_| Delivered::NotGranted(waiter.id)));
                 }
                 return Reply::Busy;
             }
-            Way::Block(ms) => (ms.map(|ms| self.steady + ms), None, Reply::Waits),
-            Way::Keep(ms, None) => (Some(self.steady + ms), None, Reply::Queued),
-            Way::Keep(ms, Some(poll)) => {
+            WaitKind::Block(ms) => (ms.map(|ms| self.steady + ms), None, Reply::Waits),
+            WaitKind::Keep(ms, None) => (Some(self.steady + ms), None, Reply::Queued),
+            WaitKind::Keep(ms, Some(poll)) => {
                 let poll = Some(self.steady + poll);
                 (Some(self.steady + ms), poll, Reply::Waits)
             }
         };
-        if let Some(place) = kept.filter(|_| matches!(wish.way, Way::Keep(..))) {
+        if let Some(place) = kept.filter(|_| matches!(params.wait_kind, WaitKind::Keep(..))) {
             let waiter = &mut self.waiters[place];
             let before = mem::replace(&mut waiter.id, id);
-            self.told.extend(waiter.poll.map(|_| Told::Queued(before)));
-            waiter.wish = Wish {
-                mode: waiter.wish.mode,
-                ..wish
+            self.told
+                .extend(waiter.poll.map(|_| Delivered::Queued(before)));
+            waiter.params = Params {
+                mode: waiter.params.mode,
+                ..params
             };
             (waiter.until, waiter.poll) = (until, poll);
             return reply;
         }
-        if rank.is_none() && !is_held_back && self.is_deadlock(&wish, search_gives_up) {
+        if rank.is_none() && !is_held_back && self.is_deadlock(&params, search_gives_up) {
             return Reply::Deadlock;
         }
         let places: usize = self
             .waiters
             .iter()
-            .map(|waiter| waiter.wish.locks.len())
+            .map(|waiter| waiter.params.locks.len())
             .sum();
         let is_long = |lock: &u8| self.queue(*lock).count() as u64 >= LIMITS.per_lock;
         let is_full =
-            (places + wish.locks.len()) as u64 > LIMITS.total || wish.locks.iter().any(is_long);
+            (places + params.locks.len()) as u64 > LIMITS.total || params.locks.iter().any(is_long);
         if rank.is_none() && is_full {
             return Reply::QueueFull;
         }
         self.waiters.push(ModelWaiter {
             id,
-            wish,
+            params,
             until,
             poll,
             rank: rank.unwrap_or(id),
@@ -773,13 +782,15 @@ impl Model {
             .min()
         {
             let waiter = &mut self.waiters[place];
-            if let (Some(_), Way::Keep(keep, _)) = (waiter.poll.take(), waiter.wish.way) {
+            if let (Some(_), WaitKind::Keep(keep, _)) =
+                (waiter.poll.take(), waiter.params.wait_kind)
+            {
                 waiter.until = Some(steady + keep);
-                self.told.push(Told::Queued(waiter.id));
+                self.told.push(Delivered::Queued(waiter.id));
             } else {
                 let waiter = self.waiters.remove(place);
                 if !waiter.is_kept() {
-                    self.told.push(Told::InVain(waiter.id));
+                    self.told.push(Delivered::NotGranted(waiter.id));
                 }
             }
         }
@@ -797,12 +808,12 @@ impl Model {
             .flat_map(|lock| self.of(lock))
             .map(|holder| u64::try_from(holder.until + 1 - self.wall).unwrap_or(0))
             .map(|left| left.max(quiet_left));
-        let patience = self.waiters.iter().filter_map(|waiter| {
+        let wait_state = self.waiters.iter().filter_map(|waiter| {
             let until = waiter.poll.or(waiter.until)?;
             Some(until.saturating_sub(self.steady))
         });
         let quiet = Some(quiet_left).filter(|left| *left > 0 && !self.waiters.is_empty());
-        leases.chain(patience).chain(quiet).min()
+        leases.chain(wait_state).chain(quiet).min()
     }
 }
 
@@ -827,13 +838,13 @@ impl Pair {
     fn act(&mut self, id: u32, op: Op) -> Result<(), TestCaseError> {
         let now = self.now();
         match op {
-            Op::Ask(wish) => {
-                self.wanted.insert(id, wish.locks.clone());
-                let reply = self.server.ask(id, &wish, now);
+            Op::Ask(params) => {
+                self.wanted.insert(id, params.locks.clone());
+                let reply = self.server.ask(id, &params, now);
                 // A short search may miss a cycle, but the model has to confirm each one that it reports.
                 let is_short = self.server.engine.max_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
-                prop_assert_eq!(reply, self.model.ask(id, wish, gives_up));
+                prop_assert_eq!(reply, self.model.ask(id, params, gives_up));
             }
             Op::Release(lock, index) => {
                 self.model.settle(lock);
@@ -879,7 +890,7 @@ impl Pair {
                         inbox,
                         ..
                     } = &mut self.server;
-                    let renewed = engine.renew(keys, lock, &lease, now, &Asker { id, inbox });
+                    let renewed = engine.renew(keys, lock, &lease, now, &TestCaller { id, inbox });
                     prop_assert_eq!(renewed, Ok(Done::Yes));
                 }
             }
@@ -916,7 +927,7 @@ impl Pair {
                     let waiter = &mut waiters[place];
                     let id = waiter.id;
                     let is_kept = waiter.is_kept();
-                    if let Way::Keep(keep, _) = waiter.wish.way {
+                    if let WaitKind::Keep(keep, _) = waiter.params.wait_kind {
                         (waiter.until, waiter.poll) = (Some(steady + keep), None);
                     } else {
                         waiters.remove(place);
@@ -961,7 +972,7 @@ impl Pair {
         // Compare the results lock by lock, since different locks are served in no defined order.
         let (told, expected) = (self.server.told(), mem::take(&mut self.model.told));
         for lock in 0..LOCKS {
-            let of_lock = |told: &[Told]| -> Vec<Told> {
+            let of_lock = |told: &[Delivered]| -> Vec<Delivered> {
                 let mut told = told.to_vec();
                 told.retain(|told| self.wanted[&told.id()].contains(&lock));
                 // Pub/Sub messages and replies are not ordered relative to each other.
@@ -972,8 +983,8 @@ impl Pair {
         }
         prop_assert!(self.server.inbox.borrow().refused.is_empty());
         for holders in self.model.holders.values() {
-            let is_alone = holders.iter().any(|holder| !holder.is_shared);
-            prop_assert!(!is_alone || holders.len() == 1, "{holders:?}");
+            let is_exclusive = holders.iter().any(|holder| !holder.is_shared);
+            prop_assert!(!is_exclusive || holders.len() == 1, "{holders:?}");
         }
 
         // The engine's timer must never be late, and may be unset only if no event is pending.
@@ -996,7 +1007,7 @@ impl Pair {
             prop_assert_eq!(&queue, &expected.collect::<Vec<u64>>());
             // A lock with waiters may be free only in a quiet time, or if its first waiter needs other locks too.
             let head = self.model.queue(lock).next();
-            let wants_one = head.is_some_and(|head| head.wish.locks.len() == 1);
+            let wants_one = head.is_some_and(|head| head.params.locks.len() == 1);
             let may_be_free = !wants_one || self.model.is_quiet();
             prop_assert!(may_be_free || !self.model.of(lock).is_empty());
             let holders = self.model.of(lock);
@@ -1091,11 +1102,11 @@ mod tests {
     /// caches "a" as a waiting holder of lock 0. Then "a" releases that lock and triggers another search.
     fn a_waiting_reader_releases_its_share() -> Vec<Op> {
         let ask = |owner, lock, mode| {
-            let (locks, way) = (vec![lock], Way::Block(None));
-            Op::Ask(Wish {
+            let (locks, wait_kind) = (vec![lock], WaitKind::Block(None));
+            Op::Ask(Params {
                 locks,
                 mode,
-                ..wish(owner, way)
+                ..params(owner, wait_kind)
             })
         };
         let read = |owner, lock| ask(owner, lock, Mode::Shared { limit: None });
@@ -1112,14 +1123,14 @@ mod tests {
         }
     }
 
-    fn wish(owner: &'static str, way: Way) -> Wish {
-        Wish {
+    fn params(owner: &'static str, wait_kind: WaitKind) -> Params {
+        Params {
             locks: vec![0],
             owner,
             ttl: 10,
             mode: Mode::Exclusive { reentrant: false },
             request: None,
-            way,
+            wait_kind,
         }
     }
 
@@ -1128,9 +1139,12 @@ mod tests {
     #[test]
     fn an_expired_lease_that_the_server_still_shows_is_due_again_and_not_over_and_over() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
         assert_eq!(
-            server.ask(2, &wish("b", Way::Block(None)), at(0)),
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        assert_eq!(
+            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
             Reply::Waits
         );
         for _ in 0..3 {
@@ -1140,33 +1154,39 @@ mod tests {
         }
         server.keys.expire(UnixMillis(1_000_011));
         assert!(server.engine.run_timers(&mut server.keys, at(11)));
-        assert_eq!(server.told(), [Told::Granted(2)]);
+        assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
     /// A quiet time blocks new grants, but existing holders keep their locks and can release them.
     #[test]
     fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
         server.engine.quiet.begin(98, 0, SteadyMillis(0));
-        assert_eq!(server.ask(2, &wish("b", Way::No), at(1)), Reply::Busy);
+        assert_eq!(
+            server.ask(2, &params("b", WaitKind::No), at(1)),
+            Reply::Busy
+        );
         for (id, owner) in [(3, "c"), (4, "d")] {
-            let wish = wish(owner, Way::Block(None));
-            assert_eq!(server.ask(id, &wish, at(1)), Reply::Waits);
+            let params = params(owner, WaitKind::Block(None));
+            assert_eq!(server.ask(id, &params, at(1)), Reply::Waits);
         }
         assert_eq!(server.release(0, "a", at(2)), Done::Yes);
-        let other = Wish {
+        let other = Params {
             locks: vec![1],
-            ..wish("b", Way::No)
+            ..params("b", WaitKind::No)
         };
         assert_eq!(server.ask(5, &other, at(3)), Reply::Quiet);
         server.run(at(99));
         assert_eq!(server.told(), []);
         assert_eq!(server.next_due(at(99)), Some(1_000));
         server.run(at(100));
-        assert_eq!(server.told(), [Told::Granted(3)]);
+        assert_eq!(server.told(), [Delivered::Granted(3)]);
         assert_eq!(server.release(0, "c", at(101)), Done::Yes);
-        assert_eq!(server.told(), [Told::Granted(4)]);
+        assert_eq!(server.told(), [Delivered::Granted(4)]);
         assert_eq!(server.ask(6, &other, at(101)), Reply::Granted);
     }
 
@@ -1174,8 +1194,11 @@ mod tests {
     fn waiters_are_granted_when_a_server_that_stood_still_has_looked_around() {
         let mut server = Server::default();
         server.engine.quiet.heartbeat(true, at(0));
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let waiting = wish("b", Way::Block(None));
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let waiting = params("b", WaitKind::Block(None));
         assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
         assert_eq!(server.release(0, "a", at(3_000)), Done::Yes);
         server.run(at(3_000));
@@ -1185,15 +1208,18 @@ mod tests {
             server.engine.quiet.heartbeat(true, at(ms));
         }
         server.run(at(8_000));
-        assert_eq!(server.told(), [Told::Granted(2)]);
+        assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
     /// Lowering `lock.max-ttl` also affects requests that are already waiting.
     #[test]
     fn nobody_is_granted_a_lock_for_longer_than_allowed() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let waiting = wish("b", Way::Block(None));
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let waiting = params("b", WaitKind::Block(None));
         assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
         server.engine.max_ttl.set(9, SteadyMillis(0));
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
@@ -1206,25 +1232,34 @@ mod tests {
     #[test]
     fn a_command_passes_on_what_is_free_before_it_looks() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
         assert_eq!(
-            server.ask(2, &wish("b", Way::Block(None)), at(0)),
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        assert_eq!(
+            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
             Reply::Waits
         );
         server.keys.expire(UnixMillis(1_000_011));
-        assert_eq!(server.ask(3, &wish("c", Way::No), at(11)), Reply::Busy);
-        assert_eq!(server.told(), [Told::Granted(2)]);
+        assert_eq!(
+            server.ask(3, &params("c", WaitKind::No), at(11)),
+            Reply::Busy
+        );
+        assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
     /// A place expires with its keep time, even if the timer has not removed it yet.
     #[test]
     fn a_place_that_nobody_asks_for_in_time_is_worth_nothing() {
-        let kept = |owner, keep_ms| Wish {
+        let kept = |owner, keep_ms| Params {
             request: Some(1),
-            ..wish(owner, Way::Keep(keep_ms, None))
+            ..params(owner, WaitKind::Keep(keep_ms, None))
         };
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
         assert_eq!(server.ask(2, &kept("late", 5), at(0)), Reply::Queued);
         assert_eq!(server.ask(3, &kept("gone", 5), at(1)), Reply::Queued);
         assert_eq!(server.ask(4, &kept("c", 50), at(1)), Reply::Queued);
@@ -1237,16 +1272,19 @@ mod tests {
     /// Withdrawing a request also unblocks a client that is still blocked on it.
     #[test]
     fn a_request_that_gives_up_leaves_the_queue() {
-        let asked = |way| Wish {
+        let asked = |wait_kind| Params {
             request: Some(1),
-            ..wish("b", way)
+            ..params("b", wait_kind)
         };
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let question = asked(Way::Keep(50, Some(20)));
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let question = asked(WaitKind::Keep(50, Some(20)));
         assert_eq!(server.ask(2, &question, at(0)), Reply::Waits);
-        assert_eq!(server.ask(3, &asked(Way::GiveUp), at(1)), Reply::Busy);
-        assert_eq!(server.told(), [Told::InVain(2)]);
+        assert_eq!(server.ask(3, &asked(WaitKind::GiveUp), at(1)), Reply::Busy);
+        assert_eq!(server.told(), [Delivered::NotGranted(2)]);
         assert_eq!(server.release(0, "a", at(2)), Done::Yes);
         assert!(server.keys.keys.is_empty());
     }
@@ -1254,7 +1292,10 @@ mod tests {
     #[test]
     fn a_watched_lease_is_renewed_until_its_release() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
         server.engine.watches.limits = WatchLimits {
             per_client: 1,
             per_user: 1,
@@ -1268,7 +1309,7 @@ mod tests {
             token: None,
             watch: true,
         };
-        let caller = Asker {
+        let caller = TestCaller {
             id: 1,
             inbox: &server.inbox,
         };
@@ -1287,8 +1328,11 @@ mod tests {
     #[test]
     fn whoever_lost_the_right_to_a_lock_is_refused_it() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let waiting = wish("b", Way::Block(None));
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let waiting = params("b", WaitKind::Block(None));
         assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
         server.keys.permits_nobody = true;
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
@@ -1299,7 +1343,10 @@ mod tests {
     #[test]
     fn tokens_rise_over_a_restart_with_a_clock_that_was_set_back() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(5)), Reply::Granted);
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(5)),
+            Reply::Granted
+        );
         server.engine = Engine::default();
         assert_eq!(server.release(0, "a", at(0)), Done::Yes);
         let next = server.engine.fence.mint(at(0).wall).expect("in range");
@@ -1309,16 +1356,22 @@ mod tests {
     #[test]
     fn a_grant_that_reaches_nobody_is_passed_on() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
         for (id, owner) in [(2, "b"), (3, "c")] {
-            let wish = wish(owner, Way::Block(None));
-            assert_eq!(server.ask(id, &wish, at(0)), Reply::Waits);
+            let params = params(owner, WaitKind::Block(None));
+            assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
         }
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
         let grant = server.inbox.borrow_mut().grants.pop().expect("a grant");
         assert!(server.engine.delivered(grant, || true));
         server.run(at(1));
-        assert_eq!(server.told(), [Told::Granted(2), Told::Granted(3)]);
+        assert_eq!(
+            server.told(),
+            [Delivered::Granted(2), Delivered::Granted(3)]
+        );
         assert_eq!(server.release(0, "b", at(1)), Done::NotYours);
         assert_eq!(server.release(0, "c", at(1)), Done::Yes);
         assert!(server.keys.keys.is_empty());
@@ -1328,25 +1381,34 @@ mod tests {
     /// of another hold that the owner did receive.
     #[test]
     fn a_grant_that_reaches_nobody_leaves_the_lease_of_a_reentry() {
-        let reentrant = |request, ttl, way| Wish {
+        let reentrant = |request, ttl, wait_kind| Params {
             mode: Mode::Exclusive { reentrant: true },
             request,
             ttl,
-            ..wish("b", way)
+            ..params("b", wait_kind)
         };
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let lost = reentrant(Some(1), 10, Way::Keep(5, Some(50)));
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let lost = reentrant(Some(1), 10, WaitKind::Keep(5, Some(50)));
         assert_eq!(server.ask(2, &lost, at(0)), Reply::Waits);
-        let told = reentrant(None, 100, Way::Block(None));
+        let told = reentrant(None, 100, WaitKind::Block(None));
         assert_eq!(server.ask(3, &told, at(0)), Reply::Waits);
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(server.told(), [Told::Granted(2), Told::Granted(3)]);
+        assert_eq!(
+            server.told(),
+            [Delivered::Granted(2), Delivered::Granted(3)]
+        );
         let lost = server.inbox.borrow_mut().grants.remove(0);
         assert!(server.engine.delivered(lost, || true));
         server.run(at(1));
         server.keys.expire(UnixMillis(1_000_050));
-        assert_eq!(server.ask(4, &wish("c", Way::No), at(50)), Reply::Busy);
+        assert_eq!(
+            server.ask(4, &params("c", WaitKind::No), at(50)),
+            Reply::Busy
+        );
     }
 
     /// There are more undelivered grants than fit in one slice, so this one is still pending when its retry arrives.
@@ -1355,13 +1417,16 @@ mod tests {
         let mut server = Server::default();
         server.engine.limits.total = 100;
         server.engine.limits.per_lock = 100;
-        assert_eq!(server.ask(0, &wish("a", Way::No), at(0)), Reply::Granted);
-        let readers = (1..=40).map(|id: u32| Wish {
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let readers = (1..=40).map(|id: u32| Params {
             mode: Mode::Shared { limit: None },
             request: Some(1),
-            ..wish(id.to_string().leak(), Way::Block(None))
+            ..params(id.to_string().leak(), WaitKind::Block(None))
         });
-        let readers: Vec<Wish> = readers.collect();
+        let readers: Vec<Params> = readers.collect();
         for (id, reader) in (1..).zip(&readers) {
             assert_eq!(server.ask(id, reader, at(0)), Reply::Waits);
         }
@@ -1381,9 +1446,12 @@ mod tests {
     #[test]
     fn nothing_is_granted_while_the_server_refuses_writes() {
         let mut server = Server::default();
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
         assert_eq!(
-            server.ask(2, &wish("b", Way::Block(None)), at(0)),
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        assert_eq!(
+            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
             Reply::Waits
         );
         server.keys.refuses_writes = true;
@@ -1392,7 +1460,7 @@ mod tests {
         assert!(server.keys.keys.is_empty());
         server.keys.refuses_writes = false;
         assert!(server.engine.run_timers(&mut server.keys, at(12)));
-        assert_eq!(server.told(), [Told::Granted(2)]);
+        assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
     /// Creates a server with 101 contended locks. The lease of the last one expires first.
@@ -1402,14 +1470,17 @@ mod tests {
         server.engine.limits.blocked = 1_000;
         server.engine.limits.per_user = 1_000;
         for lock in 0..=100 {
-            let of = |owner, way| Wish {
+            let of = |owner, wait_kind| Params {
                 locks: vec![lock],
                 ttl: if lock == 100 { 10 } else { 1_000 },
-                ..wish(owner, way)
+                ..params(owner, wait_kind)
             };
             let id = u32::from(lock);
-            assert_eq!(server.ask(id, &of("a", Way::No), at(0)), Reply::Granted);
-            let waiting = of("b", Way::Block(None));
+            assert_eq!(
+                server.ask(id, &of("a", WaitKind::No), at(0)),
+                Reply::Granted
+            );
+            let waiting = of("b", WaitKind::Block(None));
             assert_eq!(server.ask(id, &waiting, at(0)), Reply::Waits);
         }
         server
@@ -1426,7 +1497,7 @@ mod tests {
             (0..100).for_each(|lock| server.mark(lock, false));
             assert!(server.engine.run_timers(&mut server.keys, at(11)));
         }
-        assert_eq!(server.told(), [Told::Granted(100)]);
+        assert_eq!(server.told(), [Delivered::Granted(100)]);
     }
 
     #[test]
@@ -1437,7 +1508,7 @@ mod tests {
             server.engine.waits.mark_all();
             assert!(server.engine.run_timers(&mut server.keys, at(1)));
         }
-        assert_eq!(server.told(), [Told::Granted(100)]);
+        assert_eq!(server.told(), [Delivered::Granted(100)]);
     }
 
     /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
@@ -1448,7 +1519,7 @@ mod tests {
             token: None,
             watch: true,
         };
-        let caller = Asker {
+        let caller = TestCaller {
             id,
             inbox: &server.inbox,
         };
@@ -1471,8 +1542,11 @@ mod tests {
             min_ttl_ms: 1,
             max_hold_ms: 10_000,
         };
-        assert_eq!(server.ask(0, &wish("a", Way::No), at(0)), Reply::Granted);
-        let lock = wish("a", Way::No).locks[0];
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let lock = params("a", WaitKind::No).locks[0];
         for id in 0..100 {
             assert_eq!(watch(&mut server, id, lock, 1_000), Ok(Done::Yes));
         }
@@ -1493,11 +1567,11 @@ mod tests {
             max_hold_ms: 10_000,
         };
         for lock in 0..=100 {
-            let wish = Wish {
+            let params = Params {
                 locks: vec![lock],
-                ..wish("a", Way::No)
+                ..params("a", WaitKind::No)
             };
-            assert_eq!(server.ask(0, &wish, at(0)), Reply::Granted);
+            assert_eq!(server.ask(0, &params, at(0)), Reply::Granted);
         }
         assert_eq!(watch(&mut server, 0, 100, 30), Ok(Done::Yes));
         for id in 1..10 {
@@ -1515,14 +1589,17 @@ mod tests {
     fn nobody_waits_at_a_server_that_became_a_replica() {
         let mut server = Server::default();
         server.engine.limits.per_user = 2;
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let kept = Wish {
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let kept = Params {
             request: Some(1),
-            ..wish("b", Way::Keep(50, None))
+            ..params("b", WaitKind::Keep(50, None))
         };
         for _ in 0..2 {
             assert_eq!(server.ask(2, &kept, at(0)), Reply::Queued);
-            let blocked = wish("c", Way::Block(None));
+            let blocked = params("c", WaitKind::Block(None));
             assert_eq!(server.ask(3, &blocked, at(0)), Reply::Waits);
             assert_eq!(server.ask(4, &blocked, at(0)), Reply::QueueFull);
             server.engine.demote();
@@ -1547,11 +1624,11 @@ mod tests {
         };
         server.watches = true;
         for lock in 0..100 {
-            let wish = Wish {
+            let params = Params {
                 locks: vec![lock],
-                ..wish("a", Way::No)
+                ..params("a", WaitKind::No)
             };
-            assert_eq!(server.ask(1, &wish, at(0)), Reply::Granted);
+            assert_eq!(server.ask(1, &params, at(0)), Reply::Granted);
         }
         assert!(!server.engine.is_behind(at(2)));
         while server.engine.is_behind(at(5)) {
@@ -1572,21 +1649,27 @@ mod tests {
             max_hold_ms: 1_000,
         };
         for lock in 0..3 {
-            let of = |owner, way| Wish {
+            let of = |owner, wait_kind| Params {
                 locks: vec![lock],
-                ..wish(owner, way)
+                ..params(owner, wait_kind)
             };
             let id = u32::from(lock);
-            assert_eq!(server.ask(id, &of("a", Way::No), at(0)), Reply::Granted);
+            assert_eq!(
+                server.ask(id, &of("a", WaitKind::No), at(0)),
+                Reply::Granted
+            );
             server.watches = true;
-            let waiting = of("b", Way::Block(None));
+            let waiting = of("b", WaitKind::Block(None));
             assert_eq!(server.ask(id, &waiting, at(0)), Reply::Waits);
             server.watches = false;
         }
         for lock in 0..3 {
             assert_eq!(server.release(lock, "a", at(1)), Done::Yes);
         }
-        assert_eq!(server.told(), [Told::Granted(0), Told::Granted(1)]);
+        assert_eq!(
+            server.told(),
+            [Delivered::Granted(0), Delivered::Granted(1)]
+        );
         let refusal = Refusal::TooManyWatches("lock.max-watches-per-user");
         assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
     }
@@ -1596,16 +1679,19 @@ mod tests {
     fn a_place_is_kept_without_a_connection_when_too_many_are_blocked() {
         let mut server = Server::default();
         server.engine.limits.blocked = 1;
-        assert_eq!(server.ask(1, &wish("a", Way::No), at(0)), Reply::Granted);
-        let kept = |owner| Wish {
+        assert_eq!(
+            server.ask(1, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let kept = |owner| Params {
             request: Some(1),
-            ..wish(owner, Way::Keep(20, Some(10)))
+            ..params(owner, WaitKind::Keep(20, Some(10)))
         };
         assert_eq!(server.ask(2, &kept("b"), at(0)), Reply::Waits);
         assert_eq!(server.ask(3, &kept("c"), at(0)), Reply::Queued);
         assert_eq!(server.ask(4, &kept("c"), at(0)), Reply::Queued);
         server.run(at(10));
-        assert_eq!(server.told(), [Told::Queued(2)]);
+        assert_eq!(server.told(), [Delivered::Queued(2)]);
         assert_eq!(server.ask(5, &kept("c"), at(10)), Reply::Waits);
     }
 
@@ -1619,16 +1705,16 @@ mod tests {
             server.engine.limits.blocked = 1_000;
             server.engine.limits.per_user = 1_000;
             for lock in 0..COUNT {
-                let of = |owner, mode, way| Wish {
+                let of = |owner, mode, wait_kind| Params {
                     locks: vec![lock],
                     mode,
-                    ..wish(owner, way)
+                    ..params(owner, wait_kind)
                 };
-                let alone = of("a", Mode::Exclusive { reentrant: false }, Way::No);
-                assert_eq!(server.ask(0, &alone, at(0)), Reply::Granted);
+                let exclusive = of("a", Mode::Exclusive { reentrant: false }, WaitKind::No);
+                assert_eq!(server.ask(0, &exclusive, at(0)), Reply::Granted);
                 for (number, owner) in OWNERS.into_iter().enumerate().skip(1).take(readers) {
                     let id = u32::from(lock) * 5 + u32::try_from(number).expect("in range");
-                    let shared = of(owner, Mode::Shared { limit: None }, Way::Block(None));
+                    let shared = of(owner, Mode::Shared { limit: None }, WaitKind::Block(None));
                     assert_eq!(server.ask(id, &shared, at(0)), Reply::Waits);
                 }
             }
@@ -1654,14 +1740,17 @@ mod tests {
             per_client: 1_000,
             blocked: 1_000,
         };
-        assert_eq!(server.ask(0, &wish("a", Way::No), at(0)), Reply::Granted);
-        let reentrant = Wish {
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        let reentrant = Params {
             mode: Mode::Exclusive { reentrant: true },
-            ..wish("b", Way::Block(None))
+            ..params("b", WaitKind::Block(None))
         };
         let waits = (1..=200).take_while(|id| server.ask(*id, &reentrant, at(0)) == Reply::Waits);
         assert_eq!(waits.count(), 100);
-        let other = wish("c", Way::Block(None));
+        let other = params("c", WaitKind::Block(None));
         assert_eq!(server.ask(201, &other, at(0)), Reply::Waits);
     }
 
@@ -1676,21 +1765,24 @@ mod tests {
         };
         server.engine.limits.blocked = 1_000;
         server.engine.limits.per_user = 1_000;
-        assert_eq!(server.ask(0, &wish("a", Way::No), at(0)), Reply::Granted);
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
         let names: Vec<String> = (0..600).map(|number| format!("reader {number}")).collect();
         for (id, name) in (1..).zip(&names) {
-            let wish = Wish {
+            let params = Params {
                 owner: name.clone().leak(),
                 mode: Mode::Shared { limit: None },
-                ..wish("", Way::Block(None))
+                ..params("", WaitKind::Block(None))
             };
-            assert_eq!(server.ask(id, &wish, at(0)), Reply::Waits);
+            assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
         }
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
         let first = server.told();
         assert!(!first.is_empty() && first.len() <= SLICE);
         server.run(at(1));
-        let all: Vec<Told> = first.into_iter().chain(server.told()).collect();
-        assert_eq!(all, (1..=600).map(Told::Granted).collect::<Vec<_>>());
+        let all: Vec<Delivered> = first.into_iter().chain(server.told()).collect();
+        assert_eq!(all, (1..=600).map(Delivered::Granted).collect::<Vec<_>>());
     }
 }

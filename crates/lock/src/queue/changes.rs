@@ -1,6 +1,6 @@
 //! Adding, updating and removing waiters.
 
-use super::{Client, Entry, Patience, Progress, Ticket, WaitTable, Waiter};
+use super::{Client, Entry, Progress, Ticket, WaitState, WaitTable, Waiter};
 use crate::lease::Ttl;
 use crate::name::{LockName, Locks};
 use crate::rules::Mode;
@@ -20,7 +20,7 @@ impl<C: Client> WaitTable<C> {
             locks.iter().for_each(|name| self.reset_head(name));
             self.exempt_before.update(|start| start.min(ticket));
         }
-        let is_alone = matches!(waiter.mode, Mode::Exclusive { .. });
+        let is_exclusive = matches!(waiter.mode, Mode::Exclusive { .. });
         for name in &locks {
             self.owners.insert(&waiter.owner, name, ticket);
             let queue = self
@@ -30,8 +30,8 @@ impl<C: Client> WaitTable<C> {
                 .entry(Rc::clone(&name.key))
                 .or_insert_with(|| self.spare.take().unwrap_or_default());
             queue.tickets.insert(ticket);
-            if is_alone {
-                queue.alone.insert(ticket);
+            if is_exclusive {
+                queue.exclusive.insert(ticket);
                 self.holders.note_waiters(name, &queue.holder, true);
             }
             if locks.len() > 1 {
@@ -41,10 +41,10 @@ impl<C: Client> WaitTable<C> {
             self.note_len(name, len - 1, len);
         }
         waiter.user.places.update(|places| places + locks.len());
-        if matches!(waiter.patience, Patience::Kept(_)) {
+        if matches!(waiter.wait_state, WaitState::Kept(_)) {
             *self.kept_by.entry(waiter.client_id).or_default() += 1;
         }
-        self.begin_patience(&waiter, ticket);
+        self.index_wait(&waiter, ticket);
         let entry = Entry {
             waiter,
             locks,
@@ -75,7 +75,7 @@ impl<C: Client> WaitTable<C> {
             .collect();
         let entry = self.remove(ticket)?;
         for lock in headed {
-            self.look_again(lock);
+            self.schedule_recheck(lock);
         }
         Some(entry.waiter)
     }
@@ -87,15 +87,15 @@ impl<C: Client> WaitTable<C> {
         if let Some(client) = self.end_poll(ticket, now) {
             return Some((client, true));
         }
-        let client = self.leave(ticket)?.patience.into_client()?;
+        let client = self.leave(ticket)?.wait_state.into_client()?;
         Some((client, false))
     }
 
     /// Takes the blocked client of a `QUEUE` waiter, and restarts the keep time. Returns `None` if there is no such
     /// client.
     pub(super) fn end_poll(&mut self, ticket: Ticket, now: SteadyMillis) -> Option<C> {
-        self.change_patience(ticket, |waiter| {
-            let Patience::Kept(kept) = &mut waiter.patience else {
+        self.change_wait(ticket, |waiter| {
+            let WaitState::Kept(kept) = &mut waiter.wait_state else {
                 return None;
             };
             let (client, _) = kept.poll.take()?;
@@ -105,19 +105,19 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Updates a `QUEUE` waiter for a retry. Returns the client that is still blocked on the previous attempt, if any.
-    pub fn ask_again(
+    pub fn retry(
         &mut self,
         ticket: Ticket,
         ttl: Ttl,
         client_id: ClientId,
-        patience: Patience<C>,
+        wait_state: WaitState<C>,
     ) -> Option<C> {
         self.move_to(ticket, client_id);
-        self.change_patience(ticket, |waiter| {
+        self.change_wait(ticket, |waiter| {
             waiter.ttl = ttl;
-            match mem::replace(&mut waiter.patience, patience) {
-                Patience::Kept(kept) => kept.poll.map(|(client, _)| client),
-                Patience::Blocked(client, _) => Some(client),
+            match mem::replace(&mut waiter.wait_state, wait_state) {
+                WaitState::Kept(kept) => kept.poll.map(|(client, _)| client),
+                WaitState::Blocked(client, _) => Some(client),
             }
         })
     }
@@ -128,7 +128,7 @@ impl<C: Client> WaitTable<C> {
         if let Some(before) = before.filter(|before| *before != client_id) {
             self.forget_keeper(before);
             *self.kept_by.entry(client_id).or_default() += 1;
-            self.change_patience(ticket, |waiter| {
+            self.change_wait(ticket, |waiter| {
                 waiter.client_id = client_id;
                 Some(())
             });
@@ -136,41 +136,41 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Applies `change` to a waiter, and updates the indexes of timeouts, blocked clients and orphans.
-    fn change_patience<R>(
+    fn change_wait<R>(
         &mut self,
         ticket: Ticket,
         change: impl FnOnce(&mut Waiter<C>) -> Option<R>,
     ) -> Option<R> {
         let mut entry = self.waiters.remove(&ticket)?;
-        self.end_patience(&entry.waiter, ticket);
+        self.unindex_wait(&entry.waiter, ticket);
         let result = change(&mut entry.waiter);
-        self.begin_patience(&entry.waiter, ticket);
+        self.index_wait(&entry.waiter, ticket);
         self.waiters.insert(ticket, entry);
         result
     }
 
-    fn begin_patience(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
-        let patience = &waiter.patience;
-        if patience.grant_channel().is_some() {
+    fn index_wait(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
+        let wait_state = &waiter.wait_state;
+        if wait_state.grant_channel().is_some() {
             self.orphans.places.insert((waiter.client_id, ticket));
         }
-        if let Some(until) = patience.ends() {
+        if let Some(until) = wait_state.ends() {
             self.timeouts.insert((until, ticket));
         }
-        if let Some(client) = patience.client() {
+        if let Some(client) = wait_state.client() {
             self.blocked.insert(client.handle(), ticket);
         }
     }
 
-    fn end_patience(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
-        let patience = &waiter.patience;
-        if patience.grant_channel().is_some() {
+    fn unindex_wait(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
+        let wait_state = &waiter.wait_state;
+        if wait_state.grant_channel().is_some() {
             self.orphans.places.remove(&(waiter.client_id, ticket));
         }
-        if let Some(until) = patience.ends() {
+        if let Some(until) = wait_state.ends() {
             self.timeouts.remove(&(until, ticket));
         }
-        if let Some(client) = patience.client() {
+        if let Some(client) = wait_state.client() {
             self.blocked.remove(&client.handle());
         }
     }
@@ -233,7 +233,7 @@ impl<C: Client> WaitTable<C> {
             };
             queue.tickets.remove(&ticket);
             queue.several.remove(&ticket);
-            if queue.alone.remove(&ticket) && queue.alone.is_empty() {
+            if queue.exclusive.remove(&ticket) && queue.exclusive.is_empty() {
                 self.holders.note_waiters(name, &queue.holder, false);
             }
             let len = queue.tickets.len();
@@ -244,10 +244,10 @@ impl<C: Client> WaitTable<C> {
         }
         let places = &entry.waiter.user.places;
         places.update(|places| places - entry.locks.len());
-        if matches!(entry.waiter.patience, Patience::Kept(_)) {
+        if matches!(entry.waiter.wait_state, WaitState::Kept(_)) {
             self.forget_keeper(entry.waiter.client_id);
         }
-        self.end_patience(&entry.waiter, ticket);
+        self.unindex_wait(&entry.waiter, ticket);
         Some(*entry)
     }
 

@@ -35,7 +35,7 @@ impl<C: Client> WaitTable<C> {
             && queue.holder != holder
         {
             self.holders.remove(name, &queue.holder);
-            self.holders.add(name, &holder, !queue.alone.is_empty());
+            self.holders.add(name, &holder, !queue.exclusive.is_empty());
             queue.holder = holder;
         }
     }
@@ -47,7 +47,7 @@ impl<C: Client> WaitTable<C> {
             return;
         };
         queue.deadline = deadline;
-        queue.is_taken_away = false;
+        queue.is_deleted = false;
         let Some(deadline) = deadline else {
             return;
         };
@@ -64,7 +64,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Schedules an immediate recheck of a contended lock.
-    pub fn look_again(&mut self, name: LockName) {
+    pub fn schedule_recheck(&mut self, name: LockName) {
         let mark = self.next_mark;
         if let Some(queue) = self.queue_mut(&name)
             && queue.mark.is_none()
@@ -88,11 +88,11 @@ impl<C: Client> WaitTable<C> {
     ///
     /// The key is not read until the recheck. If the lock is free by then but was not deleted, its lease must have
     /// expired.
-    pub fn mark(&mut self, name: LockName, is_taken_away: bool) {
+    pub fn mark(&mut self, name: LockName, is_deleted: bool) {
         if let Some(queue) = self.queue_mut(&name) {
-            queue.is_taken_away = is_taken_away;
-            queue.deadline = (!is_taken_away).then_some(Deadline(0));
-            self.look_again(name);
+            queue.is_deleted = is_deleted;
+            queue.deadline = (!is_deleted).then_some(Deadline(0));
+            self.schedule_recheck(name);
         }
     }
 
@@ -113,7 +113,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Advances the sweep that `mark_all` started by at least `count` locks, or to its end.
-    fn go_on_marking(&mut self, count: usize) {
+    fn advance_sweep(&mut self, count: usize) {
         let Some(sweep) = self.sweep else {
             return;
         };
@@ -162,7 +162,7 @@ impl<C: Client> WaitTable<C> {
     /// Takes up to `count` locks that are due for a recheck, because they were marked or their lease seems to have
     /// expired.
     pub fn take_due(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
-        self.go_on_marking(count);
+        self.advance_sweep(count);
         for _ in 0..count {
             let expired = self.rechecks.first();
             if !expired.is_some_and(|(deadline, _)| deadline.has_expired(now)) {
@@ -172,7 +172,7 @@ impl<C: Client> WaitTable<C> {
                 if let Some(queue) = self.queue_mut(&name) {
                     queue.recheck_after = None;
                 }
-                self.look_again(name);
+                self.schedule_recheck(name);
             }
         }
         let mut due = Vec::new();

@@ -8,7 +8,7 @@
 //! are free, and holds none until then. A lock can therefore be free although it has waiters.
 //!
 //! A `BLOCK` request blocks its client. A `QUEUE` request keeps its place while the client retries periodically. See
-//! [`Patience`].
+//! [`WaitState`].
 //!
 //! The table reports when the timer must [next](WaitTable::next_wakeup) fire: when a lease expires, when a wait times
 //! out, or immediately if a lock was [marked](WaitTable::mark) because its key changed or its first waiter left.
@@ -28,7 +28,7 @@ pub use due::TimedOut;
 pub use offer::{Granted, HandOver, Offer, Passed};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
-pub use waiter::{Client, Kept, Limits, Obstacle, Patience, Ticket, Waiter};
+pub use waiter::{Client, Kept, Limits, Obstacle, Ticket, WaitState, Waiter};
 
 use crate::holders::{Holder, Holders};
 use crate::lease::Deadline;
@@ -68,13 +68,13 @@ struct Progress {
 struct Queue {
     holder: Holder,
     /// Whether the key may have been deleted since `holder` was cached.
-    is_taken_away: bool,
+    is_deleted: bool,
     /// All waiters, in order of arrival.
     tickets: BTreeSet<Ticket>,
     /// The waiters that also need other locks.
     several: BTreeSet<Ticket>,
     /// The waiters that want the lock exclusively.
-    alone: BTreeSet<Ticket>,
+    exclusive: BTreeSet<Ticket>,
     /// The earliest known lease deadline. After an outside change to the key, [`WaitTable::mark`] sets it to 0, so that
     /// a missing key counts as expired, or to `None` if the key was deleted.
     deadline: Option<Deadline>,
@@ -275,7 +275,7 @@ impl<C: Client> WaitTable<C> {
     pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&Holder> {
         let queue = self.queue(name.as_lock())?;
         let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
-        (!is_over && !queue.is_taken_away && self.sweep.is_none()).then_some(&queue.holder)
+        (!is_over && !queue.is_deleted && self.sweep.is_none()).then_some(&queue.holder)
     }
 
     pub(super) fn holders(&self) -> &Holders {
@@ -294,12 +294,12 @@ impl<C: Client> WaitTable<C> {
     /// Whether a `QUEUE` waiter's keep time has expired, although the timer has not removed it yet.
     pub fn is_abandoned(&self, ticket: Ticket, now: SteadyMillis) -> bool {
         self.waiter(ticket)
-            .is_some_and(|waiter| waiter.patience.is_abandoned(now))
+            .is_some_and(|waiter| waiter.wait_state.is_abandoned(now))
     }
 
     /// Whether a `QUEUE` waiter has [lost its connection](Orphans) and has not been retried since.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
-        self.orphans.is_closed(waiter.client_id) && waiter.patience.grant_channel().is_some()
+        self.orphans.is_closed(waiter.client_id) && waiter.wait_state.grant_channel().is_some()
     }
 
     /// Finds a lock's `QUEUE` waiter by owner and request id.
@@ -313,7 +313,7 @@ impl<C: Client> WaitTable<C> {
         tickets.into_iter().find(|ticket| {
             let waiter = self.waiter(*ticket);
             waiter.is_some_and(|waiter| {
-                matches!(waiter.patience, Patience::Kept(_))
+                matches!(waiter.wait_state, WaitState::Kept(_))
                     && waiter.request.as_ref().map(RequestIdBuf::as_request) == Some(request)
             })
         })
@@ -336,7 +336,7 @@ impl<C: Client> WaitTable<C> {
     pub(super) fn is_behind_exclusive(&self, name: &LockName, place: Option<Ticket>) -> bool {
         let end = place.unwrap_or(Ticket::LAST);
         self.queue(name.as_lock())
-            .and_then(|queue| queue.alone.first())
+            .and_then(|queue| queue.exclusive.first())
             .is_some_and(|first| *first < end)
     }
 

@@ -46,7 +46,7 @@ pub struct Orphans {
     /// The size of `returning` after its last clean-up.
     returning_kept: usize,
     /// No orphan is dropped before this time, which a write pause sets.
-    reprieve: SteadyMillis,
+    grace_until: SteadyMillis,
 }
 
 impl Orphans {
@@ -65,7 +65,7 @@ impl Orphans {
 
     /// Extends the grace period, because clients cannot retry while writes are paused.
     pub fn writes_paused(&mut self, now: SteadyMillis) {
-        self.reprieve = SteadyMillis(now.0 + GRACE_AFTER_PAUSE_MS);
+        self.grace_until = SteadyMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }
 
     /// Records that an orphan was retried, which extends the grace period of the others on its channel.
@@ -101,7 +101,10 @@ impl Orphans {
 
     pub(super) fn next_due(&self) -> Option<SteadyMillis> {
         let notify = self.to_notify.front().map(|(due, ..)| *due);
-        let drop = self.to_drop.first().map(|(due, _)| self.reprieve.max(*due));
+        let drop = self
+            .to_drop
+            .first()
+            .map(|(due, _)| self.grace_until.max(*due));
         notify.into_iter().chain(drop).min()
     }
 
@@ -121,7 +124,7 @@ impl Orphans {
             return Some(OrphanStep::Advanced);
         }
         let &(due, client) = self.to_drop.first()?;
-        if self.reprieve.max(due) > now {
+        if self.grace_until.max(due) > now {
             return None;
         }
         if let Some(ticket) = self.next_place(client, Ticket::FIRST) {

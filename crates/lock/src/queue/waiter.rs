@@ -45,7 +45,7 @@ pub trait Client {
 
 /// How a request waits.
 #[derive(Debug)]
-pub enum Patience<C> {
+pub enum WaitState<C> {
     /// `BLOCK`: the client is blocked until this deadline, or indefinitely for `None`.
     Blocked(C, Option<SteadyMillis>),
     /// `QUEUE`: the place is kept as long as the client retries periodically.
@@ -65,7 +65,7 @@ pub struct Kept<C> {
     pub poll: Option<(C, SteadyMillis)>,
 }
 
-impl<C> Patience<C> {
+impl<C> WaitState<C> {
     /// When the wait next times out, if ever.
     pub(super) fn ends(&self) -> Option<SteadyMillis> {
         match self {
@@ -145,7 +145,7 @@ pub struct Waiter<C> {
     /// Whether an earlier grant expired before the client claimed it.
     pub has_missed_grant: bool,
     pub obstacle: Obstacle,
-    pub patience: Patience<C>,
+    pub wait_state: WaitState<C>,
 }
 
 impl<C> Waiter<C> {
@@ -157,17 +157,17 @@ impl<C> Waiter<C> {
     /// The channel for a grant message, or `None` if the client must claim its grant by retrying. A client that missed
     /// an earlier grant may not be receiving messages, so it must retry too.
     pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
-        let keep_ms = self.patience.unattended()?.keep_ms;
+        let keep_ms = self.wait_state.unattended()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
             return None;
         }
-        self.patience.grant_channel()
+        self.wait_state.grant_channel()
     }
 
     /// The request with the TTL that it would be granted now. A `QUEUE` waiter without a blocked client gets a
     /// [provisional lease](crate::unclaimed), unless the grant is announced.
     pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
-        let ttl = self.patience.unattended().map_or(self.ttl, |kept| {
+        let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);
             let ms = self.announces_on().map_or(left, |_| self.ttl.millis());
             max_ttl.clamp(Ttl::clamped(ms))

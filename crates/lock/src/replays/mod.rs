@@ -41,7 +41,7 @@ const MIN_BYTES: usize = 64 << 10;
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Did {
+pub(crate) enum Recorded {
     /// An acquire was granted under this token.
     Acquire(Token),
     /// The answer to a release.
@@ -89,10 +89,10 @@ impl Replays {
         lock: Lock<'_>,
         owner: Owner<'_>,
         request: RequestId<'_>,
-    ) -> Option<Did> {
+    ) -> Option<Recorded> {
         match self.find(lock, owner, Subject::Acquire(request))? {
-            Did::Acquire(token) if self.has_ended(lock, owner, token) => Some(Did::End),
-            did => Some(did),
+            Recorded::Acquire(token) if self.has_ended(lock, owner, token) => Some(Recorded::End),
+            recorded => Some(recorded),
         }
     }
 
@@ -122,7 +122,7 @@ impl Replays {
         lock: Lock<'_>,
         owner: Owner<'_>,
         subject: Subject<'_>,
-    ) -> Option<Did> {
+    ) -> Option<Recorded> {
         let salt = self.salt(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
         // Counting has no branch to mispredict, so the processor reads all filters at once.
@@ -140,12 +140,12 @@ impl Replays {
         // If the entry belongs to another lock or owner, the wrong salt almost always gives an invalid value.
         let value = entry.value() ^ salt;
         match entry.kind() {
-            Kind::Granted | Kind::Released => Token::new(value).map(Did::Acquire),
-            Kind::GaveUp => (value == 0).then_some(Did::End),
+            Kind::Granted | Kind::Released => Token::new(value).map(Recorded::Acquire),
+            Kind::GaveUp => (value == 0).then_some(Recorded::End),
             Kind::Replied => [Done::Yes, Done::NotYours, Done::NoLock]
                 .into_iter()
                 .find(|done| value_of(*done) == value)
-                .map(Did::Release),
+                .map(Recorded::Release),
         }
     }
 
@@ -155,14 +155,14 @@ impl Replays {
         lock: Lock<'_>,
         owner: Owner<'_>,
         subject: Subject<'_>,
-        did: Did,
+        recorded: Recorded,
         now: SteadyMillis,
     ) {
         let salt = self.salt(lock, owner);
-        let (kind, value) = match did {
-            Did::Acquire(token) => (Kind::Granted, token.get()),
-            Did::Release(done) => (Kind::Replied, value_of(done)),
-            Did::End => (Kind::GaveUp, 0),
+        let (kind, value) = match recorded {
+            Recorded::Acquire(token) => (Kind::Granted, token.get()),
+            Recorded::Release(done) => (Kind::Replied, value_of(done)),
+            Recorded::End => (Kind::GaveUp, 0),
         };
         let request = self.hasher.hash_one((salt, subject));
         self.push(Entry::new(request, kind, value ^ salt), now);
@@ -274,9 +274,9 @@ mod tests {
     fn an_acquire_is_over_with_its_hold() {
         let mut replays = Replays::default();
         let now = SteadyMillis(1_000);
-        let did = Did::Acquire(token(7));
-        replays.note(LOCK, owner(), Subject::Acquire(id(b"r")), did, now);
-        assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(did));
+        let recorded = Recorded::Acquire(token(7));
+        replays.note(LOCK, owner(), Subject::Acquire(id(b"r")), recorded, now);
+        assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(recorded));
         assert_eq!(replays.acquire(LOCK, owner(), id(b"s")), None);
         let release = Subject::Release(id(b"r"));
         assert_eq!(replays.find(LOCK, owner(), release), None);
@@ -285,7 +285,10 @@ mod tests {
         replays.note_ended(LOCK, owner(), token(7), now);
         assert!(replays.has_ended(LOCK, owner(), token(7)));
         assert!(!replays.has_ended(LOCK, owner(), token(8)));
-        assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(Did::End));
+        assert_eq!(
+            replays.acquire(LOCK, owner(), id(b"r")),
+            Some(Recorded::End)
+        );
     }
 
     #[test]
@@ -293,15 +296,15 @@ mod tests {
         let mut replays = Replays::default();
         for number in 0..200_u64 {
             let now = SteadyMillis(number * 1_000);
-            let did = Did::Release(Done::Yes);
+            let recorded = Recorded::Release(Done::Yes);
             let bytes = number.to_be_bytes();
             let release = Subject::Release(id(&bytes));
-            replays.note(LOCK, owner(), release, did, now);
+            replays.note(LOCK, owner(), release, recorded, now);
             for recent in number.saturating_sub(30)..=number {
                 let bytes = recent.to_be_bytes();
                 let release = Subject::Release(id(&bytes));
                 let found = replays.find(LOCK, owner(), release);
-                assert_eq!(found, Some(did), "{recent} at {number}");
+                assert_eq!(found, Some(recorded), "{recent} at {number}");
             }
         }
         assert!(replays.bytes() > 0);
@@ -318,8 +321,8 @@ mod tests {
         };
         for number in 1..=LOCKS {
             let (bytes, now) = (number.to_be_bytes(), SteadyMillis(number));
-            let did = Did::Acquire(token(number));
-            replays.note(LOCK, owner(), Subject::Acquire(id(&bytes)), did, now);
+            let recorded = Recorded::Acquire(token(number));
+            replays.note(LOCK, owner(), Subject::Acquire(id(&bytes)), recorded, now);
             replays.note_ended(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
@@ -327,23 +330,26 @@ mod tests {
         let window = replays.window_ms(SteadyMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
         let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));
-        assert!((LOCKS - window + 1..=LOCKS).all(|number| copy(number) == Some(Did::End)));
+        assert!((LOCKS - window + 1..=LOCKS).all(|number| copy(number) == Some(Recorded::End)));
         assert_eq!(copy(LOCKS - window - 1), None);
     }
 
     #[test]
     fn an_acquire_is_remembered_from_its_release_on() {
         let mut replays = Replays::default();
-        let did = Did::Acquire(token(7));
+        let recorded = Recorded::Acquire(token(7));
         replays.note(
             LOCK,
             owner(),
             Subject::Acquire(id(b"r")),
-            did,
+            recorded,
             SteadyMillis(0),
         );
         replays.note_ended(LOCK, owner(), token(7), SteadyMillis(20_000));
         replays.give_back(SteadyMillis(50_000));
-        assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(Did::End));
+        assert_eq!(
+            replays.acquire(LOCK, owner(), id(b"r")),
+            Some(Recorded::End)
+        );
     }
 }

@@ -6,7 +6,7 @@
 use super::{Kind, OpenKey, READ_WRITE};
 use crate::api::api;
 use crate::context::Context;
-use crate::news::{EventClass, tell_later};
+use crate::notifications::{EventClass, queue_event};
 use crate::string::{Name, OwnedStr, constant};
 use redis_module::raw;
 use std::ffi::{CStr, c_void};
@@ -72,7 +72,7 @@ impl<'c> Key<'c> {
         };
         self.written(EventClass::String, c"set");
         if deadline.is_some() {
-            self.tell(EventClass::Generic, c"expire");
+            self.queue_notification(EventClass::Generic, c"expire");
         }
     }
 
@@ -204,11 +204,11 @@ impl<'c> Key<'c> {
 
     /// Queues a module-specific keyspace notification, after those of the earlier writes.
     pub fn notify(&self, event: &'static CStr) {
-        self.tell(EventClass::Module, event);
+        self.queue_notification(EventClass::Module, event);
     }
 
-    fn tell(&self, class: EventClass, event: &'static CStr) {
-        tell_later(self.db, self.name(), class, event);
+    fn queue_notification(&self, class: EventClass, event: &'static CStr) {
+        queue_event(self.db, self.name(), class, event);
     }
 
     /// Replicates `command key words...`.
@@ -237,7 +237,7 @@ impl<'c> Key<'c> {
                 self.name().as_raw()
             ));
         }
-        self.tell(class, event);
+        self.queue_notification(class, event);
     }
 }
 

@@ -65,7 +65,7 @@ static HANDSHAKES: MainThread<RefCell<Handshakes>> = MainThread(RefCell::new(Han
 struct ForModule<M>(PhantomData<M>);
 
 impl<M: Module> Listener for ForModule<M> {
-    fn hear(incoming: Incoming<'_>) {
+    fn on_command(incoming: Incoming<'_>) {
         let command = if incoming.is(b"PSYNC") {
             Command::Psync
         } else if incoming.is(b"SYNC") {

@@ -254,7 +254,10 @@ impl World {
     /// freeze.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
-        if self.servers[at].quiet.is_looking_around(self.now(at)) {
+        if self.servers[at]
+            .quiet
+            .is_recovering_from_stall(self.now(at))
+        {
             self.cron(at);
         } else {
             self.count_replicas(at);

@@ -50,26 +50,29 @@ impl EventClass {
 type Events = SmallVec<[(EventClass, &'static CStr); 4]>;
 
 /// A queued batch of keyspace events, or a Pub/Sub message.
-enum News {
+enum Notification {
     Events(i32, OwnedStr, Events),
     Message(OwnedStr, OwnedStr),
 }
 
-static PENDING: MainThread<RefCell<VecDeque<News>>> = MainThread(RefCell::new(VecDeque::new()));
+static PENDING: MainThread<RefCell<VecDeque<Notification>>> =
+    MainThread(RefCell::new(VecDeque::new()));
 
 /// The name of the event that is being sent.
 static SENDING: MainThread<Cell<*const c_char>> = MainThread(Cell::new(ptr::null()));
 
 /// Queues a keyspace notification.
-pub(crate) fn tell_later(db: i32, key: Str<'_>, class: EventClass, event: &'static CStr) {
+pub(crate) fn queue_event(db: i32, key: Str<'_>, class: EventClass, event: &'static CStr) {
     let mut pending = PENDING.0.borrow_mut();
     match pending.back_mut() {
-        Some(News::Events(last_db, last, events)) if *last_db == db && last.as_str().is(key) => {
+        Some(Notification::Events(last_db, last, events))
+            if *last_db == db && last.as_str().is(key) =>
+        {
             events.push((class, event));
         }
         _ => {
             let events = Events::from_iter([(class, event)]);
-            pending.push_back(News::Events(db, key.hold(), events));
+            pending.push_back(Notification::Events(db, key.hold(), events));
         }
     }
 }
@@ -77,13 +80,13 @@ pub(crate) fn tell_later(db: i32, key: Str<'_>, class: EventClass, event: &'stat
 impl Context<'_> {
     /// Queues a module-specific keyspace notification, to be sent when the current handler returns.
     pub fn notify_later(self, db: i32, key: &[u8], event: &'static CStr) {
-        tell_later(db, OwnedStr::new(key).as_str(), EventClass::Module, event);
+        queue_event(db, OwnedStr::new(key).as_str(), EventClass::Module, event);
     }
 
     /// Queues a Pub/Sub message, to be published after the current handler returns.
     pub fn publish_later(self, channel: &[u8], message: &[u8]) {
-        let news = News::Message(OwnedStr::new(channel), OwnedStr::new(message));
-        PENDING.0.borrow_mut().push_back(news);
+        let notification = Notification::Message(OwnedStr::new(channel), OwnedStr::new(message));
+        PENDING.0.borrow_mut().push_back(notification);
     }
 }
 
@@ -97,26 +100,28 @@ pub(crate) fn are_pending() -> bool {
 ///
 /// If a subscriber calls one of our commands, that nested command sends the rest of the queue, followed by its own
 /// notifications.
-pub(crate) fn tell(ctx: Context<'_>) -> bool {
+pub(crate) fn flush(ctx: Context<'_>) -> bool {
     let count = PENDING.0.borrow().len();
     for _ in 0..count {
-        let Some(news) = take_first() else {
+        let Some(notification) = take_first() else {
             return false;
         };
-        match news {
-            News::Events(db, key, events) if db == ctx.db() => send(ctx, &key, &events),
-            News::Events(db, key, events) => ctx.in_db(db, || send(ctx, &key, &events)),
+        match notification {
+            Notification::Events(db, key, events) if db == ctx.db() => send(ctx, &key, &events),
+            Notification::Events(db, key, events) => ctx.in_db(db, || send(ctx, &key, &events)),
             // Before Redis 7.2, the message could end up inside the transaction's reply (redis#12326).
-            News::Message(..) if ctx.is_in_transaction() && !has_apart_messages() => {
-                PENDING.0.borrow_mut().push_back(news);
+            Notification::Message(..) if ctx.is_in_transaction() && !defers_messages() => {
+                PENDING.0.borrow_mut().push_back(notification);
             }
-            News::Message(channel, message) => publish(ctx, channel.as_str(), message.as_str()),
+            Notification::Message(channel, message) => {
+                publish(ctx, channel.as_str(), message.as_str())
+            }
         }
     }
     count > 0 && are_pending()
 }
 
-fn take_first() -> Option<News> {
+fn take_first() -> Option<Notification> {
     PENDING.0.borrow_mut().pop_front()
 }
 
@@ -138,7 +143,7 @@ fn send(ctx: Context<'_>, key: &OwnedStr, events: &Events) {
 }
 
 /// Whether the server keeps messages out of the reply of a transaction that publishes them: from 7.2 on.
-fn has_apart_messages() -> bool {
+fn defers_messages() -> bool {
     // SAFETY: the server writes this function pointer only at load time.
     unsafe { raw::RedisModule_AddPostNotificationJob }.is_some()
 }

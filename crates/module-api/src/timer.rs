@@ -10,7 +10,7 @@ use super::api::api;
 use super::clock::{monotonic_clock, wall_clock};
 use super::context::Context;
 use super::module::{Module, Wakeup};
-use super::news;
+use super::notifications;
 use super::panic::guard;
 use super::precise::Precise;
 use super::state::with_state;
@@ -23,12 +23,12 @@ use std::time::Duration;
 
 /// The state of the module's timer.
 #[derive(Default)]
-pub(crate) struct Alarm<M> {
+pub(crate) struct Timer<M> {
     armed: Option<Armed>,
     /// The last requested wake-up, kept to skip rearming when it has not changed.
     set_for: Wakeup,
     /// Whether the last run could not finish because the server refused writes.
-    is_held_up: bool,
+    are_writes_refused: bool,
     /// Created on first use, so that an idle module opens no file descriptor. Contains `None` if no precise timer is
     /// available.
     precise: OnceCell<Option<Precise>>,
@@ -37,7 +37,7 @@ pub(crate) struct Alarm<M> {
 
 /// A pending server timer.
 struct Armed {
-    timer: raw::RedisModuleTimerID,
+    id: raw::RedisModuleTimerID,
     /// The deadline on the monotonic clock, in microseconds.
     at: u64,
 }
@@ -47,16 +47,16 @@ impl Armed {
     fn new<M: Module>(ctx: Context<'_>, now: u64, wait: u64) -> Self {
         let period = i64::try_from(wait.div_ceil(1_000)).unwrap_or(i64::MAX);
         // SAFETY: the context is valid, and the callback has the signature of a timer callback.
-        let timer = unsafe {
+        let id = unsafe {
             api!(RedisModule_CreateTimer(
                 ctx.as_raw(),
                 period,
-                Some(ring::<M>),
+                Some(on_fire::<M>),
                 ptr::null_mut()
             ))
         };
         Self {
-            timer,
+            id,
             at: now.saturating_add(wait),
         }
     }
@@ -67,7 +67,7 @@ impl Armed {
         unsafe {
             api!(RedisModule_StopTimer(
                 ctx.as_raw(),
-                self.timer,
+                self.id,
                 ptr::null_mut()
             ))
         };
@@ -83,7 +83,7 @@ impl Armed {
 /// A timer is this late only after a clock change or a stall. Rearming is harmless in both cases.
 const OVERDUE_US: u64 = 50_000;
 
-impl<M: Module> Alarm<M> {
+impl<M: Module> Timer<M> {
     /// Ensures that the timer fires by `wakeup`. An earlier timer is left running, since its callback schedules the
     /// next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
@@ -101,7 +101,7 @@ impl<M: Module> Alarm<M> {
         {
             // Leave the precise timer running: stopping it costs more than one spurious wake-up.
             armed.stop(ctx);
-            self.is_held_up = false;
+            self.are_writes_refused = false;
         }
     }
 
@@ -116,7 +116,7 @@ impl<M: Module> Alarm<M> {
         let first = by_wall.into_iter().chain(by_monotonic).min();
         let wait = first.filter(|_| !wakeup.at_once).unwrap_or(0);
         // The server does not report when it accepts writes again, so poll at a limited rate.
-        let least = if self.is_held_up || ctx.is_paused() {
+        let least = if self.are_writes_refused || ctx.is_paused() {
             POLL_US
         } else {
             0
@@ -145,7 +145,7 @@ impl<M: Module> Alarm<M> {
     /// Makes the pending server timer fire in this event loop iteration, since the server runs timers after file
     /// events. Firing early is harmless: the callback finds nothing due, and rearms.
     #[cfg(target_os = "linux")]
-    fn hurry(&mut self) {
+    fn fire_now(&mut self) {
         let Some(ctx) = self
             .precise
             .get()
@@ -163,14 +163,14 @@ impl<M: Module> Alarm<M> {
     fn fired(&mut self) {
         self.armed = None;
         self.set_for = Wakeup::default();
-        self.is_held_up = false;
+        self.are_writes_refused = false;
     }
 }
 
 #[cfg(target_os = "linux")]
-impl<M: Module> super::precise::WokenUp for Alarm<M> {
+impl<M: Module> super::precise::WokenUp for Timer<M> {
     fn wake_up() {
-        with_state::<M, _>(|shared| shared.alarm.hurry());
+        with_state::<M, _>(|shared| shared.timer.fire_now());
     }
 }
 
@@ -182,19 +182,21 @@ const POLL_US: u64 = 10_000;
 const MAX_WAIT_US: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The server timer's callback.
-unsafe extern "C" fn ring<M: Module>(ctx: *mut raw::RedisModuleCtx, _data: *mut c_void) {
+unsafe extern "C" fn on_fire<M: Module>(ctx: *mut raw::RedisModuleCtx, _data: *mut c_void) {
     guard(|| {
         // SAFETY: the context lives until this function returns.
         let ctx = unsafe { Context::from_raw(ctx)? };
-        with_state::<M, _>(|shared| shared.alarm.fired());
+        with_state::<M, _>(|shared| shared.timer.fired());
         // A separate panic guard ensures that the timer is rearmed even if `on_timer` panics.
         guard(|| {
-            with_state::<M, _>(|shared| shared.alarm.is_held_up = !shared.module.on_timer(ctx))
+            with_state::<M, _>(|shared| {
+                shared.timer.are_writes_refused = !shared.module.on_timer(ctx)
+            })
         });
-        let has_news = guard(|| news::tell(ctx));
+        let has_notifications = guard(|| notifications::flush(ctx));
         with_state::<M, _>(|shared| {
-            shared.has_news = has_news == Some(true);
-            shared.set_alarm(ctx);
+            shared.has_notifications = has_notifications == Some(true);
+            shared.set_timer(ctx);
         });
         Some(())
     });
