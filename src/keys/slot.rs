@@ -34,10 +34,10 @@ fn hashed_part(key: &[u8]) -> &[u8] {
     tag.unwrap_or(key)
 }
 
-/// Checks that this node of a cluster can serve all keys of a command. The server checks only the first.
+/// Checks that this cluster node can serve all keys of a command, since the server checks only the first.
 ///
-/// While a slot migrates, a key that is missing here may be on the other node. An importing node accepts any single
-/// key after `ASKING`, so it has to see all keys in one command, as it does for a script.
+/// While a slot migrates, a key that is missing here may be on the other node. An importing node accepts any single key
+/// after `ASKING`, so all keys are checked in one `EXISTS`.
 pub(crate) fn check_served<'k>(
     ctx: Context<'_>,
     keys: impl IntoIterator<Item = &'k [u8]>,

@@ -8,8 +8,8 @@ use lock::time::SteadyMillis;
 use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
 
-/// For how many milliseconds a node repeats its proof. The bus has no replies, and the new primary may still be waiting
-/// for its other replicas.
+/// How long a demoted node keeps resending its proof. The cluster bus has no replies, and the new primary may reject
+/// the proof until its other replicas have connected.
 const SEND_FOR_MS: u64 = 10_000;
 
 impl Locks {

@@ -1,4 +1,4 @@
-//! Says why this server is quiet and what would end it: in the log, in `INFO` and in `LOCK.DOCTOR`.
+//! Reports the cause and remedy of a quiet time in the log, `INFO` and `LOCK.DOCTOR`.
 
 use crate::clock::clocks;
 use lock::failover::Rejection;
@@ -103,7 +103,7 @@ impl Report {
         }
     }
 
-    /// The line of `LOCK.DOCTOR`, if this server is quiet.
+    /// The `LOCK.DOCTOR` line for a server in a quiet time.
     pub(super) fn advice(&self, quiet: Quiet) -> Option<String> {
         let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {

@@ -15,7 +15,7 @@ pub enum Holder {
     /// The lock is free, or its holder is not a valid owner and so cannot be waiting.
     #[default]
     Unknown,
-    /// One owner, exclusively, with its token unless other software wrote the lock.
+    /// An exclusive holder and its token, which is `None` if other software wrote the lock.
     One(OwnerBuf, Option<Token>),
     /// Any number of sharing owners.
     Shared,
@@ -59,7 +59,8 @@ impl Holder {
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
     exclusive: BTreeMap<OwnerBuf, usize>,
-    /// The shared locks that an exclusive request waits for. Other requests wait for no holder in particular.
+    /// The shared locks that have an exclusive waiter. Shared waiters depend on no particular holder, so they are not
+    /// tracked.
     shared: BTreeSet<LockName>,
 }
 

@@ -32,7 +32,7 @@ pub enum Doubt {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
     until: Option<SteadyMillis>,
-    /// The length in milliseconds of a quiet time that does not count down yet, or 0.
+    /// The length of a quiet time whose countdown has not started yet, or 0.
     suspended_ms: u64,
     /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
     worked_at: Option<UnixMicros>,
@@ -86,8 +86,8 @@ impl Quiet {
         self.suspended_ms = 0;
     }
 
-    /// Starts a quiet time that counts down only from [`resume`](Self::resume). Until this server has the replicas
-    /// that it needs to write, the former primary may have them and go on granting.
+    /// Starts a quiet time whose countdown waits for [`resume`](Self::resume). Until this server has enough replicas,
+    /// the old primary may still have them and keep granting.
     pub fn begin_suspended(&mut self, ms: u64) {
         self.until = None;
         self.suspended_ms = with_drift(ms);

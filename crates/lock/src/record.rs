@@ -1,4 +1,4 @@
-//! The value of a lock's key: who holds it, how often, and under which token.
+//! The stored format of an exclusive lock: its token, hold count and owner.
 //!
 //! ```text
 //! lk1:<token>:<holds>:<owner>

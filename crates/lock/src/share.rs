@@ -8,11 +8,11 @@
 //! r:<length of request>:<request>:<owner>  -token  if the grant was asked for with a request id
 //! ```
 //!
-//! Deadlines are positive, tokens are negative, and the mark is zero. So those whose lease has
-//! expired are one range of scores, and so is all that belongs to one token; both are found in
-//! O(log n). An owner has one share at most. The key's own TTL is the latest deadline.
+//! Deadlines are positive, tokens are negative, and the marker is zero. So the expired shares form one score range, and
+//! the members of one token form another. Both are found in O(log n). An owner has at most one share, and the key
+//! expires at the latest deadline.
 //!
-//! `lk1s` is the version of this layout. A set without it is no lock and is not touched.
+//! `lk1s` names the version of this layout. A set without it is not a lock, and is never modified.
 
 use super::fence::Token;
 use super::lease::Deadline;

@@ -5,7 +5,7 @@ use hdrhistogram::Histogram;
 /// The histogram's upper bound, one day. Longer waits are clamped to it.
 const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// One counter for each line of `INFO lock`.
+/// The counters that `INFO lock` reports.
 #[derive(Debug, Default)]
 pub struct Stats {
     /// Locks granted without waiting.

@@ -72,7 +72,7 @@ impl Unclaimed {
         self.grants.insert(token, grant);
     }
 
-    /// Removes the entry of a grant that its owner has used.
+    /// Removes a grant's entry, once it is claimed, renewed, released or expired.
     pub(crate) fn remove(&mut self, token: Token) -> Option<Provisional> {
         let grant = self.grants.remove(&token)?;
         self.ends.remove(&(grant.until, token));

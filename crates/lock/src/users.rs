@@ -35,7 +35,7 @@ impl Users {
         if let Some(user) = self.named.get(name) {
             return Rc::clone(user);
         }
-        // The table can only grow here, so this is where old users are removed.
+        // This is the only place where the table grows, so drop unused entries here.
         self.named.retain(|_, user| Rc::strong_count(user) > 1);
         let user = Rc::new(User {
             name: name.into(),

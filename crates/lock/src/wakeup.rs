@@ -9,7 +9,7 @@ pub struct Wakeup {
     pub at_once: bool,
     /// The first expiry of a lease that somebody waits for.
     pub expiry: Option<UnixMicros>,
-    /// The first event that depends on the monotonic clock.
+    /// The earliest deadline on the monotonic clock.
     pub steady: Option<SteadyMicros>,
 }
 

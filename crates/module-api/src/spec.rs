@@ -10,7 +10,7 @@ use std::ptr;
 /// The description of one command.
 pub struct Spec {
     pub name: &'static CStr,
-    /// One line without a full stop.
+    /// A one-line description, without a final period.
     pub summary: &'static CStr,
     pub complexity: &'static CStr,
     /// The number of arguments, including the command's name. `-N` means at least N.

@@ -75,7 +75,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Decides a slice of the requests that a quiet time held back. False if the server accepts no writes now.
+    /// Processes a slice of the requests that a quiet time held back. Returns false if the server refuses writes.
     pub(super) fn resume_held_back(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         while self.steps > 0
             && let Some(&ticket) = self.waits.held_back.first()

@@ -21,8 +21,8 @@ use crate::quiet::Quiet;
 use crate::time::Now;
 use rule::Rule;
 
-/// The limit on the age of a proof plus the offset between the two clocks, in milliseconds. An inherited lease can
-/// end this much too early.
+/// The limit on a proof's age plus the clock offset between the old and the new primary. An inherited lease can expire
+/// this much too early.
 const MAX_CLOCK_OFFSET_MS: u64 = 500;
 
 /// The state of a server's last role change. It is never persisted, because an old file could be loaded again later.

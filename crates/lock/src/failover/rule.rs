@@ -1,4 +1,4 @@
-//! The rules have names so that the model can switch each one off, and show what it prevents.
+//! The failover safety rules. They are named so that the model can disable each one, and show what it prevents.
 
 use super::rejection::Rejection;
 

@@ -63,7 +63,7 @@ enum WaitKind {
 /// The parameters of an acquire.
 #[derive(Clone, Debug)]
 pub struct Params {
-    /// One lock, or several for an exclusive request without `reentrant`.
+    /// The requested locks. Only an exclusive, non-re-entrant request has more than one.
     locks: Vec<u8>,
     owner: &'static str,
     ttl: i64,
@@ -841,7 +841,8 @@ impl Pair {
             Op::Ask(params) => {
                 self.wanted.insert(id, params.locks.clone());
                 let reply = self.server.ask(id, &params, now);
-                // A short search may miss a cycle, but the model has to confirm each one that it reports.
+                // A search with a small budget may miss a cycle, but the model must confirm every cycle that it
+                // reports.
                 let is_short = self.server.engine.max_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
                 prop_assert_eq!(reply, self.model.ask(id, params, gives_up));

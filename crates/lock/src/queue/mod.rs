@@ -78,8 +78,8 @@ struct Queue {
     /// The earliest known lease deadline. After an outside change to the key, [`WaitTable::mark`] sets it to 0, so that
     /// a missing key counts as expired, or to `None` if the key was deleted.
     deadline: Option<Deadline>,
-    /// When this lock is checked next, unless it is [marked](WaitTable::mark). Never later than
-    /// `deadline`, but possibly earlier, because a renewal does not move it.
+    /// When the expiry recheck is scheduled. It can be earlier than the lease's deadline, because a renewal does not
+    /// move it.
     recheck_after: Option<Deadline>,
     /// The lock's key in `WaitTable::marked`, if an immediate recheck is scheduled.
     mark: Option<u64>,
@@ -114,8 +114,8 @@ struct Sweep {
 /// All requests that wait on this server.
 #[derive(Debug)]
 pub struct WaitTable<C: Client> {
-    /// Ordered, so that neighbours in a queue are neighbours in memory. Boxed, because nearly half
-    /// of the map's slots are empty.
+    /// All waiters by ticket, so that neighbours in a queue are close in memory. Entries are boxed because nearly half
+    /// of a B-tree's slots are empty.
     waiters: BTreeMap<Ticket, Box<Entry<C>>>,
     /// The queues by database and key. These are trees because resizing a large hash table would stall the server.
     queues: BTreeMap<i32, BTreeMap<Rc<[u8]>, Box<Queue>>>,

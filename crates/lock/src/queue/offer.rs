@@ -23,8 +23,8 @@ pub enum Offer<C> {
     Declined,
     /// The first waiter was granted the lock. If it got a share, the next waiter may get one too.
     Accepted(HandOver<C>),
-    /// The head of the queue [wants](WaitTable::wanted) other locks too, and heads all their
-    /// queues. [Grant](WaitTable::grant_all) it if the others are free as well.
+    /// The first waiter needs other locks too, and heads all their queues. Call [`WaitTable::grant_all`] if those are
+    /// free as well.
     Several(Ticket),
 }
 

@@ -38,7 +38,7 @@ pub struct Orphans {
     /// The waiters that become orphans if their connection closes.
     pub(super) places: BTreeSet<(ClientId, Ticket)>,
     closed: BTreeSet<ClientId>,
-    /// Closed connections in the order in which they are due, with the first ticket that was not notified yet.
+    /// Closed connections in order of their notification time, each with the next ticket to notify.
     to_notify: VecDeque<(SteadyMillis, ClientId, Ticket)>,
     to_drop: BTreeSet<(SteadyMillis, ClientId)>,
     /// The channels of recently retried orphans, each with the extended deadline for its other orphans.

@@ -3,7 +3,7 @@
 //! Nearly every request is new, so its lookup misses in every segment. Without the filter, a hash index that is 7/8
 //! full would treat one in four misses as a possible match, and follow two pointers into uncached memory.
 
-/// A Bloom filter that keeps the four bits of a fingerprint in one word.
+/// A Bloom filter that sets four bits per fingerprint, all in the same word.
 #[derive(Debug)]
 pub(super) struct Filter(Box<[u64]>);
 

@@ -44,7 +44,7 @@ const MIN_BYTES: usize = 64 << 10;
 pub(crate) enum Recorded {
     /// An acquire was granted under this token.
     Acquire(Token),
-    /// The answer to a release.
+    /// The reply to a release.
     Release(Done),
     /// The acquire was withdrawn, or its lock has been released.
     End,
@@ -125,7 +125,7 @@ impl Replays {
     ) -> Option<Recorded> {
         let salt = self.salt(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
-        // Counting has no branch to mispredict, so the processor reads all filters at once.
+        // `count` has no early exit to mispredict, so the CPU can load all filters in parallel.
         let candidates = self
             .segments
             .iter()
@@ -193,7 +193,7 @@ impl Replays {
         self.make_room(0, now);
     }
 
-    /// The fingerprint of a lock and an owner, as wide as the value of an entry.
+    /// A 62-bit fingerprint of a lock and an owner. Stored values are combined with it by XOR.
     fn salt(&self, lock: Lock<'_>, owner: Owner<'_>) -> u64 {
         self.hasher.hash_one((lock.db, lock.key, owner.bytes())) >> KIND_BITS
     }
@@ -326,7 +326,7 @@ mod tests {
             replays.note_ended(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
-        // One lock a millisecond, at less than 36 bytes each.
+        // The test uses one lock per millisecond, and each must cost less than 36 bytes.
         let window = replays.window_ms(SteadyMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
         let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));

@@ -17,7 +17,7 @@ pub(super) enum Kind {
     Replied,
 }
 
-/// One request and its hold, in 16 bytes.
+/// A remembered request and its result, in 16 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// The fingerprint of the request.
@@ -44,7 +44,7 @@ impl Entry {
         }
     }
 
-    /// For a grant, the fingerprint of its hold.
+    /// The salted result. For a grant, this is also the fingerprint of its hold.
     pub(super) fn value(self) -> u64 {
         self.packed >> KIND_BITS
     }

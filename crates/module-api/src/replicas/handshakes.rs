@@ -27,7 +27,7 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Reads a line of `INFO commandstats`. A failed call is among the `calls`, and a rejected one is not.
+    /// Parses a line of `INFO commandstats`, where `calls` includes `failed_calls` but not `rejected_calls`.
     pub(super) fn parse(line: &str) -> Option<Self> {
         let number = |name| -> Option<u64> {
             let mut fields = line.split(',');

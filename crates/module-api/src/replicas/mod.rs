@@ -41,8 +41,8 @@ impl Context<'_> {
 pub struct SyncRequests(Filter);
 
 impl SyncRequests {
-    /// Reports the latest request, which is held back until the server has had the chance to refuse it. To be called
-    /// before any decision that rests on the requests.
+    /// Reports the last sync request, which is held back until its outcome is known. Call this before any decision that
+    /// depends on the requests.
     pub fn flush(module: &mut impl Module) {
         let request = HANDSHAKES.0.borrow_mut().settle(calls);
         report(module, request);

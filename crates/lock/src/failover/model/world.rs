@@ -38,7 +38,7 @@ pub(super) enum Step {
     Follow(usize, usize),
     /// `Acquire` and `Follow` in one transaction.
     AcquireAndFollow(usize, usize),
-    /// Cuts a replica off from its primary, until it syncs or follows.
+    /// Cuts a replica off from its primary, until its next `Sync` or `Follow` step.
     Cut(usize),
     Sync(usize),
     /// Closes a replica's connection. It opens another when it next syncs.
