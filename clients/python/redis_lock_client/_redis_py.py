@@ -3,6 +3,7 @@
 Programs pass that token to other objects and processes, so the server alone says who holds a lock.
 """
 
+import contextlib
 import functools
 import math
 import uuid
@@ -28,6 +29,9 @@ from ._transport.session import Session, server_session_of
 
 # About three seconds of refused connections.
 MAX_FAILURES = 8
+
+# An attribute beside the token: its owner, and the last known end of its lease.
+_LEASE_END = "_redis_lock_lease_end"
 
 _BASES = redis.lock.Lock, redis.asyncio.lock.Lock
 # By verb: redis-py's own scripts, whose effects the module's commands have.
@@ -66,7 +70,7 @@ class Operations:
         # Not only at the release, which would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
-        self._session.check_can_wait()
+        await self._session.check_can_wait()
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
@@ -90,7 +94,25 @@ class Operations:
         return (await inspect(self._session, self._key)).locked
 
     async def owned(self) -> bool:
-        return await self._own_grant() is not None
+        if (token := getattr(self._lock.local, "token", None)) is None:
+            return False
+        if self._session.can_send_in_place() or await self._session.prepare_to_wait():
+            return await self._own_grant() is not None
+        return self._seems_owned(self._session.encode(token))
+
+    def _seems_owned(self, owner: bytes) -> bool:
+        """For a finalizer or signal handler that cannot wait for the server."""
+        session = self._session
+        if leases := list(_renewed.get((session, session.encode(self._key), owner), ())):
+            return any(lease.seems_held for lease in leases)
+        known_owner, end = getattr(self._lock.local, _LEASE_END, (None, 0.0))
+        # No end is known for a token that the program has copied from another object.
+        return known_owner != owner or session.runtime.now() < end
+
+    def _note_end(self, owner: bytes, end: float) -> None:
+        # A program may have replaced `local` with an object that takes only a token.
+        with contextlib.suppress(AttributeError):
+            setattr(self._lock.local, _LEASE_END, (owner, end))
 
     async def release(self, token: Name) -> None:
         _refuse_own_script(self._lock, "release")
@@ -100,7 +122,7 @@ class Operations:
             may_defer = not session.borrowed or session.borrowed.is_thread_safe
             if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
-            session.check_can_wait()
+            await session.check_can_wait()
         await self._release(holder)
 
     async def _release_unattended(self, holder: Holder) -> None:
@@ -152,6 +174,8 @@ class Operations:
         try:
             waiters.add(acquisition)
             lease = await acquisition.run()
+            # A renewed lease is known only while it is in `_renewed`.
+            self._note_end(owner, 0.0 if settings.renew else lease.term.end)
             if settings.renew:
                 _keep(lease)
         except GeneratorExit:
@@ -165,13 +189,23 @@ class Operations:
     async def _own_grant(self) -> Grant | None:
         if (token := getattr(self._lock.local, "token", None)) is None:
             return None
-        owner, info = self._session.encode(token), await inspect(self._session, self._key)
-        return next((grant for grant in info.grants if bytes_of(grant.owner) == owner), None)
+        owner, sent = self._session.encode(token), self._session.runtime.now()
+        for grant in (await inspect(self._session, self._key)).grants:
+            if bytes_of(grant.owner) == owner:
+                if (self._session, self._session.encode(self._key), owner) not in _renewed:
+                    self._note_end(owner, math.inf if grant.ttl is None else sent + grant.ttl)
+                return grant
+        self._note_end(owner, 0.0)
+        return None
 
     async def _renew(self, verb: str, grant: Grant, seconds: float) -> Literal[True]:
         holder, ms = self._session.holder(self._key, bytes_of(grant.owner)), int(seconds * 1000)
-        if ms > 0 and (await call(self._session, holder, holder.renew(grant.token, ms))).reply != 1:
-            raise self._not_owned(verb)
+        if ms > 0:
+            renewal = await call(self._session, holder, holder.renew(grant.token, ms))
+            if renewal.reply != 1:
+                self._note_end(holder.owner, 0.0)
+                raise self._not_owned(verb)
+            self._note_end(holder.owner, renewal.sent + ms / 1000)
         return True
 
     def _not_owned(self, verb: str) -> Exception:

@@ -61,7 +61,7 @@ class Entry:
                 while not (hold := self._reenter(lease)):
                     await self._wait_for_slot()
                 return hold
-            session.check_can_wait()
+            await session.check_can_wait()
             self._refuse_reentry()
             self._holds.begin_asking(caller)
             while not (hold := await self._try_to_hold()):

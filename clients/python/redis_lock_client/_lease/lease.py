@@ -95,11 +95,15 @@ class Lease:
             self._schedule()
 
     async def extend(self, ttl_ms: int) -> None:
+        self.check()
+        await self.session.check_can_wait()
         with self._renewing_as_caller():
             await self._renew_as_caller(ttl_ms)
 
     async def detach(self) -> None:
         """Ends the lease in this process, and leaves it whole on the server for another one."""
+        self.check()
+        await self.session.check_can_wait()
         with self._renewing_as_caller():
             await self._wait_for_turn()
             if not self.term.is_claimed:
@@ -271,8 +275,6 @@ class Lease:
 
     @contextlib.contextmanager
     def _renewing_as_caller(self) -> Iterator[None]:
-        self.check()
-        self.session.check_can_wait()
         with self.session.runtime.mutex:
             self._renewing_callers += 1
             self._schedule()

@@ -22,8 +22,8 @@ class NotGranted(enum.Enum):
 SHORTEST_GUESS_MS = 1000
 
 _TTL_LIMIT = re.compile(r"max-ttl allows(?:: (\d{1,16}) ms)?")
-# Only fakeredis repeats the command in lower case.
-_UNKNOWN_TO_FAKEREDIS = re.compile(r"unknown command ['`]lock\.")
+# fakeredis repeats the command in lower case, but so do some real servers.
+_UNKNOWN_IN_LOWER_CASE = re.compile(r"unknown command ['`]lock\.")
 _ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
 
 
@@ -64,14 +64,15 @@ def decode_acquire(reply: object) -> Granted | NotGranted:
 
 
 def explain(error: Exception) -> Exception:
-    if _UNKNOWN_TO_FAKEREDIS.match(str(error)):
-        advice = "give the lock a MemoryServer itself, not its data or a client derived from it"
-        return type(error)(f"a fake server has no locks: {advice}: {error}")
     # The unknown command can also be one that LOCK.GUARD was to run.
     if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
-        is_quorum = "unknown command 'LOCK.Q" in str(error)
+        is_quorum = "unknown command 'lock.q" in str(error).lower()
         hint = "a coordinator needs libredis_quorum.so: " if is_quorum else ""
-        return type(error)(f"the redis-lock module is not loaded: {hint}{error}")
+        text = f"the redis-lock module is not loaded: {hint}{error}"
+        if _UNKNOWN_IN_LOWER_CASE.match(str(error)):
+            advice = "give the lock a MemoryServer itself, not its data or a client derived from it"
+            text += f" (in a test, {advice})"
+        return type(error)(text)
     # The error of a connection is shared by its requests, whose tracebacks would add up.
     return error.with_traceback(None)
 

@@ -61,6 +61,9 @@ class Runtime(ABC):
     def can_wait(self) -> bool:
         """False in a signal handler or finalizer that holds up the work it would wait for."""
 
+    async def reclaim_mutex(self) -> None:  # noqa: B027
+        """Frees a mutex that a signal handler's exception left locked, where `recover` cannot."""
+
     def is_background(self) -> bool:
         """Whether this is one of the package's threads, and not lent to the application."""
         return False

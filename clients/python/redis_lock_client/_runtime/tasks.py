@@ -51,7 +51,7 @@ class AsyncioRuntime(Runtime):
 
     @staticmethod
     def recover() -> None:
-        """The loop's thread can always take its own mutex again."""
+        """An exception can end any task or callback, so `can_wait` looks for a leak instead."""
 
     @staticmethod
     def domain() -> Hashable:
@@ -67,7 +67,22 @@ class AsyncioRuntime(Runtime):
 
     def can_wait(self) -> bool:
         # The garbage collector can close a coroutine, and so end its `async with`.
-        return not self.mutex._is_owned()  # type: ignore[attr-defined]
+        if not self.mutex._is_owned():  # type: ignore[attr-defined]
+            return True
+        # Or a signal handler's exception has leaked the mutex: python/cpython#148874.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._free_leaked_mutex, context=self._context)
+        return False
+
+    async def reclaim_mutex(self) -> None:
+        # A coroutine that is being closed must not suspend.
+        if not self.can_wait() and sys.exc_info()[0] is not GeneratorExit:
+            await asyncio.sleep(0)
+
+    def _free_leaked_mutex(self) -> None:
+        """No step holds the mutex between two callbacks of the loop."""
+        while self.mutex._is_owned():  # type: ignore[attr-defined]
+            self.mutex.release()
 
     def defer(self, job: Job) -> bool:
         try:

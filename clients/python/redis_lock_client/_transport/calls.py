@@ -50,7 +50,7 @@ async def call(
 ) -> Request:
     """Returns the request with a reply that is no error, or raises within a few seconds."""
     if not session.can_send_in_place():
-        session.check_can_wait()
+        await session.check_can_wait()
     runtime, replied = session.runtime, session.runtime.event()
     allowance = Allowance(runtime, runtime.now(), ATTEMPT_TIMEOUT + GRACE)
     request = Request(

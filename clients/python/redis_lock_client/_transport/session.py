@@ -70,13 +70,18 @@ class Session:
         """False in a signal handler or finalizer that holds up the work it would wait for."""
         return self.runtime.can_wait() and not (self.borrowed and self.borrowed.is_interrupted())
 
-    def check_can_wait(self) -> None:
+    async def prepare_to_wait(self) -> bool:
+        """Like `can_wait`, but first removes the obstacles that can be removed."""
         if self.can_wait():
-            return
+            return True
+        await self.runtime.reclaim_mutex()
         # On a worker this may be a hook of a client. A connection without a mutex is not for those.
         if not self.borrowed or self.borrowed.is_thread_safe:
             self.runtime.allow_job_to_wait()
-        if not self.can_wait():
+        return self.can_wait()
+
+    async def check_can_wait(self) -> None:
+        if not self.can_wait() and not await self.prepare_to_wait():
             raise LockError(CANNOT_WAIT)
 
     def can_send_in_place(self) -> bool:
