@@ -1,5 +1,6 @@
 """A signal handler that raises, as Ctrl-C and the time limits of task queues do."""
 
+import asyncio
 import itertools
 import random
 import signal
@@ -8,6 +9,7 @@ import threading
 import time
 
 import pytest
+from scripted import FakeTimeLock, run_with_fake_time, scripted_client
 
 from redis_lock_client import Lock
 from redis_lock_client._runtime.threads import ThreadRuntime, run
@@ -109,3 +111,37 @@ def test_a_signal_that_does_not_wake_the_wait_ends_it_soon(server, client, alarm
     with pytest.raises(Interrupt):
         Lock(client, "k", keep=60).acquire()
     assert time.monotonic() - started < 10
+
+
+def granting_client():
+    return scripted_client(lambda _connection, _words, reply: reply.set_result(1))
+
+
+def test_no_call_is_refused_after_an_interrupt_left_a_loops_mutex_locked():
+    async def main():
+        lock = FakeTimeLock(granting_client(), "k", wait=0)
+        session = lock._session()
+        for call in lock.acquire, lambda: lock.extend(60), lock.release:
+            session.runtime.mutex.acquire()
+            await call()
+        await asyncio.sleep(0)
+        assert not session.runtime.mutex._is_owned()
+
+    run_with_fake_time(main())
+
+
+@pytest.mark.parametrize("lost", ["workers", "first step"])
+def test_a_loop_recovers_from_callbacks_that_an_interrupt_made_asyncio_drop(lost):
+    async def main():
+        lock = FakeTimeLock(granting_client(), "k", wait=11)
+        session = lock._session()
+        async with lock:
+            [lane] = session.transport._own_lanes
+        if lost == "workers":
+            lane._busy = lane._bounds.connections
+        else:
+            session.runtime._starting[lane.drain] = None, session.runtime.now()
+        assert await lock.acquire()
+        assert await lock.release()
+
+    run_with_fake_time(main())

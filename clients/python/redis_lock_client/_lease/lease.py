@@ -158,7 +158,9 @@ class Lease:
         loss = await release.run(self.term.end if was_held else 0.0, patience)
         self._has_run_release = True
         if not was_held:
-            loss = self._reason or with_ttl("the lease expired before the release", self.term.ttl_ms)
+            loss = self._reason or with_ttl(
+                "the lease expired before the release", self.term.ttl_ms
+            )
         if loss and not was_reported:
             self._report_loss(self._note_loss(loss))
         return loss is None

@@ -12,6 +12,10 @@ from typing import Any, cast
 from .._protocol.constants import MIN_BACKOFF
 from .base import Job, Runtime, T
 
+# A signal handler's exception can make asyncio drop a task's first step. After this time the job
+# gets another task.
+START_TIMEOUT = 10.0
+
 
 class TaskEvent:
     def __init__(self) -> None:
@@ -44,7 +48,7 @@ class AsyncioRuntime(Runtime):
         self._loop = asyncio.get_running_loop()
         # Background work serves all callers, and must not inherit the variables of one.
         self._context = Context()
-        self._starting: dict[Job, asyncio.Task[None]] = {}
+        self._starting: dict[Job, tuple[asyncio.Task[None], float]] = {}
         # The event loop itself does not keep a task alive.
         self._tasks: dict[asyncio.Task[None], Job] = {}
         self._shutdown_hooks: list[AsyncGenerator[None, None]] = []
@@ -95,21 +99,22 @@ class AsyncioRuntime(Runtime):
         return TaskEvent()
 
     def start(self, job: Job) -> None:
-        if job in self._starting or self._loop.is_closed():
+        starting, now = self._starting.get(job), self.now()
+        if (starting and now < starting[1] + START_TIMEOUT) or self._loop.is_closed():
             return
         # With create_task(), an eager task factory would run the job inside this call.
         task = self._context.copy().run(lambda: asyncio.Task(self._run(job), loop=self._loop))
-        self._starting[job] = task
+        self._starting[job] = task, now
         self._tasks[task] = job
         task.add_done_callback(self._finished)
 
     async def _run(self, job: Job) -> None:
-        del self._starting[job]
+        self._starting.pop(job, None)
         await job()
 
     def _finished(self, task: asyncio.Task[None]) -> None:
         job = self._tasks.pop(task)
-        if self._starting.get(job) is task:
+        if job in self._starting and self._starting[job][0] is task:
             # A program that cancels all tasks still needs this one to release its locks.
             # The pause lets a loop that is ending do so without a new task.
             del self._starting[job]

@@ -19,6 +19,8 @@ RECONNECT_PAUSE = 0.25
 # A server that replies within so many seconds is near, and several callers may send by themselves.
 # The first of a burst can then take all connections, which makes the others wait for a round trip.
 NEAR = 0.001
+# Twice as long as a worker may need to connect and get its replies.
+STUCK_AFTER = 10.0
 
 # Each request with its reply, or with the error of its attempt.
 Outcomes = list[tuple[Request, object]]
@@ -68,6 +70,9 @@ class Lane:
         self._queues: dict[Priority, deque[Request]] = {each: deque() for each in Priority}
         self._idle = idle
         self._busy = 0
+        self._reserved_at = 0.0
+        # Grows when `_busy` is reset, so that a late worker does not lower the new count.
+        self._resets = 0
         # Not counted in `_busy`: a signal may interrupt a caller between any two assignments.
         self._loans: list[Loan] = []
         # By the reply to the latest loan.
@@ -84,6 +89,8 @@ class Lane:
         with self._runtime.mutex:
             request.queued = self._runtime.now()
             self._queues[request.priority].append(request)
+            if self._runtime.is_async and not request.holder.borrowed:
+                self._reset_if_stuck(self._queues[request.priority][0].queued, request.queued)
         self._start_if_needed()
 
     def send_directly(self, request: Request, until: float) -> bool:
@@ -119,6 +126,7 @@ class Lane:
         """Sends pipelines for as long as there are requests and a free connection."""
         while work := self._take_loan() or self._reserve():
             outcomes: Outcomes = []
+            resets = self._resets
             try:
                 if isinstance(work, Loan):
                     await self._finish_loan(work, outcomes)
@@ -127,13 +135,21 @@ class Lane:
             finally:
                 # First, so that a caller's next request finds this connection free.
                 with self._runtime.mutex:
-                    self._busy -= 1
+                    if resets == self._resets:
+                        self._busy -= 1
                 self._on_outcomes(self.address, outcomes)
 
     async def close_idle(self, seconds: float = 0.0) -> None:
         """Closes the connections that have been unused for this long."""
         for connection in self._take_idle(seconds):
             await connection.close()
+
+    def _reset_if_stuck(self, waiting_since: float, now: float) -> None:
+        """A signal handler's exception can make asyncio drop the callback that ends an exchange."""
+        if now > max(waiting_since, self._reserved_at) + STUCK_AFTER:
+            self._busy, self._resets, self._reserved_at = 0, self._resets + 1, now
+            for loan in self._loans:
+                self._leave(loan)
 
     def _take_idle(self, seconds: float) -> list[Sender]:
         unused = []
@@ -211,6 +227,7 @@ class Lane:
             if not (queue := self._next_queue(self._busy + 1)):
                 return None
             self._busy += 1
+            self._reserved_at = self._runtime.now()
             return queue[0]
 
     async def _send_pipeline(self, borrowed: BorrowedClient | None, outcomes: Outcomes) -> None:
