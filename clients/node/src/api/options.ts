@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import type { Settings } from "../acquire/settings.js";
+import { warn } from "../protocol/errors.js";
 import { DEFAULT_TTL, defaultOwner, GRACE, MAX_TIMER } from "../protocol/protocol.js";
 
 /** All times are in milliseconds. */
@@ -37,12 +38,44 @@ export type AcquireAllOptions = Omit<
   "shared" | "limit" | "renew" | "holdAtLeast" | "holdAtMost"
 >;
 
+const KNOWN_OPTIONS = new Set(
+  Object.keys({
+    ttl: true,
+    wait: true,
+    failoverTimeout: true,
+    keep: true,
+    owner: true,
+    shared: true,
+    limit: true,
+    renew: true,
+    holdAtLeast: true,
+    holdAtMost: true,
+    signal: true,
+  } satisfies Record<keyof AcquireOptions, true>),
+);
+const MAX_WARNED_OPTIONS = 100;
+const warnedOptions = new Set<string>();
+
+/** Another library's `timeout` or `retryCount: 0` would otherwise look like a hang. */
+function warnOfUnknown(options: AcquireOptions): void {
+  for (const name of Object.keys(options)) {
+    if (KNOWN_OPTIONS.has(name) || warnedOptions.has(name)) continue;
+    if (warnedOptions.size >= MAX_WARNED_OPTIONS) return;
+    warnedOptions.add(name);
+    warn(
+      `unknown option ${JSON.stringify(name)} is ignored: the options are ` +
+        `${[...KNOWN_OPTIONS].join(", ")}. To limit waiting, set wait in milliseconds`,
+    );
+  }
+}
+
 /** Checks the arguments of `acquire`, and fills in the defaults. */
 export function settingsOf(key: string, options: AcquireOptions, defaultWait: number): Settings {
   if (typeof key !== "string") throw new TypeError("key must be a string");
   if (typeof options !== "object" || options === null) {
     throw new TypeError("options must be an object, such as { ttl: milliseconds }");
   }
+  warnOfUnknown(options);
   const { ttl = DEFAULT_TTL, wait = defaultWait, keep = 10_000, owner = defaultOwner() } = options;
   const { shared, limit, signal, renew = true, holdAtLeast = 0, holdAtMost } = options;
   if (typeof owner !== "string") throw new TypeError("owner must be a string");
