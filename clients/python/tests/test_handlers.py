@@ -299,3 +299,65 @@ def test_a_log_handler_and_a_credential_provider_may_use_locks(server):
         wait_until("both have used a lock", lambda: {"provider", "handler"} <= set(uses))
     finally:
         logger.removeHandler(handler)
+
+
+def test_a_release_that_cannot_wait_ends_only_the_inner_hold(server, client):
+    with Lock(client, "k", reentrant=True, **SETTINGS) as outer:
+        inner = Lock(client, "k", reentrant=True, **SETTINGS)
+        inner.acquire()
+        with inner._session().runtime.mutex:
+            assert inner.release()
+        for thread in threading.enumerate():
+            if thread.name == "redis-lock-release":
+                thread.join()
+        assert outer.held and server.call("EXISTS", "k")
+
+
+def owned_in_a_finalizer(lock):
+    with Lock(lock.redis, "k")._session().runtime.mutex:
+        return lock.owned()
+
+
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_redis_pys_idiom_releases_in_a_finalizer(server, client, timeout):
+    lock = client.lock("k", timeout=timeout, lock_class=RedisPyLock)
+    assert not owned_in_a_finalizer(lock)
+    assert lock.acquire()
+    with Lock(client, "k")._session().runtime.mutex:
+        assert lock.owned()
+        lock.release()
+        assert not lock.owned()
+    wait_until("it is released", lambda: not server.call("EXISTS", "k"))
+
+
+@pytest.mark.parametrize(("extension", "end"), [(0, 600), (300, 300), (900, 900)])
+def test_owned_in_a_finalizer_ends_with_the_lease(client, monkeypatch, extension, end):
+    lock = client.lock("k", timeout=600, lock_class=RedisPyLock)
+    assert lock.acquire()
+    if extension:
+        lock.extend(extension, replace_ttl=True)
+    runtime = Lock(client, "k")._session().runtime
+    now = runtime.now()
+    monkeypatch.setattr(runtime, "now", lambda: now + end - 100)
+    assert owned_in_a_finalizer(lock)
+    monkeypatch.setattr(runtime, "now", lambda: now + end)
+    assert not owned_in_a_finalizer(lock)
+
+
+def test_owned_asks_the_server_where_it_can_and_remembers_the_reply(server, client):
+    lock, copy = (client.lock("k", timeout=600, lock_class=RedisPyLock) for _ in range(2))
+    assert lock.acquire()
+    copy.local.token = lock.local.token
+    assert owned_in_a_finalizer(copy)
+    server.call("DEL", "k")
+    assert owned_in_a_finalizer(lock)
+    assert not lock.owned()
+    assert not owned_in_a_finalizer(lock)
+
+
+def test_owned_in_a_finalizer_knows_of_a_lost_renewal(server, client):
+    lock = client.lock("k", lock_class=RedisPyLock)
+    lock.renewed_ttl = 1.5
+    assert lock.acquire()
+    server.call("DEL", "k")
+    wait_until("the loss is known", lambda: not owned_in_a_finalizer(lock))

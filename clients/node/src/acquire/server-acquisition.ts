@@ -151,8 +151,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     const holder = this.#holder;
     const lease = await this.runningLease(holder, token, sent, holder.ttl);
     if (lease) return lease;
-    if (!(await this.#send(holder.release(token), "release", this.end)))
-      throw this.tooSlow();
+    if (!(await this.#send(holder.release(token), "release", this.end))) throw this.tooSlow();
     return undefined;
   }
 

@@ -3,12 +3,22 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import { createClient, RESP_TYPES } from "redis";
-import { acquire, forceRelease, inspect, Quorum, tryAcquire, withLock } from "../index.js";
+import {
+  acquire,
+  forceRelease,
+  inspect,
+  Quorum,
+  tryAcquire,
+  withLock,
+  withLockAll,
+} from "../index.js";
 import { MODULE, Server } from "./server.js";
+import { until } from "./until.js";
 
 let server: Server;
 let redis: Redis;
@@ -143,4 +153,77 @@ test("a try does not undo a request whose connection was refused", async (t) => 
   const quorum = new Quorum([refusing, healthy]);
   assert.ok(!(await tryAcquire(quorum, "job", { failoverTimeout: 60_000 })));
   assert.doesNotMatch(await healthy.info("commandstats"), /lock\.qrelease/i);
+});
+
+test("a try undoes a request whose connection was reset after the grant", async (t) => {
+  const up = await Server.start(
+    "--loadmodule",
+    MODULE.replace(/lock\.so$/, "quorum.so"),
+    "--quorum.node-timeout",
+    "1500",
+  );
+  const relay = createServer((near) => {
+    const far = connect(up.port, "127.0.0.1").on("error", () => {});
+    let hasAsked = false;
+    near.on("error", () => {}).on("close", () => far.destroy());
+    near.on("data", (data) => {
+      hasAsked ||= /QACQUIRE/i.test(`${data}`);
+      far.write(data);
+    });
+    far.on("data", (data) => (hasAsked ? near.resetAndDestroy() : near.write(data)));
+  });
+  await new Promise<void>((done) => relay.listen(0, "127.0.0.1", done));
+  const healthy = new Redis(up.port, "127.0.0.1");
+  const resetting = new Redis((relay.address() as AddressInfo).port, "127.0.0.1").on(
+    "error",
+    () => {},
+  );
+  t.after(async () => {
+    for (const client of [healthy, resetting]) client.disconnect();
+    relay.close();
+    await up.stop();
+  });
+  await healthy.config("SET", "quorum.nodes", `127.0.0.1:${up.port}`);
+  await healthy.call("LOCK.QUIET", "END");
+  const lock = await tryAcquire(new Quorum([resetting, healthy]), "job", {
+    failoverTimeout: 60_000,
+  });
+  assert.ok(lock, "the try took its own grant for another holder");
+  await lock.release();
+});
+
+test("an unknown option is warned of once, and the lock is granted", async (t) => {
+  const warnings: string[] = [];
+  const listener = ({ message }: Error) => warnings.push(message);
+  process.on("warning", listener);
+  t.after(() => process.off("warning", listener));
+  const options = { ttl: 60_000, retryCount: 0 };
+  for (const key of ["first", "second"]) await withLock(redis, key, () => {}, options);
+  const more = { ...options, timeout: 100 };
+  await withLockAll(redis, ["first", "second"], () => {}, more);
+  const names = warnings.flatMap(
+    (text) => /^unknown option "(\w+)".*set wait/.exec(text)?.[1] ?? [],
+  );
+  assert.deepEqual(names, ["retryCount", "timeout"]);
+});
+
+test("a failed login closes the package's connections, and not the application's", async (t) => {
+  const own = await Server.start("--requirepass", "old");
+  const ioredis = new Redis(own.port, { password: "old" });
+  const nodeRedis = await createClient({ socket: { port: own.port }, password: "old" }).connect();
+  t.after(async () => {
+    ioredis.disconnect();
+    nodeRedis.destroy();
+    await own.stop();
+  });
+  await ioredis.config("SET", "requirepass", "new");
+  await ioredis.call("LOCK.ACQUIRE", "k", "other", 600_000);
+  for (const client of [ioredis, nodeRedis]) {
+    await assert.rejects(acquire(new Quorum([client]), "k"), /WRONGPASS|NOAUTH/);
+    assert.equal(await tryAcquire(client, "k", { wait: 200, failoverTimeout: 60_000 }), null);
+  }
+  await until("only the two clients are connected", async () =>
+    /connected_clients:2\r/.test(await ioredis.info("clients")),
+  );
+  assert.equal(await nodeRedis.ping(), "PONG");
 });

@@ -1,0 +1,42 @@
+// The bounds of a quorum's repeated releases. The lease table has their timing.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { QuorumSession } from "../transport/quorum-session.js";
+import { FakeClock, ScriptedAdapter, settle } from "./leases/fakes.js";
+
+function abandon(count: number) {
+  const clock = new FakeClock();
+  const adapter = new ScriptedAdapter(clock, false);
+  const session = new QuorumSession([adapter], clock);
+  for (let n = 0; n < count; n++) session.abandoned.add(session.holder("k", `${n}`, 9000));
+  /** Answers the requests that come next, if any do within 2 s, and returns their owners. */
+  async function nextBatch(): Promise<number[]> {
+    await clock.pass(clock.now() + 2000, () => adapter.untaken.length > 0);
+    const batch = adapter.untaken.splice(0);
+    for (const sent of batch) sent.answer({ reply: -1 });
+    await settle();
+    return batch.map(({ text }) => Number(text.split(" ")[2]));
+  }
+  return { adapter, session, nextBatch };
+}
+
+test("the newest attempts are released eight at a time, and a pause follows", async () => {
+  const { nextBatch } = abandon(1100);
+  for (let first = 1100 - 1024; first < 1100; first += 8) {
+    const expected = Array.from({ length: 8 }, (_, n) => first + n);
+    assert.deepEqual(await nextBatch(), expected);
+  }
+  assert.deepEqual(await nextBatch(), []);
+  assert.equal((await nextBatch()).length, 8);
+});
+
+for (const closed of ["package", "client"]) {
+  test(`closing the ${closed} ends the releases`, async () => {
+    const { adapter, session, nextBatch } = abandon(20);
+    assert.equal((await nextBatch()).length, 8);
+    if (closed === "package") await session.close();
+    else adapter.isClosed = () => true;
+    assert.deepEqual(await nextBatch(), []);
+  });
+}
