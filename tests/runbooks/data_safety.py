@@ -197,7 +197,7 @@ def repair_default_user(options, flavour):
                 users = shell.server.home / "users.acl"
                 users.write_bytes(b"\n".join(shell.server.call("ACL", "LIST")))
                 shell.config.write_text(shell.config.read_text().replace("\nuser ", "\n# user "))
-                shell.server.add_line(f'aclfile "{users}"')
+                shell.server.add_line(f"aclfile {users.name}")
                 shell.service("restart")
             write(shell)
             advice = doctor(shell, 1)
@@ -218,12 +218,47 @@ def repair_default_user(options, flavour):
             assert "NOAUTH" in HostShell(options.program, shell.server).run("redis-cli GET a")[1]
 
 
+def repair_after_lossy_restart(options, flavour):
+    with host(options, flavour, *DURABLE, "user default off") as shell:
+        write(shell)
+        shell.service("restart")
+        write(shell)
+        give_rights(shell)
+        shell.server.call("BGREWRITEAOF")
+        wait_until(
+            "the rewrite has finished",
+            lambda: shell.server.info("persistence")["aof_rewrite_in_progress"] == "0",
+        )
+        assert_survives_restart(shell)
+
+
+def unsaved_rights_in_included_file(options, flavour):
+    line = "'User' 'default' off ~* +@read"
+    with host(options, flavour, *DURABLE) as shell:
+        if not is_affected(shell):
+            return
+        included = shell.server.home / "users.conf"
+        included.write_text(line)
+        shell.server.add_line(f'include "{included}"')
+        shell.service("restart")
+        shell.server.call("ACL", "SETUSER", "default", "+@all")
+        write(shell)
+        assert_refused(shell, f"not saved in {included}")
+        included.write_text("")
+        shell.server.add_line(line)
+        give_rights(shell)
+        doctor(shell, 0)
+        assert_survives_restart(shell)
+
+
 def default_user_that_is_on(options, flavour):
     with host(options, flavour, *DURABLE, "user default on nopass ~* +@all -@dangerous") as shell:
         if not is_affected(shell):
             return
         assert "WARNING: The default user may not run FLUSHALL" in doctor(shell, 0)
         shell.server.call("FLUSHDB")
+        doctor(shell, 0)
+        shell.server.call("EVAL", "redis.call('FLUSHDB') redis.call('SET', 'a', 1)", 0)
         assert "restricts FLUSHDB" in doctor(shell, 1)
 
     for keeps_file in (True, False):
@@ -259,6 +294,12 @@ def repair_shared_folder(options, flavour):
         second.service("stop")
         assert "deleted or replaced" in doctor(first, 1)
         second.service("start")
+
+        # The reader stops another server's service.
+        before = first.config.read_text()
+        block = guide.block("operations.md", "appenddirname")
+        status, _ = first.run("systemctl() { :; }\n" + block)
+        assert (status, first.config.read_text()) == (1, before)
 
         separate(first, second)
         for shell in (first, second):

@@ -32,8 +32,8 @@ pub(crate) struct Options {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Only check that the append-only file is safe for the server with this configuration file
-    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    /// Only check that the append-only file is safe for the server with this run ID
+    #[arg(long, value_name = "RUN_ID", conflicts_with = "json")]
     before_aof: Option<String>,
 }
 
@@ -53,8 +53,8 @@ impl Findings {
 }
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
-    if let Some(config_file) = &options.before_aof {
-        let report = append_only::examine_before(target.connect()?.node, config_file)?;
+    if let Some(run_id) = &options.before_aof {
+        let report = append_only::examine_before(target.connect()?.node, run_id)?;
         let problems = report.problem_count();
         print(report.lines().into_iter().chain([total(problems)]))?;
         return Ok(exit_status(problems));

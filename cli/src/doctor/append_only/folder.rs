@@ -6,17 +6,24 @@ use crate::connect::Node;
 use crate::deployment::{Info, Server};
 use crate::failure::{Failure, Result};
 use crate::reply::text_field;
+use std::fmt::Display;
 use std::fs;
 use std::path::Path;
 
 const DEFAULT_NAME: &str = "appendonlydir/appendonly.aof";
-const NEEDS_ROOT: &str = "run this command as root on the server's host";
+const NEEDS_ROOT: &str =
+    "run this command as root on the server's host, or as its user in its container";
 const REMEDY: &str =
     "Each server needs its own appenddirname, but changing only that setting can start it empty.";
 
 fn serious(fault: Option<String>) -> Vec<Risk> {
     let risk = fault.map(|fault| Risk::Serious(format!("{fault} {REMEDY}")));
     risk.into_iter().collect()
+}
+
+/// Only a warning: in a container, even root may not inspect another user's process.
+fn unchecked(cause: impl Display) -> Vec<Risk> {
+    vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {cause}."))]
 }
 
 /// For a server whose file is on. It sends no command, and so needs no ACL rights.
@@ -52,10 +59,7 @@ pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>
     let unreadable = |error| Failure::failed(format!("{dir}: {error}: {NEEDS_ROOT}"));
     fs::read_dir(&dir).map_err(unreadable)?;
     if is_on(info) {
-        // In a container, even root may not inspect another user's process.
-        return Ok(check_in_use(&server.node, info).unwrap_or_else(|failure| {
-            vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {failure}."))]
-        }));
+        return Ok(check_in_use(&server.node, info).unwrap_or_else(unchecked));
     }
 
     let manifest = format!("{dir}/{folder}/{file}.manifest");
@@ -65,8 +69,10 @@ pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>
         ))));
     }
     let name = Path::new(&folder).join(file);
-    let process = Process::of(&server.node, info);
-    let mut neighbours = process.iter().flat_map(Process::neighbours);
+    let Some(process) = Process::of(&server.node, info) else {
+        return Ok(unchecked(NEEDS_ROOT));
+    };
+    let mut neighbours = process.neighbours().into_iter();
     // A neighbour without a file probably has the default name for it.
     let rival = neighbours.find(|other| match other.append_only_file() {
         Some(file) => file.name == name,

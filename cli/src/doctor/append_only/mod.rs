@@ -46,19 +46,13 @@ pub(super) fn examine(server: &mut Server, info: &Info, report: &mut Report) {
 }
 
 /// Examines one server before its AOF is switched on. A check that cannot be made is a problem.
-pub(super) fn examine_before(node: Node, config_file: &str) -> Result<Report> {
+pub(super) fn examine_before(node: Node, run_id: &str) -> Result<Report> {
     let mut report = Report::new(&node);
     let mut server = Server::new(node);
     let info = Info(server.call(("INFO", "server", "persistence"))?);
-    let actual = info.field("config_file");
-    if actual.is_empty() {
-        let message = "this server has no configuration file in which to save the setting";
-        return Err(Failure::failed(message).context(&server.node));
-    }
-    if actual != config_file {
+    if info.field("run_id") != run_id {
         let message = format!(
-            "this server's configuration file is {actual}, not '{config_file}'. Give redis-cli and redis-lock the \
-             same server and login"
+            "this server's run_id is not '{run_id}'. Give redis-cli and redis-lock the same server and login"
         );
         return Err(Failure::failed(message).context(&server.node));
     }

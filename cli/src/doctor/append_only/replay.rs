@@ -32,6 +32,9 @@ const ORDINARY: &str = "APPEND _ v, INCR _, INCRBY _ 1, DECR _, DECRBY _ 1, MSET
 const RARE: &str = "FLUSHALL, FLUSHDB, SWAPDB 0 0, RESTORE _ 0 v, SORT _ STORE _, MOVE _ 0, COPY _ _, RENAME _ _, \
     RENAMENX _ _, FUNCTION LOAD code";
 
+/// The server logs the writes of these commands as a transaction.
+const TRANSACTIONS: [&str; 4] = ["EXEC", "EVAL", "EVALSHA", "FCALL"];
+
 const EFFECT: &str = "When it loads its append-only file, the server skips what that user may not run, and so \
     loses writes of transactions, scripts and locks.";
 
@@ -89,7 +92,10 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
     let selects = selects(&usage);
     let common = dry_run(server, &[GENERATED, ORDINARY, &selects])?;
     let rare = dry_run(server, &[RARE])?.denied;
-    let used = rare.iter().find(|command| was_called(&usage, command));
+    let has_transactions = TRANSACTIONS.iter().any(|name| was_called(&usage, name));
+    let used = rare
+        .iter()
+        .find(|name| has_transactions && was_called(&usage, name));
     if let Some(command) = common.denied.first().or(used) {
         let text = format!(
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",

@@ -4,15 +4,23 @@ use super::host::Process;
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// The file that leaves the default user without any command or without all keys, if it can be read.
+/// The file that does not let the default user `SET` every key. Only direct includes without wildcards are read.
 pub(super) fn restricting_file(server: &Process, config_file: &str) -> Option<String> {
-    let config = server.read_file(config_file)?;
-    let acl_file = arguments(&config, "aclfile").last();
-    let file = acl_file
-        .map(|path| path.trim_matches(QUOTES))
-        .filter(|path| !path.is_empty())
-        .unwrap_or(config_file);
-    restricts_default_user(&server.read_file(file)?).then(|| file.to_owned())
+    let read = |file: &str| server.read_file(file).unwrap_or_default();
+    let paths = |file: &str, directive: &str| -> Vec<String> {
+        let unquote = |path: &str| path.trim_matches(QUOTES).to_owned();
+        arguments(&read(file), directive).map(unquote).collect()
+    };
+    let mut files = paths(config_file, "include");
+    files.push(config_file.to_owned());
+    let acl_file = files
+        .iter()
+        .rev()
+        .find_map(|file| paths(file, "aclfile").pop());
+    files.extend(acl_file);
+    files
+        .into_iter()
+        .find(|file| restricts_default_user(&read(file)))
 }
 
 /// The rest of each line that begins with this directive.
@@ -26,17 +34,29 @@ fn arguments<'t>(text: &'t str, directive: &'t str) -> impl Iterator<Item = &'t 
 
 fn restricts_default_user(text: &str) -> bool {
     arguments(text, "user").any(|line| {
-        let mut words = line
-            .split_whitespace()
-            .map(|word| word.trim_matches(['"', '\'', '(', ')']));
-        if words.next() != Some("default") {
-            return false;
-        }
-        let rules: Vec<String> = words.map(str::to_lowercase).collect();
-        let has_keys = |rule: &String| rule.ends_with("~*") || rule == "allkeys";
-        let has_commands = |rule: &String| rule.starts_with('+') || rule == "allcommands";
-        !(rules.iter().any(has_keys) && rules.iter().any(has_commands))
+        let line = line.replace(QUOTES, "");
+        let (name, rules) = line.split_once(char::is_whitespace).unwrap_or((&line, ""));
+        name == "default" && !may_allow_set(&rules.to_lowercase())
     })
+}
+
+/// Errs towards `true` with selectors, whose denials do not affect the other rules.
+fn may_allow_set(rules: &str) -> bool {
+    let has_selectors = rules.contains('(');
+    let (mut has_keys, mut has_command) = (false, false);
+    for rule in rules.split_whitespace() {
+        match rule.trim_matches(['(', ')']) {
+            "~*" | "%rw~*" | "%wr~*" | "%w~*" | "allkeys" => has_keys = true,
+            "+@all" | "+@write" | "+@string" | "+@slow" | "+set" | "allcommands" => {
+                has_command = true
+            }
+            "-@all" | "-@write" | "-@string" | "-@slow" | "-set" | "nocommands" => {
+                has_command &= has_selectors
+            }
+            _ => {}
+        }
+    }
+    has_keys && has_command
 }
 
 #[cfg(test)]
@@ -49,6 +69,10 @@ mod tests {
             ("user default off", true),
             (" USER\t\"default\" off resetchannels ~* -@all", true),
             ("user default on nopass ~app:* +@all", true),
+            ("user default off ~* +ping", true),
+            ("user default off %R~* +@all", true),
+            ("user default off ~* +@all -@write", true),
+            ("user default off ~* +@all (~a -@all +get)", false),
             ("user default off ~* &* +@all", false),
             ("user default on AllKeys 'allcommands'", false),
             ("# user default off\nuser Default off", false),
