@@ -73,18 +73,34 @@ func (c *resendingClient) execute(_ context.Context, commands []command) []resul
 
 // The copy that got no reply may still arrive, and replace a longer lease.
 func TestAResentRenewalCapsLaterLeases(t *testing.T) {
-	for writes, want := range map[int]time.Duration{1: time.Minute, 2: 6 * time.Second} {
+	checkResentRenewal(t, func(ctx context.Context, locks *Locks, ttl time.Duration) (*Lock, error) {
+		lock, err := locks.Acquire(ctx, "k")
+		if err != nil {
+			return nil, err
+		}
+		return lock, lock.Extend(ctx, ttl)
+	})
+}
+
+func TestAResentResumeCapsLaterLeases(t *testing.T) {
+	checkResentRenewal(t, func(ctx context.Context, locks *Locks, ttl time.Duration) (*Lock, error) {
+		return locks.Resume(ctx, formatHandle(term{holder: holder{key: "k", owner: "o", ttl: ttl}, token: 1}, false))
+	})
+}
+
+// checkResentRenewal extends a lock that renewOnce has renewed for a shorter ttl, and checks when the lease ends.
+func checkResentRenewal(t *testing.T, renewOnce func(context.Context, *Locks, time.Duration) (*Lock, error)) {
+	const short, long = 6 * time.Second, time.Minute
+	for writes, want := range map[int]time.Duration{1: long, 2: short} {
 		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks := &Locks{session: newSession(&resendingClient{writes: writes}), calls: map[*call]struct{}{}}
-				lock, err := locks.Acquire(t.Context(), "k")
+				lock, err := renewOnce(t.Context(), locks, short)
 				if err != nil {
 					t.Fatal(err)
 				}
-				for _, ttl := range []time.Duration{6 * time.Second, time.Minute} {
-					if err := lock.Extend(t.Context(), ttl); err != nil {
-						t.Fatal(err)
-					}
+				if err := lock.Extend(t.Context(), long); err != nil {
+					t.Fatal(err)
 				}
 				extended := time.Now()
 				<-lock.Context().Done()

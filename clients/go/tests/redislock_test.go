@@ -52,7 +52,8 @@ func TestEndOfContext(t *testing.T) {
 	lock := acquire(t, locks, ctx)
 	waiting := make(chan error)
 	go func() {
-		_, err := locks.Acquire(ctx, t.Name())
+		// The place must not expire by itself while the test waits for the withdrawal.
+		_, err := locks.Acquire(ctx, t.Name(), redislock.Keep(time.Minute))
 		waiting <- err
 	}()
 	waiters := func() int {
