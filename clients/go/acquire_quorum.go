@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -118,9 +119,10 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (
 	h := a.holder
 	h.owner += ":" + randomID()
 	c := append(command{"LOCK.ACQUIRE", h.key, h.owner, h.ttl.Milliseconds()}, a.mode...)
+	to := a.quorum.current.Load()
 	var r result
 	if blocks {
-		r = a.block(ctx, h.owner, c)
+		r = a.block(ctx, to, h.owner, c)
 	} else {
 		r = a.quorum.send(ctx, acquiring, a.share(ctx, untried), h.ttl, c)
 	}
@@ -129,7 +131,10 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (
 	}
 	t, err := a.accept(ctx, h, r, blocks)
 	if err != nil && (r.err == nil || r.isUnanswered()) {
-		a.abandon(ctx, h)
+		answeredBy := a.abandon(ctx, h)
+		if r.isUnanswered() {
+			a.keepReleasing(ctx, h, to, answeredBy)
+		}
 		a.abandoned = append(a.abandoned[max(len(a.abandoned)-rememberedAttempts+1, 0):], h)
 	}
 	return t, err
@@ -150,18 +155,17 @@ func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasW
 	case nil:
 		return t.limited(time.Now()), nil
 	case ErrLost:
-		return nil, errSlowLink
+		return nil, withTTL(errSlowLink, h.ttl)
 	default:
 		return nil, err
 	}
 }
 
-func (a *quorumAcquisition) block(ctx context.Context, owner string, c command) result {
+func (a *quorumAcquisition) block(ctx context.Context, to *coordinator, owner string, c command) result {
 	timeout := max(a.rest().Milliseconds(), 1)
 	if a.wait >= maxTime {
 		timeout = 0
 	}
-	to := a.quorum.current.Load()
 	blocked, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(a.probe(blocked, to, owner)) }()
@@ -189,17 +193,35 @@ func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner st
 	return errNoReply
 }
 
-// abandon releases in the background what an owner may have been granted.
-func (a *quorumAcquisition) abandon(ctx context.Context, h holder) {
-	release := func() {
-		a.retry(context.WithoutCancel(ctx), releasing, h.ttl, func() command { return h.release(0) })
-	}
+// abandon releases in the background what an owner may have been granted. If that needs no retry, it stores the
+// coordinator in answeredBy.
+func (a *quorumAcquisition) abandon(ctx context.Context, h holder) (answeredBy *atomic.Pointer[coordinator]) {
+	ctx = context.WithoutCancel(ctx)
+	answeredBy = new(atomic.Pointer[coordinator])
+	release := func() command { return h.release(0) }
+	first := retry{route: a.route, priority: releasing, limit: h.ttl, build: release, pauses: a.backoff()}
 	a.cleanUps.Add(1)
-	go func() {
+	first.start(ctx, func(last result, _ bool) {
 		defer a.cleanUps.Done()
-		release()
-		time.AfterFunc(attemptTimeout, release) // The first release may have overtaken the request.
-	}()
+		if first.attempts == 1 && !isTransient(last.err) {
+			answeredBy.Store(a.quorum.current.Load())
+		}
+		// The first release may have overtaken the request.
+		time.AfterFunc(attemptTimeout, func() { a.retry(ctx, releasing, h.ttl, release) })
+	})
+	return answeredBy
+}
+
+// keepReleasing hands an unanswered attempt to the releaser, unless it was cancelled at a healthy coordinator. A caller
+// can cancel before a probe has noticed a partition, so the coordinator has to prove healthy by answering the release.
+func (a *quorumAcquisition) keepReleasing(ctx context.Context, h holder, to *coordinator, answeredBy *atomic.Pointer[coordinator]) {
+	isCancelled := ctx.Err() != nil && time.Since(a.deadline) < a.grace()
+	hasFailed := !isCancelled || a.quorum.current.Load() != to
+	time.AfterFunc(attemptTimeout, func() {
+		if hasFailed || answeredBy.Load() != to {
+			a.quorum.releaser.add(h.release(0))
+		}
+	})
 }
 
 func (a *quorumAcquisition) withdraw(ctx context.Context, done func()) {

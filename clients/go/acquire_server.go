@@ -19,6 +19,7 @@ type acquisition struct {
 	firstSent time.Time // No later than the id first left the process.
 	listener  *listener
 	pauses    backoff
+	keyCheck  *time.Timer // Nil until the request is queued.
 
 	joinsQueue bool  // Requests ask for a place.
 	isWaiter   bool  // The subscriber counts this acquisition.
@@ -39,7 +40,7 @@ func newAcquisition(s *session, settings settings) *acquisition {
 }
 
 func (a *acquisition) run(ctx context.Context) (*term, error) {
-	defer a.stopListening()
+	defer a.stopWaiting()
 	waiting := ctx
 	if a.wait < forever {
 		var cancel context.CancelFunc
@@ -106,8 +107,8 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 		if errorCode(result.err) == "QUIET" {
 			a.logQuiet(ctx, result.err)
 		}
-		if reply.kind == ended && a.cause == errSlowLink {
-			return nil, errSlowLink
+		if reply.kind == ended && errors.Is(a.cause, errSlowLink) {
+			return nil, a.cause
 		}
 		return nil, ErrBusy
 	case reply.kind == ended:
@@ -163,12 +164,20 @@ func (a *acquisition) awaitTurn(ctx context.Context, kind replyKind) {
 	}
 	switch {
 	case kind == queued:
+		a.scheduleKeyCheck(ctx)
 		a.pauses = backoff{}
 		sleep(ctx, a.pollInterval(), a.listener.wakeUp)
 	case a.joinsQueue:
 		sleep(ctx, a.pauses.next(), a.listener.wakeUp)
 	}
 	a.joinsQueue = true
+}
+
+// scheduleKeyCheck schedules one check per acquisition. The check ends with ctx, the context of the wait.
+func (a *acquisition) scheduleKeyCheck(ctx context.Context) {
+	if a.keyCheck == nil && a.wait > keyCheckDelay {
+		a.keyCheck = time.AfterFunc(keyCheckDelay, func() { a.keyChecker.check(ctx, a.key) })
+	}
 }
 
 func (a *acquisition) pollInterval() time.Duration {
@@ -184,12 +193,12 @@ func (a *acquisition) accept(ctx context.Context, t *term, isLast bool) (*term, 
 	if time.Until(t.end) > a.ttl/3*2 || a.late != nil && t.isRunning() {
 		return t, nil
 	}
-	a.cause = errSlowLink
+	a.cause = withTTL(errSlowLink, a.ttl)
 	switch {
 	case a.late == nil:
 		a.late = t
 	case isLast:
-		return nil, errSlowLink
+		return nil, a.cause
 	case a.giveUp(ctx, t.release(t.token)).err == nil:
 		a.startOver(ctx)
 	}
@@ -204,10 +213,13 @@ func (a *acquisition) startOver(ctx context.Context) {
 	sleep(ctx, a.pauses.next(), nil)
 }
 
-func (a *acquisition) stopListening() {
+func (a *acquisition) stopWaiting() {
 	a.subscriber.forget(a.id)
 	if a.isWaiter {
 		a.subscriber.removeWaiter()
+	}
+	if a.keyCheck != nil {
+		a.keyCheck.Stop()
 	}
 }
 

@@ -165,6 +165,9 @@ func (l *Locks) Close() error {
 	}
 	l.mu.Unlock()
 
+	if l.session.isQuorum() {
+		l.session.quorum.releaser.stop()
+	}
 	defer l.session.closeIdle()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()

@@ -91,10 +91,10 @@ func (l *lease) isHeld() bool {
 	case l.term.endsAtLimit(time.Now()):
 		l.lose(errLimit)
 	case l.term.due.IsZero():
-		l.lose(errFixedEnd)
+		l.lose(withTTL(errFixedEnd, l.term.ttl))
 	default:
 		failure := cmp.Or(l.cause, l.session.outage(l.term.key), errNoReply)
-		l.lose(fmt.Errorf("no renewal succeeded before the lease expired: %w", failure))
+		l.lose(withTTL(fmt.Errorf("no renewal succeeded before the lease expired: %w", failure), l.term.ttl))
 	}
 	return l.outcome == nil
 }

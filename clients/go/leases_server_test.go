@@ -19,7 +19,8 @@ import (
 // A scriptedServer takes the place of the adapter: it records requests, and answers as it is told.
 type scriptedServer struct {
 	refusesSubscriptions bool
-	stopped              chan struct{} // Closed at the end of the case, which fails all requests.
+	info                 json.RawMessage // If set, the reply to each LOCK.INFO, which is then not recorded.
+	stopped              chan struct{}   // Closed at the end of the case, which fails all requests.
 
 	mu       sync.Mutex
 	rules    []step
@@ -49,8 +50,6 @@ func (r *scriptedRequest) matches(s step) bool {
 
 // answer gives the answer of a step or rule, if it has one.
 func (r *scriptedRequest) answer(s step) {
-	var number int64
-	var pair [2]int64
 	switch {
 	case s.Broken:
 		r.reply <- result{err: net.ErrClosed}
@@ -59,13 +58,28 @@ func (r *scriptedRequest) answer(s step) {
 	case s.Reply == nil:
 	case string(s.Reply) == "null":
 		r.reply <- result{err: redis.Nil}
-	case json.Unmarshal(s.Reply, &number) == nil:
-		r.reply <- result{value: number}
-	case json.Unmarshal(s.Reply, &pair) == nil:
-		r.reply <- result{value: []any{pair[0], pair[1]}}
 	default:
-		r.reply <- result{value: strings.Trim(string(s.Reply), `"`)}
+		r.reply <- result{value: replyValue(s.Reply)}
 	}
+}
+
+// replyValue converts a reply of the table to the types of go-redis.
+func replyValue(reply json.RawMessage) any {
+	var number int64
+	var items []json.RawMessage
+	switch {
+	case string(reply) == "null":
+		return nil
+	case json.Unmarshal(reply, &number) == nil:
+		return number
+	case json.Unmarshal(reply, &items) == nil:
+		values := make([]any, len(items))
+		for i, item := range items {
+			values[i] = replyValue(item)
+		}
+		return values
+	}
+	return strings.Trim(string(reply), `"`)
 }
 
 var randomDigits = regexp.MustCompile("(redis-lock:)?[0-9a-f]{32}")
@@ -137,6 +151,9 @@ func (s *scriptedServer) await(giveUp <-chan struct{}, request *scriptedRequest)
 
 // execute ignores its context, as go-redis does while it reads.
 func (s *scriptedServer) execute(_ context.Context, commands []command) []result {
+	if commands[0][0] == "LOCK.INFO" && s.info != nil {
+		return []result{{value: replyValue(s.info)}}
+	}
 	return []result{s.await(nil, s.record(commands[0], 0))}
 }
 

@@ -25,12 +25,13 @@ import (
 type leaseTable struct {
 	Settings map[string]any
 	Openings map[string][]step
+	Info     json.RawMessage
 	Cases    []leaseCase
 }
 
 type leaseCase struct {
 	Name, Opening, Subscription string
-	Quorum                      bool
+	Quorum, Info                bool
 	Coordinators                int
 	Keys                        []string
 	Settings                    map[string]any
@@ -93,6 +94,9 @@ func openBatch(s *session) (send func()) {
 
 func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 	server := &scriptedServer{refusesSubscriptions: c.Subscription == "refused", stopped: make(chan struct{})}
+	if !c.Info {
+		server.info = table.Info
+	}
 	s := newSession(server)
 	if by != usual {
 		s = newDirectSession(server)

@@ -52,6 +52,10 @@ func isFull(err error) bool {
 	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "ERR max number of clients")
 }
 
+func isUnknownCommand(err error) bool {
+	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "unknown command")
+}
+
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
 // isNil recognises a nil reply. Sentinel's nil for an unknown primary, which go-redis wraps, is none.
@@ -129,7 +133,7 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
 	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown command"):
+	case isUnknownCommand(err):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
 	}
 	return err
@@ -144,4 +148,9 @@ func withCause(err, cause error) error {
 		return fmt.Errorf("redislock: %w: %w", os.ErrDeadlineExceeded, cause)
 	}
 	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// withTTL adds the length of an expired lease, which reveals a TTL in the wrong unit.
+func withTTL(err error, ttl time.Duration) error {
+	return fmt.Errorf("%w (ttl %d ms)", err, ttl.Milliseconds())
 }

@@ -61,6 +61,13 @@ func decodeInfo(key string, r result) (Info, error) {
 	return info, nil
 }
 
+// isPersistentForeignKey reports whether LOCK.INFO shows a key that the module did not write and that never expires.
+func isPersistentForeignKey(r result) bool {
+	info := decodeFields(r.value)
+	layout, hasLayout := info["layout"].(string)
+	return hasLayout && layout != "module" && info.number("ttl") == -1
+}
+
 // fields are a map in a reply.
 type fields map[any]any
 

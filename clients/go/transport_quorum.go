@@ -21,6 +21,7 @@ type quorum struct {
 	coordinators []*coordinator
 	current      atomic.Pointer[coordinator]
 	outage       outage
+	releaser     *releaser
 
 	mu          sync.Mutex
 	queues      map[string]*localQueue
@@ -36,6 +37,7 @@ func newQuorum(dialers []dialer) *quorum {
 		c.next = q.coordinators[(i+1)%len(dialers)]
 	}
 	q.current.Store(q.coordinators[0])
+	q.releaser = newReleaser(func(ctx context.Context, c command) { q.send(ctx, releasing, attemptTimeout, 0, c) })
 	return q
 }
 

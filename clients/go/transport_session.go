@@ -9,6 +9,7 @@ import (
 type session struct {
 	route
 	subscriber     *subscriber  // Nil over a quorum.
+	keyChecker     *keyChecker  // Nil over a quorum.
 	memory         memoryServer // Nil for a real server.
 	scheduler      scheduler
 	ttlLimit       ttlLimit
@@ -19,6 +20,7 @@ type session struct {
 func newSession(adapter adapter) *session {
 	subscriber := newSubscriber(adapter)
 	s := &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
+	s.keyChecker = newKeyChecker(s.transport)
 	if adapter, ok := adapter.(*memoryAdapter); ok {
 		s.memory = adapter.server
 		s.memory.OnLockMessage(subscriber.channel, func(text string) { subscriber.deliver(decodeMessage(text, time.Now())) })

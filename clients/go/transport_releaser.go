@@ -1,0 +1,93 @@
+package redislock
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	repeatReleasesFor    = 2 * time.Minute // TCP's retransmissions can deliver a request long after a partition ends.
+	maxRepeatedReleases  = 1024
+	releasesInFlight     = 8
+	minReleasePause      = 500 * time.Millisecond
+	releasePausePerEntry = 2 * time.Millisecond
+)
+
+// A releaser repeats the releases of abandoned attempts. A coordinator that returns from a partition may grant such an
+// attempt before it notices the closed connection, so no reply to a release is final.
+type releaser struct {
+	send func(context.Context, command)
+	ctx  context.Context
+	stop context.CancelFunc
+
+	mu      sync.Mutex
+	entries []repeatedRelease // The oldest first. A round is scheduled or running unless this is empty.
+}
+
+type repeatedRelease struct {
+	command command
+	end     time.Time
+}
+
+func newReleaser(send func(context.Context, command)) *releaser {
+	ctx, stop := context.WithCancel(context.Background())
+	return &releaser{send: send, ctx: ctx, stop: stop}
+}
+
+// add starts to repeat a release. Its owner must be unique to one attempt, or it could end a later hold.
+func (r *releaser) add(release command) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.entries) == maxRepeatedReleases {
+		r.entries = slices.Delete(r.entries, 0, 1)
+	}
+	r.entries = append(r.entries, repeatedRelease{release, time.Now().Add(repeatReleasesFor)})
+	if len(r.entries) == 1 {
+		r.scheduleRound()
+	}
+}
+
+// scheduleRound needs r.mu.
+func (r *releaser) scheduleRound() {
+	time.AfterFunc(max(minReleasePause, time.Duration(len(r.entries))*releasePausePerEntry), r.runRound)
+}
+
+func (r *releaser) runRound() {
+	r.mu.Lock()
+	entries := slices.Clone(r.entries)
+	r.mu.Unlock()
+
+	r.sendAll(entries)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.entries = slices.DeleteFunc(r.entries, r.hasEnded)
+	if len(r.entries) > 0 {
+		r.scheduleRound()
+	}
+}
+
+func (r *releaser) sendAll(entries []repeatedRelease) {
+	slots := make(semaphore, releasesInFlight)
+	var pending sync.WaitGroup
+	for _, entry := range entries {
+		if !slots.take(r.ctx) {
+			break
+		}
+		pending.Add(1)
+		go func() {
+			defer pending.Done()
+			defer slots.give()
+			if !r.hasEnded(entry) {
+				r.send(r.ctx, entry.command)
+			}
+		}()
+	}
+	pending.Wait()
+}
+
+func (r *releaser) hasEnded(entry repeatedRelease) bool {
+	return r.ctx.Err() != nil || !time.Now().Before(entry.end)
+}
