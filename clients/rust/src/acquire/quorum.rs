@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use redis::{RedisError, RedisResult, Value};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::lease::{Lease, Term};
@@ -142,7 +143,7 @@ impl<'a> QuorumAcquisition<'a> {
 
     /// Asks under a new owner, with `BLOCK` if it gets the queue's connection.
     async fn attempt(&mut self, idle: Option<&mut Idle>, untried: u32) -> RedisResult<Outcome> {
-        let mut attempt = Attempt::new(self.session, self.holder.clone());
+        let mut attempt = Attempt::new(self);
         let blocks = idle.is_some();
         let reply = match idle {
             Some(idle) => {
@@ -152,10 +153,7 @@ impl<'a> QuorumAcquisition<'a> {
             }
             None => self.ask(&mut attempt, untried).await,
         };
-        attempt.is_pending &= match &reply {
-            Ok(reply) => *reply != Value::Nil,
-            Err(error) => error.code().is_none(),
-        };
+        attempt.finish(&reply);
         if attempt.is_pending {
             self.abandoned.push_front(attempt.holder.owner.clone());
             self.abandoned.truncate(REMEMBERED_ATTEMPTS);
@@ -197,7 +195,7 @@ impl<'a> QuorumAcquisition<'a> {
             .coordinators
             .reserve(None, Lane::Acquisition, limit)
             .await?;
-        attempt.begin();
+        attempt.begin(reservation.index);
         reservation
             .send(&attempt.holder.acquire_on_quorum(self.mode, None))
             .await
@@ -220,11 +218,15 @@ impl<'a> QuorumAcquisition<'a> {
             self.rest().max(Duration::from_millis(1))
         };
         let command = attempt.holder.acquire_on_quorum(self.mode, Some(block));
-        attempt.begin();
+        attempt.begin(index);
         let reply = tokio::select! {
             biased;
             reply = connection.send(&command) => reply?,
-            error = self.probe(index, &attempt.holder.owner) => return Err(error),
+            error = self.probe(index, &attempt.holder.owner) => {
+                // An error reply to a probe does not answer the attempt, which may still be granted.
+                attempt.request = Request::Failed;
+                return Err(error);
+            }
         };
         *idle = Some((index, connection));
         Ok(reply)
@@ -255,32 +257,73 @@ impl<'a> QuorumAcquisition<'a> {
     }
 }
 
+/// How far the request of an attempt has got.
+#[derive(Clone, Copy)]
+enum Request {
+    Unsent,
+    InFlight { coordinator: usize },
+    Failed,
+    Answered,
+}
+
 /// One `LOCK.QACQUIRE`. It cannot be sent again, but its owner is unique, so dropping it can
 /// release whatever it was granted.
 struct Attempt<'a> {
     session: &'a Session,
+    coordinators: &'a Coordinators,
     runtime: Handle,
     holder: Holder,
+    request: Request,
     sent: Instant,
+    /// When the call times out. A drop before that is a cancellation.
+    call_end: Instant,
     /// Whether the nodes may have a grant for the owner.
     is_pending: bool,
 }
 
 impl<'a> Attempt<'a> {
-    fn new(session: &'a Session, mut holder: Holder) -> Self {
+    fn new(call: &QuorumAcquisition<'a>) -> Self {
+        let mut holder = call.holder.clone();
         holder.owner = format!("{}:{}", holder.owner, random_id());
         Self {
-            session,
+            session: call.session,
+            coordinators: call.coordinators,
             runtime: Handle::current(),
             holder,
+            request: Request::Unsent,
             sent: Instant::now(),
+            call_end: call.deadline + call.grace,
             is_pending: false,
         }
     }
 
-    fn begin(&mut self) {
+    /// Whether the coordinator is known to have failed or fallen silent during the request.
+    fn has_failed(&self) -> bool {
+        match self.request {
+            Request::Unsent | Request::Answered => false,
+            Request::InFlight { coordinator } => {
+                coordinator != self.coordinators.current() || self.call_end <= Instant::now()
+            }
+            Request::Failed => true,
+        }
+    }
+
+    fn begin(&mut self, coordinator: usize) {
+        self.request = Request::InFlight { coordinator };
         self.sent = Instant::now();
         self.is_pending = true;
+    }
+
+    fn finish(&mut self, reply: &RedisResult<Value>) {
+        if !matches!(self.request, Request::InFlight { .. }) {
+            return;
+        }
+        if reply.as_ref().is_err_and(|error| error.code().is_none()) {
+            self.request = Request::Failed;
+        } else {
+            self.request = Request::Answered;
+            self.is_pending = reply.as_ref().is_ok_and(|reply| *reply != Value::Nil);
+        }
     }
 
     /// The validity counts from the request, since a reply can be late. So a wait uses it up, and
@@ -307,11 +350,31 @@ impl<'a> Attempt<'a> {
             term = Term::confirmed(*settings, last.sent, validity.unwrap_or_default(), None);
         }
         if term.end <= Instant::now() {
-            return Err(slow_link());
+            return Err(slow_link(settings.ttl));
         }
         let term = term.limited(*settings, Instant::now());
         self.is_pending = false;
         Ok(Lease::new(route, self.holder.clone(), token, term))
+    }
+
+    /// Retries for a `ttl` at most. Returns whether the first request got a final reply.
+    fn release(&self) -> impl Future<Output = bool> + use<> {
+        let route = self.session.route.clone();
+        let Holder {
+            key,
+            owner,
+            settings,
+        } = self.holder.clone();
+        async move {
+            let command = || route.release(&key, owner.as_bytes(), None);
+            match route
+                .retry(&key, Lane::Release, settings.ttl, command)
+                .await
+            {
+                Ok(last) => !last.had_failure,
+                Err(error) => !route.may_retry(&error),
+            }
+        }
     }
 }
 
@@ -320,27 +383,31 @@ impl Drop for Attempt<'_> {
         if !self.is_pending {
             return;
         }
-        let release = || {
-            let route = self.session.route.clone();
-            let Holder {
-                key,
-                owner,
-                settings,
-            } = self.holder.clone();
-            async move {
-                let command = || route.release(&key, owner.as_bytes(), None);
-                let _ = route
-                    .retry(&key, Lane::Release, settings.ttl, command)
-                    .await;
-            }
-        };
-        self.session
-            .clean_up(&self.runtime, self.holder.settings.ttl, release());
-        // The first release may overtake the request. Closing does not wait for this one.
-        let again = release();
+        let (first, second) = (self.release(), self.release());
+        let (report_health, mut is_healthy) = oneshot::channel();
+        let Holder {
+            key,
+            owner,
+            settings,
+        } = self.holder.clone();
+        let session = self.session;
+        session.clean_up(&self.runtime, settings.ttl, async move {
+            let _ = report_health.send(first.await);
+        });
+
+        let has_failed = self.has_failed();
+        let was_in_flight = matches!(self.request, Request::InFlight { .. });
+        let (releaser, route) = (session.releaser.clone(), session.route.clone());
+        // Closing does not wait for this task.
         self.runtime.spawn(async move {
             sleep(ATTEMPT_TIMEOUT).await;
-            again.await;
+            // A caller can cancel before a probe has noticed a partition, so the coordinator has
+            // to prove healthy by answering the first release.
+            if has_failed || was_in_flight && is_healthy.try_recv() != Ok(true) {
+                releaser.add(route, key, owner);
+            }
+            // The first release may have overtaken the request.
+            second.await;
         });
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use redis::{RedisError, RedisResult};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::lease::{Lease, Term};
 use crate::protocol::{
@@ -17,7 +18,9 @@ use crate::protocol::{
     is_transient, random_id, slow_link,
 };
 use crate::runtime::{locked, timeout_while_running};
-use crate::transport::{Backoff, Lane, Listener, Session, Subscriber, Transport, Waiter};
+use crate::transport::{
+    Backoff, KEY_CHECK_DELAY, Lane, Listener, Session, Subscriber, Transport, Waiter,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
@@ -33,6 +36,14 @@ struct Grant {
     token: u64,
     sent: Instant,
     arrived: Instant,
+}
+
+/// A long wait checks its key once, in the background.
+enum KeyCheck {
+    Skipped,
+    AwaitsQueue,
+    Due(Instant),
+    Started(JoinHandle<()>),
 }
 
 /// Dropping it gives up its place or its grant in the background.
@@ -55,6 +66,7 @@ pub(crate) struct Acquisition<'a> {
     is_job: bool,
     listener: Arc<Listener>,
     waiter: Option<Waiter<'a>>,
+    key_check: KeyCheck,
     backoff: Backoff,
     /// Whether the server may have a place or a grant for the id.
     is_pending: bool,
@@ -94,6 +106,7 @@ impl<'a> Acquisition<'a> {
             is_try: false,
             is_job: false,
             waiter: None,
+            key_check: KeyCheck::Skipped,
             backoff: Backoff::default(),
             is_pending: false,
             late: None,
@@ -112,6 +125,9 @@ impl<'a> Acquisition<'a> {
         self.unfinished = unfinished;
         self.is_try = wait.is_zero();
         self.is_job = grace > GRACE || !self.holder.settings.min_hold.is_zero();
+        if wait > KEY_CHECK_DELAY {
+            self.key_check = KeyCheck::AwaitsQueue;
+        }
         if wait == Duration::MAX {
             return self.repeat().await;
         }
@@ -185,7 +201,9 @@ impl<'a> Acquisition<'a> {
                     // A try's unanswered request may still arrive.
                     self.is_pending &= self.is_try;
                     return Err(match reply {
-                        Reply::Ended if self.late.is_some() => slow_link().into(),
+                        Reply::Ended if self.late.is_some() => {
+                            slow_link(self.holder.settings.ttl).into()
+                        }
                         _ => Error::Busy,
                     });
                 }
@@ -261,6 +279,9 @@ impl<'a> Acquisition<'a> {
         self.waiter = Some(self.subscriber.add_waiter());
         let pause = match reply {
             Reply::Queued => {
+                if matches!(self.key_check, KeyCheck::AwaitsQueue) {
+                    self.key_check = KeyCheck::Due(Instant::now() + KEY_CHECK_DELAY);
+                }
                 self.backoff = Backoff::default();
                 if self.subscriber.is_polling() {
                     MIN_BACKOFF.max(self.keep.min(self.holder.settings.ttl) / 3)
@@ -271,7 +292,23 @@ impl<'a> Acquisition<'a> {
             _ if self.phase == Phase::Trying => return,
             _ => self.backoff.next(),
         };
-        let _ = timeout(pause, self.listener.wake_up.notified()).await;
+        self.await_notification(Instant::now() + pause).await;
+    }
+
+    /// Also starts the key check when that is due, so a short wait spawns no task.
+    async fn await_notification(&mut self, deadline: Instant) {
+        let mut notified = pin!(self.listener.wake_up.notified());
+        if let KeyCheck::Due(due) = self.key_check
+            && due <= deadline
+        {
+            if timeout_at(due, &mut notified).await.is_ok() {
+                return;
+            }
+            let checker = &self.session.key_checker;
+            let task = checker.start(self.transport, &self.holder.key);
+            self.key_check = task.map_or(KeyCheck::Skipped, KeyCheck::Started);
+        }
+        let _ = timeout_at(deadline, notified).await;
     }
 
     /// Takes a grant if enough of its lease is left. The same request starts a lease anew, but on
@@ -281,10 +318,10 @@ impl<'a> Acquisition<'a> {
         if age < ttl / 3 || self.late.is_some() && age < ttl {
             return Ok(Some(self.lease(grant)));
         }
-        self.cause = Some(slow_link());
+        self.cause = Some(slow_link(ttl));
         if self.late.replace(grant).is_some() {
             if self.phase == Phase::Leaving {
-                return Err(slow_link());
+                return Err(slow_link(ttl));
             }
             let release = self.holder.release(grant.token);
             // Boxed, to keep the future of every other call small.
@@ -328,6 +365,9 @@ impl<'a> Acquisition<'a> {
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
         self.subscriber.forget(&self.id);
+        if let KeyCheck::Started(task) = &self.key_check {
+            task.abort();
+        }
         if !self.is_pending {
             return;
         }

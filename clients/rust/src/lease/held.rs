@@ -16,7 +16,7 @@ use super::alarm::Awake;
 use super::handle::Handle;
 use super::term::Term;
 use crate::protocol::{
-    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply, round_up,
+    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply, round_up, with_ttl,
 };
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Lane, Route};
@@ -89,14 +89,15 @@ impl Lease {
         if !state.is_over && Instant::now() < state.term.end {
             return Some(state);
         }
+        let ttl = state.term.ttl;
         if state.term.ends_at_limit(Instant::now()) {
             self.lose(state, "its maximum hold is over");
         } else if state.term.due.is_none() {
-            self.lose(state, "its fixed lease expired");
+            self.lose(state, with_ttl("its fixed lease expired", ttl));
         } else {
             let cause = self.route.explain(&self.holder.key, state.cause.clone());
             let cause = format!("no renewal succeeded before the lease expired: {cause}");
-            self.lose(state, cause);
+            self.lose(state, with_ttl(&cause, ttl));
         }
         None
     }

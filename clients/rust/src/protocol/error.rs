@@ -49,7 +49,7 @@ impl From<redis::RedisError> for Error {
         match error.code() {
             Some("DEADLOCK") => Self::Deadlock(error),
             Some("QUEUEFULL") => Self::QueueFull(error),
-            Some("ERR") if error.to_string().contains("unknown command") => {
+            _ if is_unknown_command(&error) => {
                 let text = if error.to_string().contains("command 'LOCK.Q") {
                     "the redis-lock module is not loaded: a coordinator needs libredis_quorum.so"
                 } else {
@@ -74,8 +74,18 @@ pub(crate) fn is_no_reply(error: &RedisError) -> bool {
     error.is_timeout() && error.to_string() == NO_REPLY
 }
 
-pub(crate) fn slow_link() -> RedisError {
-    timed_out("the lease expired before the reply arrived: raise ttl")
+pub(crate) fn slow_link(ttl: Duration) -> RedisError {
+    let text = "the lease expired before the reply arrived: raise ttl";
+    timed_out(with_ttl(text, ttl))
+}
+
+/// Adds the length of an expired lease, which reveals a `ttl` in the wrong unit.
+pub(crate) fn with_ttl(text: &str, ttl: Duration) -> String {
+    format!("{text} (ttl {} ms)", ttl.as_millis())
+}
+
+pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
+    error.code() == Some("ERR") && error.to_string().contains("unknown command")
 }
 
 /// Whether another server may be the primary by now.

@@ -93,6 +93,15 @@ impl HolderInfo {
     }
 }
 
+/// Whether `LOCK.INFO` shows a key that the module did not write and that never expires.
+pub(crate) fn is_persistent_foreign_key(reply: &Value) -> bool {
+    let Ok(info) = Fields::new(reply) else {
+        return false;
+    };
+    let (layout, ttl) = (info.get::<String>("layout"), info.get::<i64>("ttl"));
+    layout.is_ok_and(|layout| layout != "module") && matches!(ttl, Ok(-1))
+}
+
 /// A map in a reply, in either version of the protocol.
 pub(crate) struct Fields(HashMap<String, Value>);
 

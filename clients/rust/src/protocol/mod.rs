@@ -8,9 +8,9 @@ mod wire;
 pub(crate) use constants::*;
 pub use error::Error;
 pub(crate) use error::{
-    allowed_ttl, cannot_serve, hides_cause, is_full, is_no_reply, is_transient, needs_lookup,
-    no_reply, slow_link, timed_out,
+    allowed_ttl, cannot_serve, hides_cause, is_full, is_no_reply, is_transient, is_unknown_command,
+    needs_lookup, no_reply, slow_link, timed_out, with_ttl,
 };
-pub(crate) use info::Fields;
+pub(crate) use info::{Fields, is_persistent_foreign_key};
 pub use info::{HolderInfo, LockInfo};
 pub(crate) use wire::*;

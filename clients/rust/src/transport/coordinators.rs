@@ -44,7 +44,7 @@ pub(crate) struct Coordinators {
 /// An open connection for one attempt. Dropping it ends the request on the coordinator.
 pub(crate) struct Reservation<'a> {
     coordinators: &'a Coordinators,
-    index: usize,
+    pub(crate) index: usize,
     lane: Lane,
     limit: Duration,
     /// For room.

@@ -2,9 +2,11 @@
 
 mod backoff;
 mod coordinators;
+mod key_check;
 mod local_queue;
 mod outage;
 mod pool;
+mod releaser;
 mod room;
 mod route;
 mod server;
@@ -14,6 +16,7 @@ mod ttl_limit;
 
 pub(crate) use backoff::Backoff;
 pub(crate) use coordinators::Coordinators;
+pub(crate) use key_check::KEY_CHECK_DELAY;
 pub(crate) use local_queue::{Idle, LocalQueue};
 pub(crate) use room::Lane;
 pub(crate) use route::{CALL_TIMEOUT, Route};

@@ -48,6 +48,8 @@ pub(crate) struct Retried {
     pub(crate) sent: Instant,
     /// Whether an earlier attempt may have taken effect, or still may.
     pub(crate) is_repeat: bool,
+    /// Whether an earlier attempt failed, even before it was sent.
+    pub(crate) had_failure: bool,
 }
 
 impl Route {
@@ -141,6 +143,7 @@ impl Route {
         mut note: impl FnMut(RedisError),
     ) -> RedisResult<Retried> {
         let (mut backoff, mut was_sent) = (self.backoff(), false);
+        let mut had_failure = false;
         loop {
             let attempt = async {
                 let slot = self.admit(key, lane, available).await?;
@@ -151,10 +154,12 @@ impl Route {
                     reply,
                     sent,
                     is_repeat,
+                    had_failure,
                 })
             };
             match attempt.await {
                 Err(error) if self.may_retry(&error) => {
+                    had_failure = true;
                     if !error.is_timeout() {
                         note(error);
                     }

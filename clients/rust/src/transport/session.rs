@@ -9,6 +9,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::coordinators::Coordinators;
+use super::key_check::KeyChecker;
+use super::releaser::Releaser;
 use super::route::Route;
 use super::server::Transport;
 use super::subscriber::Subscriber;
@@ -17,6 +19,10 @@ use crate::protocol::GRACE;
 
 pub(crate) struct Session {
     pub(crate) route: Route,
+    /// Unused over a quorum.
+    pub(crate) key_checker: Arc<KeyChecker>,
+    /// Used only over a quorum.
+    pub(crate) releaser: Arc<Releaser>,
     pub(crate) has_logged_quiet: AtomicBool,
     /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
     pub(crate) is_closed: watch::Sender<bool>,
@@ -36,6 +42,8 @@ impl Session {
     fn with(route: Route) -> Arc<Self> {
         Arc::new(Self {
             route,
+            key_checker: Arc::default(),
+            releaser: Arc::default(),
             has_logged_quiet: AtomicBool::new(false),
             is_closed: watch::channel(false).0,
         })
@@ -65,7 +73,10 @@ impl Session {
     fn disconnect(&self) {
         match &self.route {
             Route::Server(_, subscriber) => subscriber.stop(),
-            Route::Quorum(coordinators) => coordinators.close_idle(),
+            Route::Quorum(coordinators) => {
+                self.releaser.stop();
+                coordinators.close_idle();
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 
 mod application;
 mod guard;
+mod releaser;
 mod server;
 
 use std::collections::HashMap;
@@ -63,6 +64,30 @@ fn a_renewal_pauses_while_the_hold_exceeds_a_limit_that_the_module_does_not_name
     check(&table(), &case);
 }
 
+#[test]
+fn a_wait_is_released_after_a_probe_finds_no_quorum() {
+    let case = json!({
+        "quorum": true,
+        "settings": {"ttl": 60000},
+        "steps": [
+            {"do": "call", "call": "acquire"},
+            {"do": "request", "request": "LOCK.QACQUIRE k o:id1 60000"},
+            {"do": "answer", "reply": null},
+            {"do": "request", "request": "LOCK.QACQUIRE k o:id2 60000 BLOCK 0"},
+            {"do": "rules", "rules": [
+                {"request": "LOCK.QINFO k", "reply": ["state", "unknown"]},
+                {"request": "LOCK.QRELEASE k o:id2", "reply": -1},
+                {"request": "LOCK.QACQUIRE k o:id3 60000", "reply": [8, 59000]},
+            ]},
+            {"do": "returned", "call": "acquire", "result": "8", "max": 1200},
+            {"do": "pass", "ms": 5000},
+            {"do": "rules", "rules": []},
+            {"do": "request", "request": "LOCK.QRELEASE k o:id2", "max": 600},
+        ],
+    });
+    check(&table(), &case);
+}
+
 fn table() -> Json {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/leases.json");
     serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
@@ -77,6 +102,7 @@ fn check(table: &Json, case: &Json) {
 async fn run(table: &Json, case: &Json) {
     let server = Server::default();
     locked(&server.0).refuses_subscriptions = case["subscription"] == "refused";
+    locked(&server.0).info = (case["info"] != true).then(|| table["info"].clone());
     let session = if case["quorum"] == true {
         let count = case["coordinators"].as_u64().unwrap_or(1);
         let coordinators = (1..=count).map(|number| Server(server.0.clone(), number));

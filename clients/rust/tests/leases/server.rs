@@ -56,6 +56,8 @@ fn refusal(text: &str) -> RedisResult<Value> {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) refuses_subscriptions: bool,
+    /// If set, the reply to each `LOCK.INFO`, which is then not recorded.
+    pub(super) info: Option<Json>,
     pub(super) rules: Vec<Json>,
     /// Those that no rule has taken.
     pub(super) requests: VecDeque<Request>,
@@ -109,6 +111,11 @@ impl Adapter for Server {
             coordinator: self.1,
             reply: Some(sender),
         };
+        if let Some(info) = &state.info
+            && request.text.starts_with("LOCK.INFO ")
+        {
+            return Box::pin(std::future::ready(Ok(value(info))));
+        }
         match state.rules.iter().find(|rule| request.matches(rule)) {
             Some(rule) => request.answer(rule),
             None => state.requests.push_back(request),
