@@ -1,6 +1,7 @@
 //! Connects the client package to the servers that the user named.
 
 use super::options::Options;
+use super::warnings::report_endless_key;
 use crate::connect::{Connection, Mode, Node, TIMEOUT, Target, cluster};
 use crate::deployment::coordinator;
 use crate::failure::{Failure, Result, report, status};
@@ -103,7 +104,7 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
 fn warn_of_endless_key(server: &mut Connection, key: &str) {
     let info = server.call(cmd("LOCK.INFO").arg(key));
     if info.is_ok_and(|info| number_field(&info, "ttl") == Some(-1)) {
-        report(format!(
+        report_endless_key(format!(
             "{key}: the job is skipped for as long as this key exists, and it has no expiry: it holds other data, or \
              a lock of other software. Use another key"
         ));

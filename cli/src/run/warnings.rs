@@ -2,6 +2,10 @@
 
 use crate::failure::report;
 use log::{LevelFilter, Log, Metadata, Record};
+use std::fmt::Display;
+use std::sync::Once;
+
+const OUTAGE: &str = "cannot reach the server, still waiting: ";
 
 struct Warnings;
 
@@ -13,8 +17,11 @@ impl Log for Warnings {
     }
 
     fn log(&self, record: &Record<'_>) {
-        if self.enabled(record.metadata()) {
-            report(record.args());
+        if record.target() == "redis_lock_client::key_check" {
+            report_endless_key(record.args());
+        } else if self.enabled(record.metadata()) {
+            let warning = record.args().to_string();
+            report(as_refusal(&warning).unwrap_or(warning));
         }
     }
 
@@ -24,5 +31,56 @@ impl Log for Warnings {
 pub(super) fn show() {
     if log::set_logger(&Warnings).is_ok() {
         log::set_max_level(LevelFilter::Warn);
+    }
+}
+
+/// The package finds a key without an expiry during a long wait, and `run` finds it after any wait.
+/// Only the first of the two warnings is shown.
+pub(super) fn report_endless_key(warning: impl Display) {
+    static REPORTED: Once = Once::new();
+    REPORTED.call_once(|| report(warning));
+}
+
+/// Rewords the package's outage warning if its cause is an error reply, since the server was reached.
+fn as_refusal(warning: &str) -> Option<String> {
+    let (label, detail) = warning.strip_prefix(OUTAGE)?.split_once(": ")?;
+    // redis-rs prints its own name for a code that it knows, and quotes any other code.
+    let code = match label {
+        "BusyLoading" => "LOADING",
+        "ClusterDown" => "CLUSTERDOWN",
+        "MasterDown" => "MASTERDOWN",
+        "ReadOnly" => "READONLY",
+        "TryAgain" => "TRYAGAIN",
+        _ => label.strip_prefix('"')?.strip_suffix('"')?,
+    };
+    Some(format!(
+        "the server grants no locks, still waiting: {code} {detail}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_reply_is_a_refusal() {
+        for code in [
+            "NOREPLICAS",
+            "NOQUORUM",
+            "BUSY",
+            "LOADING",
+            "CLUSTERDOWN",
+            "MASTERDOWN",
+            "READONLY",
+            "TRYAGAIN",
+        ] {
+            let reply = redis::parse_redis_value(format!("-{code} a: b\r\n").as_bytes());
+            let error = reply.and_then(redis::Value::extract_error).unwrap_err();
+            let expected = format!("the server grants no locks, still waiting: {code} a: b");
+            assert_eq!(as_refusal(&format!("{OUTAGE}{error}")), Some(expected));
+        }
+        for cause in ["no reply from the server", "cannot connect: refused"] {
+            assert_eq!(as_refusal(&format!("{OUTAGE}{cause}")), None);
+        }
     }
 }

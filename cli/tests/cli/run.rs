@@ -5,8 +5,23 @@ use crate::support::{
 };
 use nix::sys::signal::Signal::{SIGHUP, SIGUSR1};
 use std::ffi::OsStr;
+use std::io::{BufRead, BufReader};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
 use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
+
+/// Starts a job that waits without a limit, and returns it with its first warning.
+fn wait_for_warning(server: &Server) -> (Wrapper, String) {
+    let (reader, writer) = UnixStream::pair().unwrap();
+    reader
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let mut command = redis_lock(server, "run job --");
+    let job = Wrapper::start(command.stderr(OwnedFd::from(writer)), "echo ran");
+    (job, BufReader::new(reader).lines().next().unwrap().unwrap())
+}
 
 on_servers! {
     [redis_8_8]
@@ -75,6 +90,19 @@ on_servers! {
         }
     }
 
+    fn a_request_to_a_silent_coordinator_is_released_while_the_job_runs(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let silent = Server::build(flavour).coordinator_only().config("quorum.nodes", &quorum.addresses()).start();
+        silent.call("CLIENT PAUSE 600000 WRITE");
+        let coordinators = urls([silent.port(), quorum[0].port()]);
+        let mut job = Wrapper::holding(&mut redis_lock_at(&coordinators, "run --quorum job --"));
+        for _ in 0..4 {
+            quorum[0].call("CONFIG RESETSTAT");
+            wait_until("another release", || quorum[0].call("INFO commandstats").as_text().to_lowercase().contains("lock.qrelease"));
+        }
+        assert_eq!(job.finish(), Some(0));
+    }
+
     fn a_key_that_never_expires_is_not_skipped_in_silence(flavour) {
         let server = Server::start(flavour);
         let run = || redis_lock(&server, "run -n -E 0 job -- echo ran").exits(0);
@@ -84,6 +112,26 @@ on_servers! {
         assert!(warning.contains("no expiry"), "{warning}");
         server.call("EXPIRE job 600");
         assert_eq!(run(), (String::new(), String::new()));
+    }
+
+    fn a_long_wait_for_a_data_key_warns_once(flavour) {
+        let server = Server::start(flavour);
+        server.call("SET job data");
+        let (_, warnings) = redis_lock(&server, "run --wait 3s -E 0 job -- true").exits(0);
+        assert_eq!(warnings.lines().count(), 1, "{warnings}");
+        assert!(warnings.contains("data"), "{warnings}");
+
+        let (job, warning) = wait_for_warning(&server);
+        assert!(warning.contains("\"job\" is blocked by a key that never expires"), "{warning}");
+        server.call("DEL job");
+        job.prints("ran");
+    }
+
+    fn a_wait_names_the_refusal_of_the_server(flavour) {
+        let server = Server::start(flavour);
+        server.call("CONFIG SET min-replicas-to-write 1");
+        let (_job, warning) = wait_for_warning(&server);
+        assert!(warning.contains("the server grants no locks, still waiting: NOREPLICAS Not enough"), "{warning}");
     }
 
     fn wrong_options_are_named(flavour) {
