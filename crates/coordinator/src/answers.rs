@@ -1,4 +1,4 @@
-//! The answers to clients.
+//! Builds the replies to clients.
 
 use super::clients::Message;
 use super::coordinator::Finished;
@@ -12,7 +12,7 @@ use quorum::reasons;
 use quorum::round::{Nodes, Outcome};
 use std::time::Duration;
 
-/// The answer to a client whose request came to this.
+/// Converts the result of a request into its reply.
 pub(crate) fn answer_to(message: &Message) -> Result<Reply, Error> {
     let done = &message.done;
     let (outcome, failures) = match &done.result {
@@ -44,7 +44,8 @@ fn token_reply(token: Token) -> Reply {
     Reply::unsigned(token.get())
 }
 
-/// What a majority holds, and what each node says. `ttl` follows `PTTL`.
+/// Builds the reply to `LOCK.QINFO`: the majority's view of the lock, then each node's. `ttl` has the meaning of
+/// `PTTL`.
 fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Reply {
     let (state, held) = match state(nodes, quorum) {
         State::Held(lock) => ("held", Some(lock)),
@@ -82,7 +83,7 @@ fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Rep
     ])
 }
 
-/// What one node says, and why it does not vote.
+/// Builds one node's entry in the reply to `LOCK.QINFO`. `fault` is the reason why the node does not vote.
 fn describe_node(node: &NodeInfo, fault: Option<&String>) -> Reply {
     let text = |text: &String| Reply::Bulk(text.clone().into_bytes());
     let millis =

@@ -1,7 +1,7 @@
-//! Clients that wait for a quorum, and the event loop that carries out their requests.
+//! Blocks clients while their requests run, and drives those requests from the server's event loop.
 //!
-//! All of it happens on the main thread. The connections to the nodes are in the server's event loop and never block.
-//! Messages go out together, before the loop sleeps.
+//! Everything runs on the main thread, over non-blocking connections. Messages to the nodes are written in one batch
+//! before the loop sleeps.
 
 use super::coordinator::{Done, Finished, Job, Note, Number};
 use super::error::Error;
@@ -21,16 +21,16 @@ use std::mem;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// What the module remembers.
+/// The module's global state.
 #[derive(Default)]
 pub(crate) struct Clients {
     pub(crate) settings: Settings,
-    /// The connections of the present settings, if these name nodes.
+    /// The coordinator and connections for the current settings. `None` if no nodes are configured.
     network: Option<Network>,
-    /// The connections of earlier settings that still have something to do.
+    /// Networks of earlier settings, kept until their rounds have finished.
     former: Vec<Network>,
     blocked: HashMap<Number, Blocked<Clients>>,
-    /// The clients that wait for a lock that is not free.
+    /// Counts and limits the clients that wait with `BLOCK`.
     pub(crate) patient: Places,
     numbers: HashMap<Handle, Number>,
     next_number: u64,
@@ -40,10 +40,10 @@ pub(crate) struct Clients {
     pub(crate) losses: Losses,
 }
 
-/// An answer on its way to a client.
+/// A reply that has been handed to the server for a blocked client.
 pub(crate) struct Message {
     pub(crate) done: Done,
-    /// A lock is released again if its client disconnects before this is set.
+    /// Set when the reply is written. If the client disconnects first, its grant is released.
     pub(crate) was_told: Cell<bool>,
 }
 
@@ -56,7 +56,7 @@ impl Message {
     }
 }
 
-/// How many requests had which outcome.
+/// Request counters by outcome, for `INFO`.
 #[derive(Default)]
 pub(crate) struct Stats {
     pub(crate) grants: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Stats {
     pub(crate) stale: u64,
     pub(crate) unavailable: u64,
     pub(crate) queue_full: u64,
-    /// Not requests, but answers of nodes.
+    /// Counts late replies from nodes, not client requests.
     pub(crate) slow_votes: u64,
 }
 
@@ -111,12 +111,12 @@ fn log(ctx: Context<'_>, notes: Vec<Note>) {
 }
 
 impl Clients {
-    /// How many clients wait for an answer.
+    /// The number of blocked clients.
     pub(crate) fn len(&self) -> usize {
         self.blocked.len()
     }
 
-    /// Begins a request. The client waits for the answer.
+    /// Starts a request, and blocks its client until the result is known.
     pub(crate) fn ask(&mut self, ctx: Context<'_>, job: Job) -> Result<Reply, Error> {
         if !ctx.may_block() {
             return Err(Error::WithoutConnection);
@@ -152,7 +152,7 @@ impl Clients {
         Ok(Reply::Later)
     }
 
-    /// Replaces the network if the settings have changed. Only rounds that are under way end on the old one.
+    /// Replaces the network if the settings have changed. Rounds in progress finish on the old one.
     pub(crate) fn follow_settings(&mut self, ctx: Context<'_>) {
         let is_present = |network: &Network| network.settings == self.settings;
         if (self.network.as_ref()).map_or(self.settings.nodes.is_empty(), is_present) {
@@ -183,8 +183,8 @@ impl Clients {
         self.needs_flush = true;
     }
 
-    /// Keeps an eye on the nodes, and logs what has changed. The server's cron calls this, because a timer that is
-    /// always set would keep the module from being unloaded.
+    /// Runs the periodic health checks and logs changes. The server's cron calls this, because a permanent timer would
+    /// prevent `MODULE UNLOAD`.
     pub(crate) fn watch(&mut self, ctx: Context<'_>) {
         if let Some(network) = &mut self.network {
             log(ctx, network.watch(now(), UnixMicros(wall_clock())));
@@ -192,7 +192,7 @@ impl Clients {
         }
     }
 
-    /// Which nodes vote, if there are any.
+    /// The health of the nodes. `None` if none are configured.
     pub(crate) fn health(&self) -> Option<&Health> {
         Some(self.network.as_ref()?.coordinator.health())
     }
@@ -202,7 +202,8 @@ impl Clients {
         self.health().map_or(0, |health| health.slow(now()))
     }
 
-    /// Passes the requests of earlier settings on to the present network. Returns the answers to them if there is none.
+    /// Moves pending requests from retired networks to the current one. If there is none, returns error results for
+    /// them.
     fn move_requests(&mut self) -> Vec<Done> {
         let mut ended = Vec::new();
         for former in &mut self.former {
@@ -222,18 +223,18 @@ impl Clients {
         ended
     }
 
-    /// The network of the present settings and those of earlier ones.
+    /// The current network and the retired ones.
     fn networks(&mut self) -> impl Iterator<Item = &mut Network> {
         self.network.iter_mut().chain(&mut self.former)
     }
 
-    /// Reads how many clients the server accepts. A tenth of them is left for those that do not wait.
+    /// Rereads `maxclients`. Waiters may use nine tenths of it, so that other clients can still connect.
     pub(crate) fn note_max_clients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.patient.max_blocked = max - max / 10;
     }
 
-    /// Whether look-ups are under way.
+    /// Whether a DNS lookup thread is running.
     pub(crate) fn has_threads(&self) -> bool {
         let mut networks = self.network.iter().chain(&self.former);
         networks.any(Network::has_threads)
@@ -245,7 +246,7 @@ impl Clients {
         networks.filter_map(Network::next_wakeup).min()
     }
 
-    /// Does what is due by now.
+    /// Fires the timers that are due.
     pub(crate) fn run_timers(&mut self) {
         let (now, wall) = (now(), UnixMicros(wall_clock()));
         for network in self.networks() {
@@ -254,7 +255,7 @@ impl Clients {
         self.needs_flush = true;
     }
 
-    /// A descriptor of a connection is ready.
+    /// Handles a readable or writable descriptor.
     pub(crate) fn ready(&mut self, fd: RawFd) {
         let now = now();
         self.networks().any(|network| network.ready(fd, now));
@@ -262,13 +263,13 @@ impl Clients {
         self.needs_flush = true;
     }
 
-    /// Writes what there is to send, and answers clients. To be called before the server sleeps. Returns whether there
-    /// was anything to do.
+    /// Writes pending messages and replies to clients. Call it before the server sleeps. Returns whether there was any
+    /// work.
     pub(crate) fn flush(&mut self) -> bool {
         if !mem::take(&mut self.needs_flush) {
             return false;
         }
-        // Requests that move to the present network have more to send.
+        // Loop, because requests that move to the current network produce more messages.
         loop {
             let now = now();
             for network in self.networks() {
@@ -283,7 +284,7 @@ impl Clients {
         true
     }
 
-    /// Passes answers on to their clients.
+    /// Unblocks the clients whose requests have finished.
     fn deliver(&mut self) {
         let slow_votes = self
             .networks()
@@ -307,14 +308,14 @@ impl Clients {
                 was_told: Cell::new(false),
             };
             if !message.is_grant() {
-                // There is nothing to release.
+                // Only a grant has to be undone if the reply is never delivered.
                 self.told(message.done.number);
             }
             client.answer(message);
         }
     }
 
-    /// Notes that the server is done with an answer.
+    /// Called when the server frees a reply. Releases a grant that was not delivered.
     pub(crate) fn answered(&mut self, message: &Message) {
         if !message.is_grant() {
             return;
@@ -326,14 +327,14 @@ impl Clients {
         }
     }
 
-    /// Notes that an answer has reached its client.
+    /// Records that a reply was delivered to its client.
     fn told(&mut self, number: Number) {
         for network in self.networks() {
             network.coordinator.client_told(number);
         }
     }
 
-    /// Notes that a client has disconnected, if it is one of those that wait here.
+    /// Cancels the request of a blocked client that has disconnected.
     pub(crate) fn client_gone(&mut self, handle: Handle) {
         let Some(number) = self.numbers.remove(&handle) else {
             return;
@@ -346,8 +347,8 @@ impl Clients {
         }
     }
 
-    /// Releases a lock whose client was not told of it. This writes at once, because the server may already be past
-    /// [`flush`](Self::flush).
+    /// Releases a grant that never reached its client. Writes at once, because [`flush`](Self::flush) may already have
+    /// run in this iteration of the event loop.
     fn release(&mut self, number: Number) {
         let now = now();
         for network in self.networks() {

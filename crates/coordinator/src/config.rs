@@ -6,7 +6,7 @@ use quorum::settings::{
     MAX_TIME_MS, NODE_TIMEOUT_MS, RETRY_DELAY_MS, RETRY_JITTER_MS, normalize_nodes,
 };
 
-/// More than any server has connections.
+/// An upper bound beyond any real number of connections.
 const MAX_WAITERS: i64 = 10_000_000;
 
 /// All settings.
@@ -39,7 +39,7 @@ pub(crate) const SETTINGS: &[Setting<Clients>] = &[
         &mut clients.settings.nodes
     }),
     Setting::text(c"user", |clients| &mut clients.settings.user),
-    // `CONFIG REWRITE` writes what is shown here, so it is shown as the server shows its own.
+    // `CONFIG GET` returns the real password, as for `requirepass`, because `CONFIG REWRITE` saves that same value.
     Setting::secret(c"password", |clients| &mut clients.settings.password),
     Setting::text(c"tls-ca-cert-file", |clients| &mut clients.settings.tls_ca),
     Setting::text(c"tls-cert-file", |clients| &mut clients.settings.tls_cert),

@@ -1,8 +1,8 @@
-//! The errors that a command answers with.
+//! The commands' error replies.
 
 use module_api::Failure;
 
-/// An error answer. Its text is the reply, and the first word of that its code.
+/// An error reply. The first word of its text is the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]

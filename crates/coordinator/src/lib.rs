@@ -1,12 +1,13 @@
-//! The coordinator of a quorum, a server module: takes locks on a majority of the nodes for its clients.
+//! The `quorum` server module: a coordinator that acquires locks on a majority of independent nodes for its clients.
 //!
-//! * `commands/`: one file per command: arguments and request.
-//! * `coordinator/`: carries out the requests of clients, round by round. Pure.
-//! * `requests.rs`: messages as commands, and their answers. Pure.
-//! * `network.rs`, `link/`, `transport.rs`: the connections to the nodes.
-//! * `clients.rs`: the clients that wait, and the server's event loop.
-//! * `places.rs`: how many clients may wait.
-//! * `losses.rs`: how many holders found their lock gone.
+//! A request takes this path, all on the server's main thread:
+//!
+//! * `commands/` parses it into a `Job`.
+//! * `Clients`, the module's state, blocks the client and passes the job to the `Network` for the current settings.
+//! * The network's `Coordinator`, a state machine without I/O, runs the job as one or more rounds of the `quorum`
+//!   crate. `requests.rs` encodes their messages as `LOCK.NODE` commands and parses the replies.
+//! * One `Link` per node sends the commands over a non-blocking `Transport`, and reports replies and timeouts.
+//! * When a majority has decided, `Clients` unblocks the client, and `answers.rs` builds the reply.
 
 #![forbid(unsafe_code)]
 

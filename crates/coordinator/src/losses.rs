@@ -1,6 +1,6 @@
-//! Counts the holders that find their lock gone.
+//! Counts lost leases: renewals and releases that find their lock gone.
 //!
-//! The nodes cannot count them: one that missed a grant or a renewal has no lock either, while a majority has it.
+//! A node cannot count them, because it may lack a lock that a majority still has.
 
 use super::coordinator::{Finished, Job, Number, Task};
 use quorum::round::Outcome;
@@ -8,22 +8,22 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
 
-/// How many releases are remembered at least. A request that comes after its own release does so by moments.
+/// The minimum number of recent releases to remember. A retry or a late renewal follows its release closely.
 const REMEMBERED: usize = 10_000;
 
-/// See the [module](self).
+/// The counter of lost leases, and the state that keeps it from counting released ones.
 #[derive(Default)]
 pub(crate) struct Losses {
     pub(crate) count: u64,
     /// The requests under way whose clients believe that they hold the lock.
     of_holders: HashSet<Number>,
-    /// The hashes of the grants that clients gave up, most recently and before that.
+    /// Hashes of recently released grants, in two generations, the newer first.
     released: [HashSet<u64>; 2],
     hasher: RandomState,
 }
 
 impl Losses {
-    /// Notes that a request begins. Only a token shows that its client was granted the lock.
+    /// Records the start of a request. Only requests with a token count, since only those prove an earlier grant.
     pub(crate) fn asked(&mut self, number: Number, job: &Job) {
         let (Task::Renew {
             token: Some(token), ..
@@ -47,7 +47,7 @@ impl Losses {
         }
     }
 
-    /// Notes that a request is over; `None`: its client has disconnected.
+    /// Records the end of a request. `result` is `None` if the client disconnected.
     pub(crate) fn ended(&mut self, number: Number, result: Option<&Finished>) {
         let is_gone = matches!(
             result,

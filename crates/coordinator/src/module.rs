@@ -1,4 +1,4 @@
-//! What the module does when the server calls it.
+//! The module's entry points and event handlers.
 
 use super::answers::answer_to;
 use super::clients::{Clients, Message};
@@ -29,7 +29,7 @@ impl Module for Clients {
                 "can't subscribe to the server's configuration and event loop events".to_owned(),
             );
         }
-        // The lock module has deprecated names for them.
+        // The lock module exposes these settings under deprecated names.
         if !ctx.share_settings::<Self>() {
             return Err("can't export the settings to the lock module".to_owned());
         }
@@ -37,7 +37,7 @@ impl Module for Clients {
         Ok(())
     }
 
-    /// A thread must not lose the code that it runs, and the server must not wait for a thread.
+    /// Refuses while a lookup thread runs: unloading would unmap its code, and joining it would block the server.
     fn can_unload(&self) -> bool {
         !self.has_threads()
     }
@@ -64,7 +64,7 @@ impl Module for Clients {
                 false
             }
             Event::Cron => {
-                // No event tells of the configuration file, or of what the lock module sets under a deprecated name.
+                // No event fires for settings from the configuration file, or for those set under a deprecated name.
                 self.follow_settings(ctx);
                 self.watch(ctx);
                 false

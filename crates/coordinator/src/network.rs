@@ -8,7 +8,7 @@ use quorum::settings::{Settings, parse_nodes};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// See the [module](self).
+/// Connects a [`Coordinator`] to one [`Link`] per node.
 pub(super) struct Network {
     pub(super) settings: Settings,
     pub(super) coordinator: Coordinator,
@@ -16,7 +16,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// `None` when there are no nodes. This one replaces the `former`.
+    /// Returns `None` if no nodes are configured. Inherits the coordinator's state from `former`.
     pub(super) fn new(
         settings: &Settings,
         host: &Rc<dyn Host>,
@@ -37,12 +37,12 @@ impl Network {
         })
     }
 
-    /// Whether nothing is under way, and this can be dropped without waiting for a thread.
+    /// Whether no request or lookup is in progress, so that the network can be dropped.
     pub(super) fn is_idle(&self) -> bool {
         self.coordinator.is_idle() && !self.has_threads()
     }
 
-    /// Whether a look-up is under way. Nobody can stop the thread that does that.
+    /// Whether a lookup thread is running. It cannot be cancelled.
     pub(super) fn has_threads(&self) -> bool {
         !self.links.iter().all(Link::can_be_dropped)
     }
@@ -53,19 +53,19 @@ impl Network {
         self.exchange(now);
     }
 
-    /// Goes on with a request of earlier settings.
+    /// Takes over a request from a retired network.
     pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
         self.coordinator.adopt(number, moved, now);
         self.exchange(now);
     }
 
-    /// Notes that the settings have changed.
+    /// Stops starting rounds, after a settings change.
     pub(super) fn retire(&mut self, now: SteadyMicros) {
         self.coordinator.retire(now);
         self.exchange(now);
     }
 
-    /// Keeps an eye on the nodes and their names. To be called several times a second. Returns what to log.
+    /// Runs the periodic health and DNS checks, and returns lines to log. Call it several times a second.
     pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<Note> {
         self.coordinator.read_clocks(now, wall);
         self.coordinator.hears_calls = !self.links.iter().any(Link::misses_calls);
@@ -83,7 +83,7 @@ impl Network {
         notes
     }
 
-    /// Notes that a client has gone before it was told the outcome of its request.
+    /// Cancels the request of a client that disconnected before its reply.
     pub(super) fn client_gone(&mut self, number: Number, now: SteadyMicros) {
         self.coordinator.client_gone(number, now);
         self.exchange(now);
@@ -100,9 +100,9 @@ impl Network {
         true
     }
 
-    /// Does what is due by now.
+    /// Fires the timers that are due.
     pub(super) fn run_timers(&mut self, now: SteadyMicros, wall: UnixMicros) {
-        // An answer that has arrived is in time, even if the server was too busy to read it.
+        // Read first: a reply that has arrived must not time out just because this server was busy.
         for link in &mut self.links {
             link.ready(now);
             link.run_timers(now);
@@ -112,7 +112,7 @@ impl Network {
         self.exchange(now);
     }
 
-    /// Writes what there is to send, as far as the connections take it.
+    /// Writes pending messages, without blocking.
     pub(super) fn flush(&mut self, now: SteadyMicros) {
         for link in &mut self.links {
             link.flush(now);
@@ -129,7 +129,7 @@ impl Network {
             .min()
     }
 
-    /// Passes on answers and calls, and accepts the messages that follow from them.
+    /// Passes reports and notifications to the coordinator, and its messages to the links, until neither has more.
     fn exchange(&mut self, now: SteadyMicros) {
         loop {
             for (node, link) in self.links.iter_mut().enumerate() {

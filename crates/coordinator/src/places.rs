@@ -5,21 +5,21 @@ use super::error::Error;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Clients that wait for a lock that is not free.
+/// Counts the clients that wait with `BLOCK`.
 #[derive(Default)]
 pub(crate) struct Places {
-    /// The most that may wait.
+    /// The value of `quorum.max-waiters`.
     pub(crate) max: u64,
-    /// The most that each ACL user may have.
+    /// The value of `quorum.max-waiters-per-user`.
     pub(crate) max_per_user: u64,
-    /// The most that leave others room to connect.
+    /// The part of `maxclients` that waiters may use.
     pub(crate) max_blocked: u64,
     taken: HashMap<Number, Rc<[u8]>>,
     by_user: HashMap<Rc<[u8]>, usize>,
 }
 
 impl Places {
-    /// Makes sure that there is room for one more client of a user.
+    /// Fails if another waiter of `user` would exceed a limit.
     pub(crate) fn check(&self, user: &[u8]) -> Result<(), Error> {
         let of_user = self.by_user.get(user).copied().unwrap_or_default();
         for (taken, max, limit) in [
@@ -34,13 +34,13 @@ impl Places {
         Ok(())
     }
 
-    /// Counts a client of a user.
+    /// Counts a new waiter of `user`.
     pub(crate) fn take(&mut self, number: Number, user: Rc<[u8]>) {
         *self.by_user.entry(Rc::clone(&user)).or_default() += 1;
         self.taken.insert(number, user);
     }
 
-    /// Forgets a client that is answered or gone.
+    /// Stops counting a waiter that has got its reply or disconnected.
     pub(crate) fn leave(&mut self, number: Number) {
         if let Some(user) = self.taken.remove(&number)
             && let Some(count) = self.by_user.get_mut(&user)

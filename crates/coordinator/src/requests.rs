@@ -1,4 +1,4 @@
-//! Messages to nodes as commands, and their answers.
+//! Encodes messages to nodes as commands, and parses the replies.
 
 use super::coordinator::Job;
 use super::link::Sent;
@@ -13,7 +13,7 @@ use quorum::node::{Place, Waiter};
 use quorum::round::{Answer, Message};
 use redis::{Cmd, Value, cmd};
 
-/// The command for a message. It tells the node the place of a request that waits.
+/// Encodes a message. `VOTE` and `UNVOTE` include the place of `waiter`, if any.
 pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -> Cmd {
     let name = match message {
         Message::Vote { .. } => "VOTE",
@@ -73,7 +73,7 @@ pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -
     command
 }
 
-/// The command that gives up a place: it undoes a vote that nobody has asked for.
+/// The command that removes a waiter from a node's queue: an `UNVOTE` with no attempt and a `keep` of 0.
 pub(super) fn leave_command(key: &[u8], place: &Place) -> Cmd {
     let mut command = cmd("LOCK.NODE");
     command.arg("UNVOTE").arg(key).arg("*");
@@ -88,8 +88,7 @@ fn with_place(command: &mut Cmd, place: &Place, keep_ms: u64) {
     command.arg("PLACE").arg(text);
 }
 
-/// Reads a call of a node: the token that is the place of the request, and the key of the lock, with a space between
-/// them.
+/// Parses a node's notification: the waiter's rank, a space, and the lock's key.
 pub(super) fn call_of(message: &[u8]) -> Option<(Token, &[u8])> {
     let space = message.iter().position(|byte| *byte == b' ')?;
     let (since, key) = message.split_at_checked(space)?;
@@ -97,8 +96,8 @@ pub(super) fn call_of(message: &[u8]) -> Option<(Token, &[u8])> {
     Some((Token::new(since)?, key.get(1..)?))
 }
 
-/// Whether a message may be sent again when nobody knows whether it has arrived. Only a release without a token may
-/// not: it could end a later hold.
+/// Whether a message that may already have arrived can be resent. A release without a token cannot, since it could end
+/// a later hold.
 pub(super) fn may_repeat(message: Message) -> bool {
     !matches!(message, Message::Release { token: None })
 }
@@ -109,7 +108,7 @@ fn with_token(command: &mut Cmd, token: Option<Token>) {
     }
 }
 
-/// Reads the answer to a message. That to a renewal also says whether the hold is a share, which is noted in the job.
+/// Parses the reply to a message. If a renewal finds a share, records that in `job`.
 pub(super) fn answer_to(job: &Job, message: Message, sent: Sent) -> Answer {
     let value = match sent {
         Sent::Answered(value) => value,
@@ -152,7 +151,7 @@ pub(super) fn answer_to(job: &Job, message: Message, sent: Sent) -> Answer {
     }
 }
 
-/// Reads an unsigned integer, which is a number or a text.
+/// Parses an unsigned number from an integer or a bulk string.
 fn number(value: &Value) -> Option<u64> {
     match value {
         Value::Int(number) => u64::try_from(*number).ok(),
@@ -161,7 +160,7 @@ fn number(value: &Value) -> Option<u64> {
     }
 }
 
-/// Whether an error is about the request itself, such as its ttl or its key, so that it would come again.
+/// Whether an error concerns the request itself, such as its ttl or key, so that a retry would fail too.
 pub(super) fn rejects_request(error: &str) -> bool {
     error.starts_with("ERR ") || error.starts_with("WRONGTYPE ") || denies_key(error)
 }
@@ -173,7 +172,7 @@ pub(super) fn status_command() -> Cmd {
     command
 }
 
-/// Reads the answer to that, which came between these moments.
+/// Parses the reply to `STATUS`. The times of request and reply bound when the node read its clock.
 pub(super) fn status_of(sent: Sent, asked: SteadyMicros, answered: SteadyMicros) -> Status {
     let votes = |value: &Value| match value.as_sequence()? {
         [time, Value::BulkString(id), ..] => Some(Status::Votes {
@@ -190,8 +189,8 @@ pub(super) fn status_of(sent: Sent, asked: SteadyMicros, answered: SteadyMicros)
     }
 }
 
-/// Whether the answer to `STATUS` is that of an earlier release, whose messages all have a key, or that to its stand-in
-/// among the deprecated commands, which is rejected for its ttl or its key.
+/// Whether an error for `STATUS` just means that the node runs an older release. Such a node rejects either the missing
+/// key argument, or the ttl or key of the dummy vote that replaces `STATUS`.
 fn knows_only_votes(error: &str) -> bool {
     error.starts_with("ERR wrong number of arguments")
         || error.starts_with("ERR ttl ")
@@ -202,14 +201,14 @@ fn denies_key(error: &str) -> bool {
     error.starts_with("NOPERM ") && error.contains("permissions to access")
 }
 
-/// The command that asks a node what it says of a lock.
+/// Builds `LOCK.INFO` for the job's key.
 pub(super) fn info_command(job: &Job) -> Cmd {
     let mut command = cmd("LOCK.INFO");
     command.arg(&job.key);
     command
 }
 
-/// Reads what a node says of a lock. The error is the reason why it says nothing.
+/// Converts the result of `LOCK.INFO` into the node's view of the lock, or the reason for the failure.
 pub(super) fn info_of(sent: Sent) -> Result<LockInfo, String> {
     match sent {
         Sent::Answered(value) => {
@@ -219,7 +218,7 @@ pub(super) fn info_of(sent: Sent) -> Result<LockInfo, String> {
     }
 }
 
-/// Reads the answer to `LOCK.INFO`.
+/// Parses the reply to `LOCK.INFO`.
 fn lock_info(value: &Value) -> Option<LockInfo> {
     let fields = pairs(value)?;
     let field = |name: &[u8]| {
@@ -246,7 +245,7 @@ fn lock_info(value: &Value) -> Option<LockInfo> {
     })
 }
 
-/// Reads names and values.
+/// Parses a map with string keys.
 fn pairs(value: &Value) -> Option<Vec<(&[u8], &Value)>> {
     let Value::Map(pairs) = value else {
         return None;

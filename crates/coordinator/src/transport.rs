@@ -1,4 +1,4 @@
-//! A connection to a node that never blocks, plain or with TLS.
+//! A non-blocking TCP or TLS connection to a node.
 
 use mio::net::TcpStream;
 use rustls::pki_types::pem::PemObject;
@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The paths of the files of TLS, in PEM format. Each may be empty.
+/// The paths of the TLS files, in PEM format. Each may be empty.
 #[derive(Clone, Debug)]
 pub(super) struct TlsFiles {
     pub(super) ca: String,
@@ -19,13 +19,13 @@ pub(super) struct TlsFiles {
     pub(super) key: String,
 }
 
-/// The certificates of TLS.
+/// A TLS client configuration.
 #[derive(Clone, Debug)]
 pub(super) struct Tls(Arc<ClientConfig>);
 
 impl Tls {
-    /// Reads the files, which can block. Without a file of authorities, those of the system count. Without a certificate
-    /// and its key, the client shows none. The error says what is wrong.
+    /// Reads the files, which can block. Without a CA file, the system's roots are trusted. A client certificate is
+    /// sent only if both `cert` and `key` are set.
     pub(super) fn read(TlsFiles { ca, cert, key }: &TlsFiles) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         if ca.is_empty() {
@@ -40,7 +40,7 @@ impl Tls {
                     .map_err(|error| in_file(ca, &error))?;
             }
         }
-        // The provider that a process shares would outlive the module.
+        // Do not install a process-wide provider, which would outlive the module.
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -75,10 +75,10 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    /// Begins to connect. The certificate has to name `host`.
+    /// Starts a non-blocking connect. With TLS, the node's certificate must match `host`.
     pub(super) fn connect(address: SocketAddr, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let socket = TcpStream::connect(address)?;
-        // A request is small and is waited for.
+        // Requests are small and latency matters.
         let _ = socket.set_nodelay(true);
         let Some(Tls(config)) = tls else {
             return Ok(Self::Plain(socket));
@@ -106,7 +106,7 @@ impl Transport {
         self.socket().as_raw_fd()
     }
 
-    /// Whether the connection is made. The error says why it could not be.
+    /// Whether the connect has completed. Returns its error if it failed.
     pub(super) fn is_connected(&self) -> io::Result<bool> {
         if let Some(error) = self.socket().take_error()? {
             return Err(error);
@@ -118,17 +118,17 @@ impl Transport {
         }
     }
 
-    /// Whether a read that does not fill its buffer has read everything that has arrived. TLS may keep more of it.
+    /// Whether a short read means that no data is left. TLS may have buffered more.
     pub(super) fn tells_all(&self) -> bool {
         matches!(self, Self::Plain(_))
     }
 
-    /// Whether nothing can be written before the node has answered the handshake of TLS.
+    /// Whether the TLS handshake is still in progress.
     pub(super) fn is_handshaking(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.conn.is_handshaking())
     }
 
-    /// Whether TLS has something of its own to write.
+    /// Whether TLS has buffered records to write.
     pub(super) fn wants_write(&self) -> bool {
         match self {
             Self::Plain(_) => false,

@@ -1,13 +1,13 @@
-//! How a node remembers which round brought a hold about: as the request id of the hold.
+//! Attempts, and their encoding as the request id of a hold.
 //!
-//! The id is `q:` and the attempt as sixteen lower-case hexadecimal digits. No attempt brought about a hold that has
-//! another id, or none. A client may choose such an id for a lock of its own. If the same owner then asks the quorum,
-//! the node takes that lock for one of the quorum, but its token is on no other node, so there is no majority for it.
+//! The id is `q:` followed by the attempt as sixteen lower-case hex digits. A hold with any other id, or none, is not a
+//! quorum's. A client may choose such an id for a single-server lock. The node then mistakes that lock for a quorum's,
+//! but no other node has its token, so it never gets a majority.
 
 use lock::record::RequestId;
 use std::io::Write;
 
-/// The name of a round that asks for a lock. It is random, so that no two rounds have the same.
+/// The random, unique id of one acquire round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attempt(pub u64);
 
@@ -21,17 +21,17 @@ const DIGITS: usize = 16;
 pub struct AttemptId([u8; PREFIX.len() + DIGITS]);
 
 impl AttemptId {
-    /// The id as a record has it. This is never `None`.
+    /// The id in the form that a lock record stores. Never `None`.
     pub fn as_request(&self) -> Option<RequestId<'_>> {
         RequestId::new(&self.0)
     }
 }
 
 impl Attempt {
-    /// No round has this name.
+    /// A placeholder that no round uses.
     pub const NONE: Self = Self(0);
 
-    /// The request id of the holds that the attempt brings about.
+    /// The request id that this attempt's holds store.
     pub fn id(self) -> AttemptId {
         let mut id = [0; PREFIX.len() + DIGITS];
         // The array has room for exactly these bytes, so this cannot fail.

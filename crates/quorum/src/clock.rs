@@ -1,17 +1,17 @@
-//! The clock by which a coordinator proposes tokens: its own, unless a majority of the nodes contradicts it.
+//! The clock from which a coordinator proposes tokens: its own, corrected if a majority of the nodes disagrees.
 //!
-//! A token that is ahead raises all later tokens of its lock, and one that is behind takes the first place in every
-//! queue. So a coordinator whose clock is wrong would harm the clients of all others.
+//! A token that is too high raises all later tokens of its lock, and one that is too low jumps every queue. So a
+//! coordinator with a wrong clock would harm the clients of all the others.
 
 use crate::round::Nodes;
 use lock::fence::Token;
 use lock::time::{SteadyMicros, UnixMicros};
 
-/// By how many microseconds proposals may be ahead of the clock in order to rise. Beyond that the clock was set back,
-/// and they follow it. The nodes make sure that tokens rise.
+/// How far proposals may run ahead of the clock to keep increasing, in microseconds. A larger gap means that the clock
+/// was set back, and proposals follow it. The nodes still ensure that granted tokens increase.
 const MAX_AHEAD: u64 = 1_000_000;
 
-/// By how many microseconds the wall clock of a node is ahead of the coordinator's monotonic clock.
+/// Bounds on the offset of a node's wall clock from the coordinator's monotonic clock, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
     least: i128,
@@ -19,7 +19,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// The node read its clock at some moment between the question and the answer.
+    /// The node read `time` at some point between the request and its reply.
     pub fn new(time: UnixMicros, asked: SteadyMicros, answered: SteadyMicros) -> Self {
         Self {
             least: ahead(time, answered),
@@ -32,23 +32,23 @@ fn ahead(wall: UnixMicros, now: SteadyMicros) -> i128 {
     i128::from(wall.0) - i128::from(now.0)
 }
 
-/// See the [module](self).
+/// Proposes tokens from the corrected wall clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
-    /// By how many microseconds the coordinator's wall clock is ahead of its monotonic clock.
+    /// The offset of the coordinator's wall clock from its monotonic clock, in microseconds.
     own: i128,
-    /// A majority of the nodes is at least and at most so far ahead of it.
+    /// The lower and upper bound for that offset, each supported by a majority of the nodes.
     bounds: Option<(i128, i128)>,
     proposed: u64,
 }
 
 impl Clock {
-    /// Notes what the coordinator's own clocks say.
+    /// Records a reading of the coordinator's own clocks.
     pub fn read(&mut self, now: SteadyMicros, wall: UnixMicros) {
         self.own = ahead(wall, now);
     }
 
-    /// Notes what the clocks of the nodes say. Without a majority of them, the own clock counts.
+    /// Updates the bounds from the nodes' clocks. With fewer readings than a majority, no correction applies.
     pub fn compare(&mut self, readings: &[Reading], nodes: Nodes) {
         let mut least: Vec<i128> = readings.iter().map(|reading| reading.least).collect();
         let mut most: Vec<i128> = readings.iter().map(|reading| reading.most).collect();
@@ -58,7 +58,7 @@ impl Clock {
         self.bounds = least.get(last).copied().zip(most.get(last).copied());
     }
 
-    /// Whether a majority of the nodes has told its time.
+    /// Whether a majority of the nodes has reported its time.
     pub fn is_compared(&self) -> bool {
         self.bounds.is_some()
     }
@@ -73,7 +73,7 @@ impl Clock {
         self.bounds.map_or(self.own, within)
     }
 
-    /// The time as a token. `None` if the clock stands beyond the last token.
+    /// The corrected time as a token. `None` if it exceeds the largest token.
     pub fn propose(&mut self, now: SteadyMicros) -> Option<Token> {
         let wall = (i128::from(now.0) + self.corrected()).max(1);
         let wall = u64::try_from(wall).ok()?;
@@ -91,7 +91,7 @@ mod tests {
     const HOUR: u64 = 3_600_000_000;
     const NOW: u64 = 100 * HOUR;
 
-    /// What a coordinator of three nodes proposes at the moment 100. Nodes were asked at 80 and answered at 100.
+    /// The token proposed at time 100, after probing three nodes at time 80 and getting their replies at 100.
     fn proposal(own: u64, of_nodes: &[u64]) -> u64 {
         let (asked, now) = (SteadyMicros(80), SteadyMicros(100));
         let read = |time: &u64| Reading::new(UnixMicros(*time), asked, now);

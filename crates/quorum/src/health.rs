@@ -6,25 +6,25 @@ use crate::reasons::printable_reason;
 use crate::round::{NodeSet, Nodes};
 use lock::time::SteadyMicros;
 
-/// What a node says when it is asked whether it votes.
+/// A node's reply to `STATUS`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It votes. No other server has this id.
+    /// The node votes. `id` is its unique `run_id`.
     Votes { id: Vec<u8>, clock: Reading },
-    /// It answers, but is of a release that cannot say more. It counts as one that votes.
+    /// The node runs an older release without `STATUS`, and is assumed to vote.
     Answers,
-    /// Why it does not vote.
+    /// The node does not vote, for this reason.
     Fails(String),
 }
 
-/// What came of a message to a node.
+/// The result of a message to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Contact {
     #[default]
     Answered,
-    /// An error, of the node or of the connection.
+    /// An error reply or a connection error.
     Failed,
-    /// No answer in time.
+    /// A timeout.
     Late,
 }
 
@@ -46,18 +46,18 @@ pub fn faults<'s>(
     statuses.into_iter().map(fault).collect()
 }
 
-/// How many more nodes may fail when so many vote.
+/// How many more nodes may fail before the majority is lost.
 pub fn spare(voting: usize, nodes: Nodes) -> usize {
     voting.saturating_sub(nodes.majority())
 }
 
-/// What is known of one node.
+/// The tracked state of one node.
 #[derive(Clone, Debug, Default)]
 struct Known {
     address: String,
     status: Option<Status>,
     contact: Contact,
-    /// Whether it was last reported as one that does not vote.
+    /// Whether the node was last logged as not voting.
     is_faulty: bool,
     pace: Pace,
 }
@@ -86,7 +86,7 @@ pub struct Change {
     pub text: String,
 }
 
-/// See the [module](self).
+/// Tracks the status and latency of every node.
 #[derive(Clone, Debug)]
 pub struct Health {
     nodes: Nodes,
@@ -94,7 +94,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// Nodes that are also in the `former` list keep what is known of them. `None` when there are no nodes, or too many.
+    /// Nodes that are also in `former` keep their state. Returns `None` if there are no nodes, or too many.
     pub fn new(addresses: Vec<String>, former: Option<&Self>) -> Option<Self> {
         let before = former.map_or(&[][..], |former| &former.known);
         let known = |address: String| {
@@ -114,7 +114,7 @@ impl Health {
         self.nodes
     }
 
-    /// How many nodes vote. One that has not been heard yet does not.
+    /// The number of voting nodes, excluding those whose status is not known yet.
     pub fn voting(&self) -> usize {
         let votes = |known: &&Known| known.status.is_some() && !known.is_faulty;
         self.known.iter().filter(votes).count()
@@ -144,8 +144,8 @@ impl Health {
         }
     }
 
-    /// Whether a node is out of reach, and too few others are left. It would carry out a vote that cannot count, and
-    /// keep the lock from the clients of other coordinators until that is undone.
+    /// Whether the node is unreachable and the others are no majority. A vote would then arrive too late to count, and
+    /// block other coordinators' clients until it is undone.
     pub fn is_vote_futile(&self, node: usize, now: SteadyMicros) -> bool {
         self.is_late(node)
             && self.is_out_of_reach(node, now)
@@ -158,7 +158,7 @@ impl Health {
         known.is_some_and(|known| known.pace.is_out_of_reach(now))
     }
 
-    /// How quickly a node answers.
+    /// The latency tracker of a node.
     pub fn pace(&mut self, node: usize) -> Option<&mut Pace> {
         Some(&mut self.known.get_mut(node)?.pace)
     }
@@ -187,12 +187,12 @@ impl Health {
         slow.get(slowest).copied()
     }
 
-    /// Whether a node is slow, and so is every majority.
+    /// Whether the node is slow, and no majority can be formed from fast nodes.
     pub(crate) fn is_in_slow_majority(&self, node: usize, now: SteadyMicros) -> bool {
         self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
     }
 
-    /// The nodes that are slow, or whose last message had no answer in time.
+    /// The nodes that are slow, or whose last message timed out.
     pub fn late(&self, now: SteadyMicros) -> NodeSet {
         self.those(|known| known.contact == Contact::Late || known.pace.slowness(now).is_some())
     }
@@ -218,13 +218,13 @@ impl Health {
         self.nodes.count() - nodes.count() >= self.nodes.majority()
     }
 
-    /// Whether the last message to a node had no answer in time.
+    /// Whether the last message to the node timed out.
     pub fn is_late(&self, node: usize) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.contact == Contact::Late)
     }
 
-    /// Notes what came of a message. Returns whether that casts doubt on the status of the node.
+    /// Records the result of a message. Returns true if it newly contradicts the node's known status.
     pub fn contacted(&mut self, node: usize, contact: Contact) -> bool {
         self.known.get_mut(node).is_some_and(|known| {
             let is_new = std::mem::replace(&mut known.contact, contact) != contact;
@@ -232,7 +232,7 @@ impl Health {
         })
     }
 
-    /// Notes the status of a node. A fault is reported once, however its cause changes.
+    /// Records a node's status, and returns the changes to log. A fault is logged once, even if its cause changes.
     pub fn heard(&mut self, node: usize, status: Status) -> Vec<Change> {
         if let Some(known) = self.known.get_mut(node) {
             known.status = Some(status);
@@ -327,7 +327,7 @@ mod tests {
         let (slow, now) = ([1].into_iter().collect(), SteadyMicros(0));
         assert!(health.can_spare(slow, now));
         health.heard(2, Status::Fails("NOVOTE".to_owned()));
-        // It refuses votes, but not the messages that undo them.
+        // The node rejects `VOTE` but accepts `UNVOTE`, so its last contact can be either.
         for contact in [Contact::Failed, Contact::Answered] {
             health.contacted(2, contact);
             assert!(!health.can_spare(slow, now), "{contact:?}");

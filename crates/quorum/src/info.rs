@@ -1,15 +1,15 @@
-//! What a majority says of a lock. Pure.
+//! Combines the nodes' views of a lock into the quorum's view, for `LOCK.QINFO`.
 
 use super::round::Nodes;
 use lock::fence::Token;
 use std::time::Duration;
 
-/// What one node says of a lock, or why it says nothing.
+/// One node's view of a lock, or the error that it gave.
 #[derive(Debug)]
 pub struct NodeInfo {
     pub address: String,
     pub latency: Duration,
-    /// What its last slow vote took, if it counts as slow.
+    /// The latency of the node's last slow vote, if it still counts as slow.
     pub slow_vote: Option<Duration>,
     pub lock: Result<LockInfo, String>,
 }
@@ -29,16 +29,16 @@ pub struct LockInfo {
 /// A lock on a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// A majority has it under one token, or has the shares of these owners. The ttl ends when too few nodes are left
-    /// for a majority.
+    /// A majority has the same exclusive hold, or the shares of these owners. The ttl is the time until fewer than a
+    /// majority have the lock.
     Held(LockInfo),
-    /// No majority has it, even if every silent node has it.
+    /// No majority has the lock, even if every silent node has it.
     Free,
-    /// Silent nodes could make it a majority.
+    /// The state depends on nodes that did not reply.
     Unknown,
 }
 
-/// Finds out what a majority of all nodes has.
+/// Computes the state of a lock from the nodes' views.
 pub fn state<'n>(nodes: impl IntoIterator<Item = &'n NodeInfo>, quorum: Nodes) -> State {
     let majority = quorum.majority();
     let mut held: Vec<&LockInfo> = nodes
@@ -95,7 +95,7 @@ fn alike<'l>(held: &[&'l LockInfo], one: &LockInfo) -> Vec<&'l LockInfo> {
         .collect()
 }
 
-/// The owners of shares in order, and on how many nodes each of them has one.
+/// The sorted owners of shares, each with the number of nodes that have its share.
 fn owners_by_nodes(shared: &[&LockInfo]) -> Vec<(Vec<u8>, usize)> {
     let mut owners: Vec<&Vec<u8>> = shared.iter().flat_map(|lock| &lock.owners).collect();
     owners.sort_unstable();
@@ -178,7 +178,7 @@ mod tests {
             free(),
         ];
         assert_eq!(state_of(&nodes), State::Held(lock(false, &["a"], 5, 20)));
-        // For ever is longer than any time.
+        // A ttl of -1 (no expiry) counts as the longest.
         let nodes = [alone("a", 5, -1), alone("a", 5, 7), alone("a", 5, -1)];
         assert_eq!(state_of(&nodes), State::Held(lock(false, &["a"], 5, -1)));
     }

@@ -1,18 +1,18 @@
-//! Locks over a quorum of independent servers, the nodes: Redlock, run by a coordinator for its clients. This crate
-//! decides what the coordinator and the nodes do, and has no server types, clock or I/O.
+//! The protocol for locks on a quorum of independent servers, the nodes: Redlock with fencing tokens and queues. This
+//! crate makes the decisions of both coordinator and node. It has no server types, clock or I/O.
 //!
-//! * `round/`: one round of messages to all nodes, and what follows from their answers.
-//! * `node/`: what a node does with the messages of a coordinator, and what it remembers.
-//! * `turn.rs`: whether the turn of a request that waits has come.
-//! * `tie.rs`: when a request that does not wait asks again.
-//! * `patience.rs`: for how long a round waits for late answers.
-//! * `health.rs`: which nodes vote.
-//! * `pace.rs`: how quickly a node answers.
+//! The coordinator starts a [`round::Round`] for each request, and sends its [`round::Message`]s to all nodes. On each
+//! server, [`node::Node`] decides the reply and the change to the key. The round counts the replies until it has a
+//! [`round::Outcome`] for the client. After a failed acquire, [`turn::Turn`] (with `BLOCK`) or [`tie::Tie`] (without)
+//! decides when to retry.
+//!
+//! * `patience.rs`: how long a round waits for late replies.
+//! * `health.rs`, `pace.rs`: which nodes vote, and how fast they reply.
 //! * `clock.rs`: the time that a coordinator proposes as a token.
-//! * `attempt.rs`: how a node remembers which round brought a hold about.
-//! * `info.rs`: what a majority says of a lock.
+//! * `attempt.rs`: the id that links a hold to the round that acquired it.
+//! * `info.rs`: the majority's view of a lock.
 //! * `settings.rs`: the list of nodes, and how to reach them.
-//! * `reasons.rs`: why a request found no quorum, in words.
+//! * `reasons.rs`: the text of `NOQUORUM`.
 
 #![forbid(unsafe_code)]
 #![allow(

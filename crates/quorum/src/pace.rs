@@ -1,21 +1,22 @@
-//! How quickly one node answers.
+//! Tracks the latency of one node.
 
 use lock::time::SteadyMicros;
 
-/// The longest time for which a round waits for late answers, in microseconds. The client packages wait two seconds for
-/// a coordinator, and have to learn why it found no majority.
+/// The longest time that a round waits for late replies, in microseconds. It is just under the packages' timeout of two
+/// seconds, so that they receive `NOQUORUM` with its cause.
 pub const LONGEST_WAIT: u64 = 1_900_000;
 
-/// A node is no longer slow when so many votes in a row were in time, or so many microseconds after its last slow one.
+/// A node stops counting as slow after `IN_A_ROW` timely votes, or `REMEMBERED_FOR` microseconds after its last slow
+/// one.
 const IN_A_ROW: u8 = 4;
 const REMEMBERED_FOR: u64 = 60_000_000;
 
-/// See the [module](self). Times are in microseconds.
+/// One node's recent latency. Times are in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
-    /// When it last answered. If it never has, when it was first missed.
+    /// The time of the node's last reply, or of its first timeout if it has never replied.
     heard: Option<SteadyMicros>,
-    /// Whether that answer took longer than any round waits.
+    /// Whether the last reply took longer than [`LONGEST_WAIT`].
     is_too_slow: bool,
     slow_vote: Option<SlowVote>,
 }
@@ -29,13 +30,13 @@ struct SlowVote {
 }
 
 impl Pace {
-    /// Notes an answer of any kind, and what it took if it was late.
+    /// Records any reply. `took` is its latency, if it was late.
     pub fn heard(&mut self, took: Option<u64>, now: SteadyMicros) {
         self.heard = Some(now);
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }
 
-    /// Notes that an answer is overdue.
+    /// Records a timeout.
     pub fn missed(&mut self, now: SteadyMicros) {
         self.heard.get_or_insert(now);
     }
@@ -49,7 +50,8 @@ impl Pace {
         });
     }
 
-    /// Notes a vote that the node has stored in time. Other answers need no sync, so they say nothing of its disk.
+    /// Records a timely vote that the node had to store. Other replies need no fsync, so they say nothing about its
+    /// disk.
     pub fn stored_in_time(&mut self) {
         self.slow_vote.take_if(|vote| {
             vote.in_time_since += 1;
@@ -57,13 +59,13 @@ impl Pace {
         });
     }
 
-    /// What its last slow vote took, if it still counts as slow.
+    /// The latency of the last slow vote, if the node still counts as slow.
     pub fn slowness(&self, now: SteadyMicros) -> Option<u64> {
         let vote = self.slow_vote?;
         (now.0.saturating_sub(vote.at.0) < REMEMBERED_FOR).then_some(vote.took)
     }
 
-    /// Whether an answer that is overdue will hardly come while a round still waits.
+    /// Whether an overdue reply is unlikely to arrive within [`LONGEST_WAIT`].
     pub(crate) fn is_out_of_reach(&self, now: SteadyMicros) -> bool {
         let is_silent = |heard: SteadyMicros| now.0.saturating_sub(heard.0) >= LONGEST_WAIT;
         self.is_too_slow || self.heard.is_some_and(is_silent)

@@ -1,15 +1,15 @@
-//! For how long a round waits for an answer that has not come within the node timeout.
+//! Decides how long a round waits for a reply beyond the node timeout.
 //!
-//! A [`Round`](crate::round::Round) is safe however late its answers are, because the validity counts from its start.
-//! So this only weighs two costs. Giving up on a slow majority refuses and loses locks. Waiting for a minority delays
-//! rounds whose other votes are split.
+//! A [`Round`](crate::round::Round) is safe however late its replies are, because the validity counts from its start.
+//! So this is only a trade-off. Giving up on a slow majority fails acquires and loses leases, while waiting for a slow
+//! minority delays rounds with split votes.
 
 use crate::health::Health;
 use crate::pace::LONGEST_WAIT;
 use crate::round::{NodeSet, Stake};
 use lock::time::SteadyMicros;
 
-/// See the [module](self).
+/// The state from which one round's reply deadlines are computed.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     start: SteadyMicros,
@@ -18,12 +18,12 @@ pub struct Patience {
     /// The nodes that were late before the round began.
     late: NodeSet,
     answered: NodeSet,
-    /// When they became a majority.
+    /// When a majority had replied.
     majority_at: Option<SteadyMicros>,
 }
 
 impl Patience {
-    /// For a round that begins now.
+    /// Creates the state for a round that starts now.
     pub fn new(health: &Health, timeout: u64, now: SteadyMicros) -> Self {
         Self {
             start: now,
@@ -34,7 +34,7 @@ impl Patience {
         }
     }
 
-    /// Notes that a node has said yes or no. An error is neither.
+    /// Records that a node has agreed or refused. Errors do not count.
     pub fn answered(&mut self, node: usize, health: &Health, now: SteadyMicros) {
         self.answered.insert(node);
         if self.answered.count() >= health.nodes().majority() {
@@ -42,7 +42,7 @@ impl Patience {
         }
     }
 
-    /// When to give up on a node whose answer is overdue.
+    /// When to give up on a node whose reply is overdue.
     pub fn until(
         &self,
         node: usize,
@@ -55,7 +55,7 @@ impl Patience {
         }
         let after = |moment: SteadyMicros, micros| SteadyMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
-        // A node that lacks the lock says so without a sync, and would always be ahead of a slow one that has it.
+        // A node that lacks the lock replies without an fsync, so it always beats a slow node that has the lock.
         let is_needed = match stake {
             Stake::Nothing => false,
             Stake::Reply => health.is_in_slow_majority(node, now),

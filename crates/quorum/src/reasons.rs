@@ -1,17 +1,17 @@
-//! Why a request found no quorum, in words for its client. Pure.
+//! Formats the text of a `NOQUORUM` error.
 
 use super::round::{Counts, Nodes};
 use std::fmt::Write;
 
-/// The longest reason of a node and the longest text that are shown, in characters.
+/// The maximum length of one node's reason and of the whole text, in characters.
 const LONGEST: (usize, usize) = (120, 1_000);
 
 /// A node that failed, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFailure {
-    /// Where it listens.
+    /// The node's `host:port`.
     pub address: String,
-    /// What it answered, or why it did not.
+    /// The node's error reply, or the connection error.
     pub reason: String,
 }
 
@@ -48,12 +48,12 @@ pub fn describe(counts: Counts, failures: &[NodeFailure]) -> String {
     printable(&text, LONGEST.1)
 }
 
-/// What a node has said, fit for one line of a reply or a log.
+/// Truncates and escapes a node's error for a one-line reply or log entry.
 pub(crate) fn printable_reason(reason: &str) -> String {
     printable(reason, LONGEST.0)
 }
 
-/// The first characters of a text, with control characters escaped. Dots replace the rest.
+/// Escapes control characters, and truncates to `longest` characters plus `...`.
 fn printable(text: &str, longest: usize) -> String {
     let mut shown = String::new();
     for (count, letter) in text.chars().enumerate() {

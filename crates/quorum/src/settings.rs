@@ -1,4 +1,4 @@
-//! What a coordinator has to know about its nodes.
+//! The coordinator's settings, and the parser for `quorum.nodes`.
 
 use crate::round::MAX_NODES;
 
@@ -8,25 +8,25 @@ pub const NODE_TIMEOUT_MS: i64 = 100;
 pub const RETRY_DELAY_MS: i64 = 50;
 /// The default of `quorum.retry-jitter`.
 pub const RETRY_JITTER_MS: i64 = 100;
-/// The maximum of these three: a day.
+/// The maximum of the timeout and retry settings: one day.
 pub const MAX_TIME_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The settings `quorum.*`, as far as they concern the nodes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// All nodes, this server among them if it is one, as [`parse_nodes`] reads them. A majority is one of these.
+    /// The list of all nodes, in the format of [`parse_nodes`]. It includes this server if it is a node.
     pub nodes: String,
-    /// The time after which the answer of a node is late, in milliseconds.
+    /// The time after which a node's reply is overdue.
     pub node_timeout_ms: u64,
     /// The shortest pause between two rounds of a request, in milliseconds.
     pub retry_delay_ms: u64,
-    /// The most that is added to it at random.
+    /// The maximum random addition to the retry delay.
     pub retry_jitter_ms: u64,
     /// The user to log in as; `default` when it is empty and there is a password.
     pub user: String,
     pub password: String,
     pub tls: bool,
-    /// Files in PEM format; none when empty.
+    /// This and the next two fields are paths of PEM files, or empty if unset.
     pub tls_ca: String,
     pub tls_cert: String,
     pub tls_key: String,
@@ -39,8 +39,7 @@ pub struct Address {
     pub port: u16,
 }
 
-/// Reads `host:port` of each node, separated by commas or spaces. An IPv6 address stands in brackets. An empty text
-/// means no nodes. The error says what is wrong.
+/// Parses a list of `host:port`, separated by commas or spaces. IPv6 addresses need brackets. The list may be empty.
 pub fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
     let mut nodes = Vec::new();
     for word in text.split([',', ' ']).filter(|word| !word.is_empty()) {
@@ -74,7 +73,7 @@ pub fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
     Ok(nodes)
 }
 
-/// The nodes as they are shown, with commas between them.
+/// Validates a list of nodes, and returns it in comma-separated form.
 pub fn normalize_nodes(text: &str) -> Result<String, String> {
     let nodes = parse_nodes(text)?;
     Ok(nodes

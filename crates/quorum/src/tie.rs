@@ -1,41 +1,42 @@
-//! Whether a request that does not wait has found the lock busy, or has only met others who ask at the same time.
+//! Tie-breaking for non-blocking acquires: distinguishes a busy lock from votes split between concurrent requests.
 //!
-//! Requests that come together can each get some votes, and none a majority. So a request that was refused, but had a
-//! vote, asks again. It has a place in the queues from then on, as one that waits has: a node that undoes its vote
-//! keeps the lock for it. The earliest of these requests therefore has a vote in every round, goes on, and wins. The
-//! others give up after a round without a vote.
+//! Concurrent requests can each get some votes and none a majority. So a refused request that got a vote retries. From
+//! then on it has a place in the queues like a waiter, and a node that undoes its vote reserves the lock for it. The
+//! earliest request therefore gets a vote in every round, and eventually wins. The others give up after a round without
+//! a vote.
 //!
-//! The first round has no place. Otherwise a request that gives up after it could take the votes of the earliest one.
+//! The first round takes no place. Otherwise a request that gives up after that round could take the earliest one's
+//! votes.
 //!
-//! A holder that some node does not know looks like a tie that never ends, so the rounds are counted.
+//! A held lock that one node lacks looks like an endless tie, so the number of rounds is limited.
 
 use crate::round::{Answer, NodeSet, Nodes};
 use std::time::Duration;
 
-/// After so many rounds, only a call of the nodes leads to another.
+/// After this many rounds, a request retries only if the nodes notify it.
 const ROUNDS: u8 = 8;
 
-/// The most rounds of one request.
+/// The hard limit on the rounds of one request.
 const MOST_ROUNDS: u8 = 12;
 
-/// The rounds of a request that does not wait. See the [module](self).
+/// The tie-breaking state of a non-blocking acquire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tie {
     pub(super) rounds: u8,
-    /// What the nodes said in the last of them.
+    /// This and the next two sets group the nodes by their reply in the latest round.
     pub(super) granted: NodeSet,
     pub(super) refused: NodeSet,
     pub(super) unheard: NodeSet,
 }
 
-/// What follows a round that was refused.
+/// The next action after a refused round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Somebody else holds the lock, waits for it, or is about to get it.
     Busy,
-    /// A node that has not answered yet may have voted for the request.
+    /// Wait for the outstanding replies, which may include a vote.
     Listen,
-    /// Another round, after this pause at the latest.
+    /// Retry after at most this pause.
     Again(Duration),
 }
 
@@ -49,12 +50,12 @@ impl Tie {
         };
     }
 
-    /// Whether the last round was not the first, so that its votes named a place.
+    /// Whether the latest round is a retry, whose votes include a place.
     pub fn is_repeated(&self) -> bool {
         self.rounds > 1
     }
 
-    /// Notes the answer to a vote of the last round.
+    /// Records a node's reply to the latest round's vote.
     pub fn answered(&mut self, node: usize, answer: Answer) {
         self.unheard.remove(node);
         match answer {
@@ -69,8 +70,8 @@ impl Tie {
         self.is_repeated() || !self.refused.contains(node)
     }
 
-    /// The nodes that a round with divided votes need not wait for, because they are `down` and all others have
-    /// answered. The last rounds wait, in case one of them is back.
+    /// The nodes that a round with split votes can skip, because they are `down` and all others have replied. The final
+    /// rounds skip none, in case one has recovered.
     pub fn not_worth_waiting_for(&self, nodes: Nodes, down: NodeSet) -> NodeSet {
         let (granted, majority) = (self.granted.count(), nodes.majority());
         let is_divided = granted < majority && granted + self.refused.count() >= majority;
@@ -81,14 +82,14 @@ impl Tie {
         }
     }
 
-    /// What to do now that the last round was refused. `has_turn` says that the nodes have called the request.
+    /// Decides the next action after a refused round. `has_turn` means that the nodes have notified the request.
     pub fn next(&self, down: NodeSet, has_turn: bool) -> Next {
         if has_turn && self.rounds < MOST_ROUNDS {
             Next::Again(Duration::ZERO)
         } else if self.rounds >= ROUNDS {
             Next::Busy
         } else if self.granted.count() > 0 {
-            // The second round only takes the places, so there is nothing to wait for before it.
+            // Exponential backoff, starting at 0: the second round only takes the places, so it needs no pause.
             let ms = (1 << self.rounds) - 2;
             Next::Again(Duration::from_millis(ms))
         } else if self.unheard.is_within(down) {

@@ -1,18 +1,18 @@
-//! Whether the turn of a request that waits has come, as far as its coordinator knows from answers and calls.
+//! Tracks, from replies and notifications, whether a waiter's turn has come.
 //!
-//! A node calls the first request in its queue when the lock is free there. One call is not enough to ask all nodes
-//! again, because the others may not have heard of the release yet. The coordinator waits until the lock is free on a
-//! majority.
+//! A node notifies its first waiter when the lock becomes free there. One notification does not start a round, because
+//! the other nodes may not have seen the release yet. The coordinator waits until the lock is free on a majority.
 
 use crate::round::{Answer, NodeSet, Nodes};
 
-/// The nodes on which the lock is free for a request. See the [module](self).
+/// The nodes on which the lock is free for one waiter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     pub(super) free: NodeSet,
-    /// Whether a node has called since the last round began. If none has, another round would have the same outcome.
+    /// Whether a notification has arrived since the latest round began. Without one, a retry would have the same
+    /// outcome.
     pub(super) is_called: bool,
-    /// Whether a node has ever voted for the request. If the request still waits, that was in vain.
+    /// Whether any node has ever voted for this request.
     had_vote: bool,
 }
 
@@ -22,10 +22,11 @@ impl Turn {
         self.is_called = false;
     }
 
-    /// The nodes on which the lock is free, if they are too few. A vote that stayed there for a whole round would keep
-    /// the holder's renewal from copying its lock to them.
+    /// The nodes on which the lock is free, if they are a minority. A vote that stayed there for a whole round would
+    /// keep the holder's renewal from copying its lock to them.
     ///
-    /// `None` until the request has had a vote in vain: mostly a near node has only called before the distant ones.
+    /// `None` until the request has had a vote in a failed round. Before that, a minority usually just means that a
+    /// near node's notification arrived first.
     pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
         let is_minority = (1..nodes.majority()).contains(&self.free.count());
         (self.had_vote && is_minority).then_some(self.free)
@@ -36,7 +37,7 @@ impl Turn {
         self.is_called = true;
     }
 
-    /// Notes the answer to a vote. A node that granted the lock is free again when the round has failed.
+    /// Records the reply to a vote. A node that granted the lock counts as free, since a failed round undoes its vote.
     pub fn answered(&mut self, node: usize, answer: Answer) {
         match answer {
             Answer::Granted(_) => {
@@ -47,7 +48,7 @@ impl Turn {
         }
     }
 
-    /// Notes that a node has called.
+    /// Records a node's notification.
     pub fn called(&mut self, node: usize) {
         self.free.insert(node);
         self.is_called = true;
@@ -58,7 +59,7 @@ impl Turn {
         self.is_called && self.free.count() >= nodes.majority()
     }
 
-    /// Whether no node is known on which the lock is free.
+    /// Whether the lock is not known to be free on any node.
     pub fn is_held_everywhere(&self) -> bool {
         self.free.count() == 0
     }

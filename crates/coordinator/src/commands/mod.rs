@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Entry<Clients>] = &[
     Entry::of::<qinfo::QuorumInfo>(FIRST),
 ];
 
-/// Makes sure that a ttl leaves time to use the lock.
+/// Rejects a ttl that the allowance for clock drift would use up.
 fn check_ttl(ttl: Ttl) -> Result<(), Error> {
     validity(ttl, 0).map(drop).ok_or(Error::TtlTooShort)
 }

@@ -35,7 +35,7 @@ impl Command<Clients> for QuorumAcquire {
         let owner_arg = OwnerArg::parse(required(&mut args)?.bytes())?;
         let ttl = ttl(required(&mut args)?.bytes())?;
         let options = Options::parse(&mut args, &[Word::Block, Word::Shared, Word::Limit])?;
-        // Two majorities can each see room for one more.
+        // A quorum cannot enforce `LIMIT`: two different majorities could each see a free permit.
         let is_shared = match options.shared {
             None => false,
             Some(Mode::Shared { limit: None }) => true,

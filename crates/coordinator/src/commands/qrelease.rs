@@ -6,7 +6,7 @@ use crate::error::Error;
 use arguments::{Options, Word, owner, required};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Ends a hold over a quorum of servers.
+/// Releases a lock on a quorum.
 pub(crate) struct QuorumRelease;
 
 impl Command<Clients> for QuorumRelease {

@@ -1,4 +1,4 @@
-//! What clients want of a quorum, and what becomes of it.
+//! Client requests and their results.
 
 use lock::engine::Timeout;
 use lock::fence::Token;
@@ -10,11 +10,11 @@ use quorum::round::{Nodes, Outcome};
 use std::cell::RefCell;
 use std::time::Duration;
 
-/// A request of a client of this server, by a number that is never used again.
+/// Identifies a client request. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Number(pub(crate) u64);
 
-/// What a client wants.
+/// A parsed client request.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) key: Vec<u8>,
@@ -22,10 +22,10 @@ pub(crate) struct Job {
     pub(crate) task: Task,
     /// Whether an acquire asks for a share.
     pub(crate) wants_share: bool,
-    /// The attempts whose holds a renewal has found to be shares. A node outside of the majority may have an old hold of
-    /// the same owner in the other mode.
+    /// The attempts that nodes reported as shared during a renewal. The mode is kept per attempt, because a node
+    /// outside the majority may have a stale hold of the same owner in the other mode.
     pub(crate) found_shares: RefCell<Vec<Attempt>>,
-    /// Whether the answer names the owner, because the server chose it.
+    /// Whether the reply includes the owner, because the server generated it.
     pub(crate) tells_owner: bool,
 }
 
@@ -48,7 +48,7 @@ impl Job {
     }
 }
 
-/// See [`Job`].
+/// The operation of a [`Job`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Task {
     /// With a timeout, the client waits for a lock that is not free.
@@ -67,7 +67,7 @@ pub(crate) enum Task {
 }
 
 impl Task {
-    /// The length of the lease that it asks for.
+    /// The requested lease, for an acquire or a renewal.
     pub(crate) fn ttl(&self) -> Option<Ttl> {
         match *self {
             Self::Acquire { ttl, .. } | Self::Renew { ttl, .. } => Some(ttl),
@@ -86,15 +86,15 @@ impl Task {
         )
     }
 
-    /// How long a client that waits pauses before the next round; `None` if there is none. `elapsed` is the time since
-    /// the request came, and `delay` the pause if there is time for it.
+    /// The pause before a waiter's next round: `delay`, capped at the rest of its timeout. `elapsed` is the age of the
+    /// request. Returns `None` if no further round is allowed.
     pub(super) fn pause(&self, elapsed: Duration, delay: Duration) -> Option<Duration> {
         let Self::Acquire { timeout, .. } = self else {
             return None;
         };
         match (*timeout)? {
             Timeout::Forever => Some(delay),
-            // The last round begins when the time is over, if not before.
+            // The last round starts at the timeout at the latest.
             Timeout::Millis(ms) => Duration::from_millis(ms.get())
                 .checked_sub(elapsed)
                 .filter(|left| !left.is_zero())
@@ -103,7 +103,7 @@ impl Task {
     }
 }
 
-/// What became of a request.
+/// A finished request.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) number: Number,
@@ -112,12 +112,12 @@ pub(crate) struct Done {
     pub(crate) result: Finished,
 }
 
-/// See [`Done`].
+/// The result of a request.
 #[derive(Debug)]
 pub(crate) enum Finished {
     /// The outcome of the last round, and the nodes that failed in it.
     Round(Outcome, Vec<NodeFailure>),
-    /// What each node says of a lock, and why it does not vote.
+    /// Each node's view of a lock, and its reason for not voting, if any.
     Info {
         infos: Vec<NodeInfo>,
         faults: Vec<Option<String>>,

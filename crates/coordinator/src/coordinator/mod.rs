@@ -1,18 +1,17 @@
-//! Carries out the requests of clients, round by round. There is no I/O here, and time is an argument.
+//! The state machine that runs client requests as rounds. It does no I/O, and time is an argument.
 //!
-//! A [`Coordinator`] is told what clients want, what nodes answer and what time it is. It says what to send to which
-//! node, and what to tell the clients.
+//! The inputs of a [`Coordinator`] are client requests, node replies and the time. Its outputs are messages for the
+//! nodes and results for the clients.
 //!
-//! * `job.rs`: what a client wants, and what becomes of it.
-//! * `running.rs`: a round that is under way.
-//! * `overdue.rs`: answers that are awaited beyond the node timeout.
+//! * `job.rs`: client requests and their results.
+//! * `running.rs`: a round in progress.
+//! * `overdue.rs`: replies that are awaited beyond the node timeout.
 //! * `resend.rs`, `backlog.rs`: messages that a node missed while it was away.
-//! * `retry.rs`: when a request has another round.
-//! * `polls.rs`: the rounds of waiting requests that no node has called.
-//! * `poll_table.rs`: the polls that slow nodes hold up.
-//! * `waiting.rs`: clients that wait for a lock.
-//! * `watch.rs`: which nodes vote, and what their clocks say.
-//! * `survey.rs`: what the nodes say of a lock, for `LOCK.QINFO`.
+//! * `retry.rs`: scheduling a request's next round.
+//! * `polls.rs`, `poll_table.rs`: the periodic rounds of waiters, and their limit on slow nodes.
+//! * `waiting.rs`: waiters' places in the queues of the nodes.
+//! * `watch.rs`: periodic health and clock checks.
+//! * `survey.rs`: `LOCK.QINFO`.
 
 mod backlog;
 mod job;
@@ -55,10 +54,10 @@ use survey::Survey;
 use uuid::Uuid;
 use watch::{Probe, status_request};
 
-/// The longest time for which the first acquires wait for the clocks of the nodes.
+/// How long acquires wait after startup for the nodes to report their clocks.
 const FOR_CLOCKS: Duration = Duration::from_millis(500);
 
-/// Names a message to a node when its answer comes.
+/// Matches a node's reply to the message that caused it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
     round: RoundId,
@@ -66,44 +65,44 @@ pub(super) struct Tag {
     what: What,
 }
 
-/// What a message is about.
+/// Why a message was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
     Round(Message),
-    /// The status of a node that was out of reach. It gets this vote only if it answers in time.
+    /// A `STATUS` to a node that was unreachable. The enclosed vote is sent only if the node replies in time.
     BeforeVote(Message),
-    /// The status of a node, asked for at this moment.
+    /// A periodic `STATUS`, with the time at which it was sent.
     Probe(SteadyMicros),
-    /// The two questions of a survey.
+    /// `LOCK.INFO` for a survey, which also sends `Status`.
     Info,
     Status(SteadyMicros),
-    /// A request no longer waits. The answer to that does not matter.
+    /// Removes a waiter from the node's queue. The reply is ignored.
     Leave,
     /// A message from the node's [`Backlog`].
     Resent,
 }
 
-/// See the [module](self).
+/// Runs the requests of all clients against one list of nodes.
 pub(super) struct Coordinator {
     nodes: Nodes,
-    /// Where they listen.
+    /// The `host:port` of each node.
     addresses: Vec<String>,
-    /// The time after which an answer is late, in milliseconds.
+    /// The value of `quorum.node-timeout`.
     node_timeout_ms: u64,
-    /// What follows [`CHANNEL`] in the name of the channel in which nodes call the requests that wait here.
+    /// The suffix after [`CHANNEL`] of the Pub/Sub channel on which nodes notify this coordinator's waiters.
     channel: Rc<[u8]>,
     retry_delay: Duration,
     retry_jitter: Duration,
-    /// A generator of its own: that of the thread would leave something behind when the module is unloaded.
+    /// Not the thread-local generator, whose state would outlive `MODULE UNLOAD`.
     random: fastrand::Rng,
     clock: Clock,
     /// Whether the log last said that this server's own clock is wrong.
     is_clock_wrong: bool,
     health: Health,
     probes: Vec<Probe>,
-    /// Whether the nodes can call the requests that wait here.
+    /// Whether all connected nodes can send notifications to this coordinator.
     pub(super) hears_calls: bool,
-    /// Whether the settings have changed. Rounds that are under way end here, and no other begins.
+    /// Set when the settings have changed. Rounds in progress finish, but no new ones start.
     is_retired: bool,
     last_round: u64,
     requests: HashMap<Number, Pending>,
@@ -112,14 +111,14 @@ pub(super) struct Coordinator {
     polls: Polls,
     /// The messages that each node has missed.
     backlogs: Vec<Backlog>,
-    /// Requests that came before the nodes told their time.
+    /// Acquires that are delayed until the nodes have reported their clocks.
     early: Vec<Number>,
-    /// Requests whose next round is for the coordinator of the present settings.
+    /// Requests to hand to the coordinator that replaces this one.
     moved: Vec<(Number, Pending)>,
     rounds: HashMap<RoundId, Running>,
     surveys: HashMap<RoundId, Survey>,
     overdue: HashMap<RoundId, Overdue>,
-    /// How many votes came late, since that was last taken.
+    /// The number of late votes since [`take_slow_votes`](Self::take_slow_votes).
     slow_votes: u64,
     due: BTreeSet<(SteadyMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
@@ -127,18 +126,18 @@ pub(super) struct Coordinator {
     notes: Vec<Note>,
 }
 
-/// A request whose client has not been told the outcome, as far as is known.
+/// A request whose reply is not yet known to have reached its client.
 pub(super) struct Pending {
     job: Rc<Job>,
     start: SteadyMicros,
-    /// The token that it proposed first, which is its rank in the queues.
+    /// The first token that the request proposed, which is its rank in the queues.
     since: Option<Token>,
     stage: Stage,
-    /// Its last round.
+    /// The request's latest round.
     round: RoundId,
-    /// Its place in the queues of the nodes, if it has one.
+    /// The request's place in the nodes' queues, if any.
     waiter: Option<Rc<Waiter>>,
-    /// Whether it is among the postponed [`Polls`] since its last round.
+    /// Whether the request has joined the postponed [`Polls`] since its latest round.
     is_postponed: bool,
     turn: Turn,
     tie: Tie,
@@ -162,22 +161,22 @@ impl Pending {
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// Its round is under way, or the outcome is on its way to the client.
+    /// A round is in progress, or the reply is on its way to the client.
     Asking,
-    /// It goes on at this moment.
+    /// The request pauses until this time.
     Pausing(SteadyMicros),
 }
 
 /// The overdue messages that a round or a survey still waits for.
 #[derive(Default)]
 struct Overdue {
-    /// Each with what it comes to if it is given up.
+    /// Each message with the result to assume if its reply never comes.
     messages: Vec<(Tag, Sent)>,
-    /// When the next is given up, as the list of timers has it.
+    /// The time of this round's [`Due::GiveUp`] timer.
     timer: Option<SteadyMicros>,
 }
 
-/// What to do at a moment.
+/// The action of a timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
     EndRound(RoundId),
@@ -186,7 +185,8 @@ enum Due {
 }
 
 impl Coordinator {
-    /// `None` when there are no nodes, or too many. What the `former` one knows of nodes and clocks still counts.
+    /// Returns `None` if there are no nodes, or too many. Inherits node health, clock offset and backlogs from
+    /// `former`.
     pub(super) fn new(
         settings: &Settings,
         nodes: &[Address],
@@ -236,29 +236,28 @@ impl Coordinator {
         })
     }
 
-    /// Replaces all that is random, so that a test can be repeated.
+    /// Makes the random generator and the channel name deterministic.
     #[cfg(test)]
     pub(super) fn seed(&mut self, seed: u64) {
         self.random.seed(seed);
         self.channel = format!("{seed:032}").into_bytes().into();
     }
 
-    /// Which nodes vote.
     pub(super) fn health(&self) -> &Health {
         &self.health
     }
 
-    /// Notes what the clocks of this server say.
+    /// Records a reading of this server's monotonic and wall clocks.
     pub(super) fn read_clocks(&mut self, now: SteadyMicros, wall: UnixMicros) {
         self.clock.read(now, wall);
     }
 
-    /// The channel in which nodes call the requests that wait here.
+    /// The Pub/Sub channel on which nodes notify this coordinator's waiters.
     pub(super) fn channel(&self) -> Vec<u8> {
         [CHANNEL.as_bytes(), &self.channel].concat()
     }
 
-    /// Whether nothing is under way.
+    /// Whether no request, round or survey is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.requests.is_empty()
             && self.moved.is_empty()
@@ -266,12 +265,12 @@ impl Coordinator {
             && self.surveys.is_empty()
     }
 
-    /// The messages to send since the last call.
+    /// Drains the messages to send.
     pub(super) fn take_outgoing(&mut self) -> Vec<Outbound<Tag>> {
         mem::take(&mut self.outgoing)
     }
 
-    /// What to tell clients since the last call.
+    /// Drains the finished requests.
     pub(super) fn take_done(&mut self) -> Vec<Done> {
         mem::take(&mut self.done)
     }
@@ -303,8 +302,8 @@ impl Coordinator {
         }
     }
 
-    /// Notes that the settings have changed. Requests go to [`take_moved`](Self::take_moved) in place of their next
-    /// round: a majority of an old list of nodes need not meet one of the present list.
+    /// Retires this coordinator after a settings change. Requests go to [`take_moved`](Self::take_moved) instead of
+    /// starting another round, because a majority of the old nodes need not overlap a majority of the new ones.
     pub(super) fn retire(&mut self, now: SteadyMicros) {
         self.is_retired = true;
         for number in self.requests.keys().copied().collect::<Vec<_>>() {
@@ -317,7 +316,7 @@ impl Coordinator {
         mem::take(&mut self.moved)
     }
 
-    /// Goes on with a request of earlier settings. It keeps its rank and its timeout.
+    /// Takes over a request from a retired coordinator. The request keeps its rank and its timeout.
     pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
         let pending = Pending {
             tie: moved.tie,
@@ -327,7 +326,7 @@ impl Coordinator {
         self.begin_round(number, now);
     }
 
-    /// Releases what a request was granted whose client has gone before it was told.
+    /// Cancels the request of a client that disconnected before its reply, and releases any grant.
     pub(super) fn client_gone(&mut self, number: Number, now: SteadyMicros) {
         let Some(pending) = self.requests.remove(&number) else {
             return;
@@ -349,7 +348,7 @@ impl Coordinator {
         self.leave(&pending.job, pending.waiter, 0..self.nodes.count());
     }
 
-    /// Notes that a client was told what became of its request.
+    /// Forgets a request whose reply has been delivered.
     pub(super) fn client_told(&mut self, number: Number) {
         if let Some(Pending { round, .. }) = self.requests.remove(&number) {
             if let Some(running) = self.rounds.get_mut(&round) {
@@ -359,7 +358,7 @@ impl Coordinator {
         }
     }
 
-    /// Notes what came of a message in the end. This happens once for each.
+    /// Handles the final result of a message. Called once per message.
     fn answered(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: SteadyMicros) {
         match tag.what {
             What::Round(message) => {
@@ -380,7 +379,7 @@ impl Coordinator {
         }
     }
 
-    /// Notes what came of a message of a round, and returns that as an answer.
+    /// Passes the result of a message to its round, and returns the parsed reply.
     fn round_answered(
         &mut self,
         tag: Tag,
@@ -410,7 +409,7 @@ impl Coordinator {
         Some(answer)
     }
 
-    /// Sends a vote that was held back, if its node is in time again and its round still open.
+    /// Sends a deferred vote if the node replied to `STATUS` in time and the round is still undecided.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: SteadyMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
@@ -428,7 +427,7 @@ impl Coordinator {
         }
     }
 
-    /// Does what is due by now.
+    /// Fires the timers that are due.
     pub(super) fn run_timers(&mut self, now: SteadyMicros, wall: UnixMicros) {
         self.read_clocks(now, wall);
         while let Some((at, due)) = self.due.first().copied()
@@ -458,7 +457,7 @@ impl Coordinator {
         }
     }
 
-    /// The next round of a request and its first steps, unless the request has no more rounds here.
+    /// Creates a request's next round, and returns its first steps. `None` if this coordinator cannot run one.
     fn open_round(&mut self, number: Number, now: SteadyMicros) -> Option<(RoundId, Vec<Step>)> {
         if self.is_retired {
             let pending = self.requests.remove(&number);
@@ -477,7 +476,7 @@ impl Coordinator {
             },
             (Task::Renew { ttl, token }, _) => Request::Renew { ttl, token },
             (Task::Release { token }, _) => Request::Release { token },
-            // The clock stands beyond the last token, so nobody can be asked.
+            // The clock is past the largest token, so there is no token to propose.
             (Task::Acquire { .. } | Task::Info, _) => {
                 self.finish(number, Outcome::NoQuorum(Counts::default()), Vec::new());
                 return None;
@@ -500,13 +499,13 @@ impl Coordinator {
         Some((round, steps))
     }
 
-    /// Takes the steps of a round.
+    /// Executes the steps that a round has returned.
     fn follow(&mut self, round: RoundId, steps: Vec<Step>, now: SteadyMicros) {
         let outcome = steps.iter().find_map(|step| match step {
             Step::Answer(outcome) => Some(*outcome),
             Step::Send { .. } => None,
         });
-        // This comes first, because the messages say whether the request goes on waiting.
+        // Conclude first, because the messages below tell the nodes whether the request keeps waiting.
         if let Some(outcome) = outcome {
             self.conclude(round, outcome, now);
         }
@@ -580,7 +579,7 @@ impl Coordinator {
         if waiter.is_none() {
             return;
         }
-        // A node that has granted the lock knows that the request no longer waits.
+        // A node that granted the lock has already removed the request from its queue.
         let is_acquired = matches!(outcome, Outcome::Acquired { .. });
         let winner = self.rounds.get(&pending.round).filter(|_| is_acquired);
         let nodes: Vec<usize> = (0..self.nodes.count())
@@ -611,7 +610,7 @@ impl Coordinator {
         }
     }
 
-    /// For a round or a survey that begins now.
+    /// The reply timeout for a round or survey that starts now.
     fn patience(&self, now: SteadyMicros) -> Patience {
         Patience::new(
             &self.health,

@@ -1,4 +1,4 @@
-//! What the connections report of messages, and answers that are awaited beyond the node timeout.
+//! Handles the links' reports, and waits for replies beyond the node timeout.
 
 use super::watch::contact_of;
 use super::{Coordinator, Due, RoundId, Tag, What};
@@ -9,7 +9,7 @@ use quorum::reasons::NodeFailure;
 use quorum::round::{Message, Stake, Step};
 
 impl Coordinator {
-    /// Notes what a connection says of a message that [`take_outgoing`](Self::take_outgoing) returned.
+    /// Handles a link's report on a message from [`take_outgoing`](Self::take_outgoing).
     pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
         self.note_pace(tag, &report, now);
         self.track_cleanup(tag, &report, now);
@@ -64,7 +64,8 @@ impl Coordinator {
         }
     }
 
-    /// The nodes that have failed in a round, and why. Its validity can end while some are still awaited.
+    /// The nodes that failed in a round, with reasons. Includes overdue nodes, since a round can expire while awaiting
+    /// them.
     pub(super) fn failures(&self, round: RoundId) -> Vec<NodeFailure> {
         let awaited = |node| {
             let messages = &self.overdue.get(&round)?.messages;
@@ -79,7 +80,7 @@ impl Coordinator {
         })
     }
 
-    /// Notes what a report says of how quickly its node answers.
+    /// Updates the node's health and latency from a report.
     fn note_pace(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
         let is_of_round = matches!(tag.what, What::Round(_) | What::BeforeVote(_));
         match report {
@@ -123,15 +124,15 @@ impl Coordinator {
         })
     }
 
-    /// Stops waiting for a message. `None` if nobody did.
+    /// Stops waiting for a message, and returns its fallback result. `None` if it was not awaited.
     fn take_overdue(&mut self, tag: Tag) -> Option<Sent> {
         let messages = &mut self.overdue.get_mut(&tag.round)?.messages;
         let index = messages.iter().position(|(other, _)| *other == tag)?;
         Some(messages.remove(index).1)
     }
 
-    /// Sends a message that has waited for a slow login. Once its client no longer waits for the round, that could be
-    /// harmful: a vote would follow its `UNVOTE`, and a release without a token the next vote of its owner.
+    /// Sends a message that was held up by a slow login, but only if its client still waits for the round. Otherwise a
+    /// vote could arrive after its `UNVOTE`, or a release without a token after the owner's next vote.
     fn send_again(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
         let What::Round(message) = tag.what else {
             return self.ask_for_survey(tag);
@@ -149,7 +150,7 @@ impl Coordinator {
     }
 }
 
-/// Whether the answer to a message can change anything.
+/// Whether a late reply to this message is worth waiting for.
 fn may_await(tag: Tag) -> bool {
     match tag.what {
         What::Round(message) => is_vote(message),
@@ -158,7 +159,7 @@ fn may_await(tag: Tag) -> bool {
     }
 }
 
-/// Whether a round counts the answers to a message.
+/// Whether replies to this message count towards a round's majority.
 fn is_vote(message: Message) -> bool {
     !matches!(message, Message::Unvote { .. } | Message::Relock { .. })
 }

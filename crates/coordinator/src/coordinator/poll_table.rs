@@ -1,14 +1,14 @@
-//! The [polls](super::polls) that slow nodes hold up.
+//! Limits the [polls](super::polls) in flight to slow nodes.
 
 use super::job::Number;
 use super::running::RoundId;
 use quorum::round::NodeSet;
 use std::collections::{HashSet, VecDeque};
 
-/// How many polls a slow node has to answer at most. With the owners of the client packages, these fit into one read.
+/// The maximum number of polls in flight to a slow node. With the packages' owner names, they fit into one socket read.
 const AT_ONCE: usize = 32;
 
-/// See the [module](self).
+/// The polls that are in flight to slow nodes, or postponed.
 pub(super) struct Polls {
     /// For each node, the polls that it was sent while it was slow, and has not answered.
     pub(super) unanswered: Vec<HashSet<RoundId>>,
@@ -24,7 +24,7 @@ impl Polls {
         }
     }
 
-    /// How many answers in a row it takes a slow majority to get through the postponed polls.
+    /// The number of round trips that a slow majority needs for all postponed polls.
     pub(super) fn backlog(&self) -> u64 {
         (self.postponed.len() / AT_ONCE) as u64
     }

@@ -1,12 +1,12 @@
-//! Polls: the rounds that a waiting request begins because its pause is over, and not because the nodes have called it.
+//! Polls: the rounds that a waiter starts when its pause ends, without a notification from the nodes.
 //!
-//! Polls keep the request's places, and make up for a lost call. They must not cost a holder its lock, which they could
-//! in two ways:
+//! Polls refresh the waiter's places and make up for lost notifications. They could cost a holder its lock in two ways:
 //!
-//! * They share a connection with the renewals, and a node reads only 16 KB of it between two syncs. So a slow node gets
-//!   only [a few](super::poll_table) polls at a time. Further polls leave that node out, or are postponed if a majority needs it.
-//! * Their votes occupy a node that lacks the holder's lock, so that no renewal can copy the lock to it. So those votes
-//!   are withdrawn at once.
+//! * They share a connection with renewals, and a node reads only 16 KB per connection between two fsyncs. So a slow
+//!   node gets only [a few](super::poll_table) polls at a time. Further polls skip that node, or are postponed if a
+//!   majority needs it.
+//! * Their votes occupy a node that lacks the holder's lock, which keeps renewals from copying the lock there. So those
+//!   votes are withdrawn at once.
 
 use super::{Coordinator, Number, RoundId, Stage, Tag, What};
 use crate::link::Report;
@@ -34,7 +34,7 @@ impl Coordinator {
         true
     }
 
-    /// Notes what a connection says of a message, and begins the postponed polls for which that makes room.
+    /// Frees the slot of a finished poll, and starts the postponed polls that now fit.
     pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
         if let What::Round(Message::Vote { .. }) | What::BeforeVote(_) = tag.what
             && !matches!(report, Report::Overdue(_))
@@ -46,7 +46,7 @@ impl Coordinator {
             && self.has_room_for_poll(now)
             && let Some((number, round)) = self.polls.postponed.pop_front()
         {
-            // A call may have led to another round since.
+            // A notification may have started another round in the meantime.
             if self.requests.get(&number).is_some_and(|pending| {
                 pending.round == round && matches!(pending.stage, Stage::Pausing(_))
             }) {
@@ -60,7 +60,7 @@ impl Coordinator {
         full.count() == 0 || self.health.can_spare(full, now)
     }
 
-    /// Makes a poll of a round that has sent nothing yet. Returns what has to follow its votes.
+    /// Applies the restrictions for polls to a new round. Returns extra steps to execute after its votes.
     fn restrain(&mut self, round: RoundId, now: SteadyMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! What follows an acquire's round that did not get the lock: a pause and another round, or the answer to the client.
+//! Decides whether a failed acquire is retried, and when.
 
 use super::running::Running;
 use super::{Coordinator, Due, Number, RoundId, Stage};
@@ -10,14 +10,14 @@ use quorum::tie::Next;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// For how long a refused request that does not wait listens for nodes that are slower than the majority.
+/// How long a refused non-blocking acquire waits for the nodes that are slower than the majority.
 const LISTEN: Duration = Duration::from_millis(250);
 
-/// The longest pause of a request that counts on being called, while the nodes are quick. It bounds what a lost call costs.
+/// The longest pause between a waiter's polls while the nodes are fast. It bounds the cost of a lost notification.
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
 impl Coordinator {
-    /// Schedules what follows a round. False if its outcome is that of the request.
+    /// Schedules a pause after a round. Returns false if the round's outcome is final.
     pub(super) fn pause_after(
         &mut self,
         round: RoundId,
@@ -35,7 +35,7 @@ impl Coordinator {
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         let pause = match outcome {
             Outcome::NotAcquired if !task.is_patient() => Some(LISTEN),
-            // It would have had the lock, so it asks again even if its time is over.
+            // The poll found the lock free but had withdrawn its votes, so retry even after the timeout.
             Outcome::NotAcquired
                 if running.round.is_withdrawn() && pending.turn.has_come(self.nodes) =>
             {
@@ -57,7 +57,8 @@ impl Coordinator {
         if let Some(running) = self.rounds.get_mut(&round) {
             running.is_settled = true;
             running.waiter = match outcome {
-                // A request that cannot use its turn must not keep it from others. It has its place again when it asks.
+                // A waiter that reaches no majority must not block others, so it leaves the queues until its next
+                // round.
                 Outcome::NoQuorum(_) => waiter.map(|waiter| {
                     let place = waiter.place.clone();
                     Rc::new(Waiter { place, keep_ms: 0 })
@@ -69,7 +70,7 @@ impl Coordinator {
         true
     }
 
-    /// Ends or shortens the pause of a request, if what has been heard since allows that.
+    /// Ends or shortens a request's pause if new replies or notifications allow that.
     pub(super) fn go_on(&mut self, number: Number, now: SteadyMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
@@ -91,7 +92,7 @@ impl Coordinator {
         match pending.tie.next(self.health.down(now), has_turn) {
             Next::Listen => {}
             Next::Again(pause) if !pause.is_zero() => {
-                // Chance decides between nodes that have no queue.
+                // Jitter breaks ties on old nodes, which have no queue.
                 let share = f64::midpoint(self.random.f64(), 1.0);
                 let pause = pause.min(self.node_timeout() / 2).mul_f64(share);
                 self.pause(number, pause, now);
@@ -113,7 +114,7 @@ impl Coordinator {
         let has_turn = pending.turn.has_come(self.nodes);
         let is_poll = !has_turn && pending.round != RoundId::NONE && !self.is_retired;
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
-        // There is no pause after the last round, so that round is no poll.
+        // A round at the end of the request's timeout is a full round, not a poll.
         if is_poll && let Some(pause) = pending.job.task.pause(elapsed, LONGEST_REST) {
             if !self.poll(number, now) {
                 self.pause(number, pause, now);
@@ -131,7 +132,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets a request pause. A pause that has begun only becomes shorter.
+    /// Pauses a request. An existing pause can only be shortened.
     pub(super) fn pause(&mut self, number: Number, pause: Duration, now: SteadyMicros) {
         let Some(pending) = self.requests.get_mut(&number) else {
             return;
@@ -146,8 +147,8 @@ impl Coordinator {
         self.due.insert((until, Due::Retry(number)));
     }
 
-    /// Ends the round of a request that does not wait, if its votes are divided and only nodes that are down could
-    /// change that. Each round of a tie would otherwise take a whole timeout.
+    /// Ends the round of a non-blocking acquire if its votes are split and only nodes that are down have yet to reply.
+    /// Otherwise each round of a tie would take a whole node timeout.
     pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: SteadyMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
@@ -165,7 +166,7 @@ impl Coordinator {
         }
     }
 
-    /// Answers a request that pauses, if late answers to its last round show that no other round can succeed.
+    /// Fails a paused request if late replies to its last round show that no retry can succeed.
     pub(super) fn end_if_hopeless(&mut self, round: RoundId) {
         if let Some(running) = self.rounds.get(&round)
             && let Some(outcome @ Outcome::NoQuorum(_)) = running.outcome
@@ -180,7 +181,7 @@ impl Coordinator {
         }
     }
 
-    /// The usual time between two rounds of a request that waits.
+    /// The retry delay plus random jitter.
     fn delay(&mut self) -> Duration {
         self.retry_delay + self.retry_jitter.mul_f64(self.random.f64())
     }
@@ -194,7 +195,7 @@ impl Coordinator {
 fn longest_rest(running: &Running, now: SteadyMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
     let rest = LONGEST_REST.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
-    // A node keeps a place for ten times what the round has told it.
+    // Poll well before the nodes drop the place, which they do after ten times `keep_ms`.
     let keep_ms = running.waiter.as_ref().map_or(0, |waiter| waiter.keep_ms);
     rest.min(5 * Duration::from_millis(keep_ms))
 }

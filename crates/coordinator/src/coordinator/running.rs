@@ -1,4 +1,4 @@
-//! A round that is under way, with the request that it belongs to.
+//! A round in progress, with its request.
 
 use super::job::{Job, Number, Task};
 use crate::link::Sent;
@@ -10,10 +10,10 @@ use quorum::reasons::NodeFailure;
 use quorum::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
 use std::rc::Rc;
 
-/// What the client is told about a node that did not answer before the ttl was over, or whose answer does not fit.
+/// The reason reported for a node whose reply was malformed, or did not arrive before the ttl ran out.
 const NO_REASON: &str = "sent no valid reply in time";
 
-/// A round or a survey, by a number that is never used again.
+/// Identifies a round or a survey. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct RoundId(pub(super) u64);
 
@@ -21,7 +21,7 @@ impl RoundId {
     pub(super) const NONE: Self = Self(0);
 }
 
-/// A round whose messages are under way, or that may have to be undone.
+/// A round that has messages in flight, or whose grant may still have to be undone.
 pub(super) struct Running {
     pub(super) number: Number,
     pub(super) job: Rc<Job>,
@@ -30,14 +30,14 @@ pub(super) struct Running {
     pub(super) round: Round,
     pub(super) patience: Patience,
     pub(super) outcome: Option<Outcome>,
-    /// The deadline of the round, as the list of timers has it.
+    /// The time of this round's `Due::EndRound` timer.
     pub(super) deadline: Option<SteadyMicros>,
     pub(super) unanswered: usize,
-    /// The nodes that are sent nothing, because they are busy with other polls.
+    /// The nodes that this poll skips, because they have too many polls in flight.
     pub(super) left_out: NodeSet,
     /// The first error of each node, or why it did not answer.
     reasons: Vec<Option<String>>,
-    /// Whether the round no longer depends on what becomes of the client.
+    /// Set once a client disconnect can no longer require undoing this round.
     pub(super) is_settled: bool,
 }
 
@@ -67,7 +67,7 @@ impl Running {
         (running, steps)
     }
 
-    /// Notes what came of a message to a node. Returns that as an answer, and what follows from it.
+    /// Records the result of a message. Returns the parsed reply and the round's next steps.
     pub(super) fn answered(
         &mut self,
         (node, message): (usize, Message),
@@ -81,15 +81,15 @@ impl Running {
             first.get_or_insert_with(|| reason.clone());
         }
         let answer = answer_to(&self.job, message, sent);
-        // A withdrawal can be overdue while the vote before it is still awaited, and must not pass for its answer.
+        // An `UNVOTE` can time out while the preceding `VOTE` is still awaited, and must not count as the vote's reply.
         if matches!(message, Message::Unvote { .. }) {
             return (answer, Vec::new());
         }
         (answer, self.round.answered(node, answer, now))
     }
 
-    /// What depends on the answers that are still missing. After its outcome, a renewal still has to learn which nodes
-    /// need a copy of the lock, and a waiter on which of those its votes would be in the way.
+    /// How much the outstanding replies matter. They still do after the outcome: a renewal has to learn which nodes
+    /// need a copy of the lock, and a waiter where its votes would block that copy.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_patient()) {
@@ -99,18 +99,18 @@ impl Running {
         }
     }
 
-    /// Whether nothing more comes of the round.
+    /// Whether the round can be forgotten.
     pub(super) fn is_over(&self) -> bool {
         self.is_settled && self.unanswered == 0
     }
 
-    /// Whether so many nodes reject the request itself, such as its ttl, that the others are no majority.
+    /// Whether so many nodes reject the request itself, for example its ttl, that no retry can reach a majority.
     pub(super) fn is_hopeless(&self) -> bool {
         let reasons = self.reasons.iter().flatten();
         2 * reasons.filter(|reason| rejects_request(reason)).count() >= self.reasons.len()
     }
 
-    /// The nodes that failed, and why. `awaited` has the reasons of those whose answers are overdue.
+    /// The nodes that failed, with reasons. `awaited` supplies the reason for a node whose reply is overdue.
     pub(super) fn failures(
         &self,
         addresses: &[String],

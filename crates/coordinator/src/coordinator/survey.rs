@@ -1,4 +1,4 @@
-//! Asks all nodes what they say of a lock, and whether they vote.
+//! A survey implements `LOCK.QINFO`: it sends `LOCK.INFO` and `STATUS` to every node.
 
 use super::job::{Done, Finished, Job, Number};
 use super::watch::status_request;
@@ -14,27 +14,26 @@ use redis::Cmd;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// What the nodes have said so far.
+/// The replies collected for one `LOCK.QINFO`.
 pub(super) struct Survey {
     number: Number,
     start: SteadyMicros,
     pub(super) patience: Patience,
-    /// The question about the lock.
+    /// The `LOCK.INFO` command.
     command: Rc<Cmd>,
     infos: Vec<Option<NodeInfo>>,
     statuses: Vec<Option<Status>>,
 }
 
 impl Survey {
-    /// Whether the nodes that have not answered could change what is said of the lock. A client package takes that for
-    /// a coordinator that has lost its nodes.
+    /// Whether the lock's state is still `unknown`. Client packages switch to another coordinator on that reply.
     pub(super) fn is_unclear(&self, nodes: Nodes) -> bool {
         state(self.infos.iter().flatten(), nodes) == State::Unknown
     }
 }
 
 impl Coordinator {
-    /// Asks all nodes at once.
+    /// Starts a survey.
     pub(super) fn survey(&mut self, number: Number, job: &Job, now: SteadyMicros) {
         let round = self.next_round();
         let count = self.nodes.count();
@@ -54,7 +53,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends one of the two questions.
+    /// Sends a survey's `LOCK.INFO` or `STATUS`, according to `tag`.
     pub(super) fn ask_for_survey(&mut self, tag: Tag) {
         let Some(survey) = self.surveys.get(&tag.round) else {
             return;
@@ -69,7 +68,7 @@ impl Coordinator {
         });
     }
 
-    /// Notes one of the two answers of a node. The client is told when every node has answered, or will not.
+    /// Records one of a node's two replies. The survey finishes when every node has replied or failed.
     pub(super) fn surveyed(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
         let Some(mut survey) = self.surveys.remove(&tag.round) else {
             return;

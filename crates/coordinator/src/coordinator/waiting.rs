@@ -1,5 +1,4 @@
-//! Requests that wait for a lock: the places that they have in the queues of the nodes, and the calls that these send
-//! when the lock is free.
+//! Manages waiters' places in the nodes' queues, and handles the nodes' notifications that a lock is free.
 
 use super::{Coordinator, Job, Number, RoundId, Tag, What};
 use crate::link::Outbound;
@@ -12,14 +11,14 @@ use redis::Cmd;
 use std::rc::Rc;
 
 impl Coordinator {
-    /// Notes that a lock is free on a node for the request that has waited since then.
+    /// Handles a node's notification that the lock is free for the waiter with the rank `since`.
     pub(crate) fn called(&mut self, node: usize, key: &[u8], since: Token, now: SteadyMicros) {
         if self.is_retired {
-            // The coordinator of the present settings listens to the same channel.
+            // The current coordinator subscribes to the same channel, and handles the notification.
             return;
         }
         let Some(&number) = self.waiting.get(&since) else {
-            // That request no longer waits, and holds up the next one.
+            // The waiter is gone. Remove its place, which blocks the next waiter.
             let place = self.place(since);
             return self.send_leave(node, Rc::new(leave_command(key, &place)));
         };
@@ -29,7 +28,7 @@ impl Coordinator {
         self.go_on(number, now);
     }
 
-    /// The place of a request, which it gets now if it has none.
+    /// Returns a request's place in the queues, and creates it if necessary.
     pub(super) fn queue(&mut self, number: Number, now: SteadyMicros) -> Option<Rc<Waiter>> {
         let keep_ms = self.keep_ms(now);
         let pending = self.requests.get_mut(&number)?;
@@ -39,7 +38,7 @@ impl Coordinator {
             }
         } else {
             let mut since = pending.since?;
-            // A clock that was set back repeats itself.
+            // Ranks must be unique, but a clock that was set back can propose a token twice.
             while self.waiting.contains_key(&since) {
                 since = Token::new(since.get() + 1)?;
             }
@@ -54,8 +53,8 @@ impl Coordinator {
         pending.waiter.clone()
     }
 
-    /// For how long a node is to keep a place after its call. A slow majority delays both the call and the vote that
-    /// follows it. A place lasts ten times as long without a call, and has to outlast the postponed polls.
+    /// How long a node should keep a place after notifying its waiter. A slow majority delays both the notification and
+    /// the next vote. Without a notification, a place lasts ten times as long, which must cover the postponed polls.
     fn keep_ms(&self, now: SteadyMicros) -> u64 {
         let slowness = self.health.slowness_of_majority(now).unwrap_or(0);
         let for_call = slowness.saturating_mul(2).min(LONGEST_WAIT);

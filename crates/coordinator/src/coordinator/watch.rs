@@ -1,4 +1,4 @@
-//! Asks each node once a second whether it votes and what its clock says, also while no client asks for anything.
+//! Probes each node with `STATUS` once a second, even when idle, to learn whether it votes and to read its clock.
 
 use super::{Coordinator, RoundId, Tag, What};
 use crate::link::{Outbound, Report, Sent};
@@ -9,17 +9,17 @@ use quorum::pace::LONGEST_WAIT;
 use std::mem;
 use std::rc::Rc;
 
-/// The time between two questions to a node, in microseconds.
+/// The interval between probes of a node, in microseconds.
 const EVERY: u64 = 1_000_000;
 
-/// By how many microseconds the clock of this server has to differ from those of the nodes to be reported.
+/// The clock offset from the nodes above which a warning is logged, in microseconds.
 const WRONG_CLOCK: u128 = 1_000_000;
 
-/// When a node is asked next.
+/// When to probe a node next.
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
     From(SteadyMicros),
-    /// Not before it has answered.
+    /// A probe is in flight.
     UnderWay,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Note {
 }
 
 impl Coordinator {
-    /// Asks the nodes whose turn it is. To be called several times a second.
+    /// Sends the probes that are due. Call it several times a second.
     pub(crate) fn watch(&mut self, now: SteadyMicros) {
         for (node, probe) in self.probes.iter_mut().enumerate() {
             if matches!(*probe, Probe::From(from) if from <= now) {
@@ -46,12 +46,12 @@ impl Coordinator {
         }
     }
 
-    /// What to log since the last call.
+    /// Drains the pending log lines.
     pub(crate) fn take_notes(&mut self) -> Vec<Note> {
         mem::take(&mut self.notes)
     }
 
-    /// Notes what came of the question whether a node votes, be it of [`watch`](Self::watch) or of a survey.
+    /// Handles a link's report on a `STATUS` from [`watch`](Self::watch) or from a survey.
     pub(super) fn status_reported(
         &mut self,
         tag: Tag,
@@ -61,7 +61,7 @@ impl Coordinator {
     ) {
         let node = tag.node;
         let status = |sent: &Sent| status_of(sent.clone(), asked, now);
-        // One late answer can be due to a stall of this very server.
+        // Tolerate a single timeout, which a stall of this server may have caused.
         let is_doubtful = !self.health.is_late(node)
             && matches!(report, Report::Overdue(_) | Report::Final(Sent::Unknown(_)));
         match report {
@@ -102,9 +102,9 @@ impl Coordinator {
         }
     }
 
-    /// Notes what a node has said of itself.
+    /// Records a node's status, resumes its backlog, and logs any change.
     fn note_status(&mut self, node: usize, status: Status, now: SteadyMicros) {
-        // An earlier release answers with an error.
+        // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Answers
             && let Some(pace) = self.health.pace(node)
         {
@@ -120,14 +120,14 @@ impl Coordinator {
                 Note::Notice(change.text)
             });
         }
-        // During an outage, what the nodes said before it still counts.
+        // Without a majority, keep the last known clock offset.
         if self.health.voting() >= self.nodes.majority() {
             self.clock.compare(&self.health.clocks(), self.nodes);
         }
         self.report_clock();
     }
 
-    /// Notes what came of a message of a round, and soon asks a node that seems to have failed or to be back.
+    /// Records the result of a round's message, and probes the node early if it seems to have failed or recovered.
     pub(super) fn note_contact(&mut self, node: usize, contact: Contact) {
         if self.health.contacted(node, contact) {
             self.probe_soon(node);
@@ -140,7 +140,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether the first answers of the nodes may still show that the clock of this server is wrong.
+    /// Whether acquires should wait for the first `STATUS` replies, which may show that this server's clock is wrong.
     pub(super) fn awaits_clocks(&self) -> bool {
         !self.clock.is_compared()
             && !self.health.knows_all()
@@ -149,7 +149,7 @@ impl Coordinator {
 
     fn report_clock(&mut self) {
         let error = self.clock.error();
-        // It has to come well within the limit again, so that a clock at the limit does not fill the log.
+        // Hysteresis keeps an offset near the limit from flooding the log.
         let limit = WRONG_CLOCK / if self.is_clock_wrong { 2 } else { 1 };
         let is_wrong = error.unsigned_abs() > limit;
         if mem::replace(&mut self.is_clock_wrong, is_wrong) == is_wrong {
@@ -167,7 +167,7 @@ impl Coordinator {
     }
 }
 
-/// Asks a node for its status.
+/// Builds a `STATUS` request.
 pub(super) fn status_request(round: RoundId, node: usize, what: What) -> Outbound<Tag> {
     Outbound {
         tag: Tag { round, node, what },

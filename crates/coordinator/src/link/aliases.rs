@@ -1,8 +1,8 @@
-//! The deprecated commands for a node that does not know `LOCK.NODE`, or whose ACL does not permit it.
+//! Falls back to the deprecated command names if a node lacks `LOCK.NODE`, or its ACL denies it.
 //!
-//! A connection begins with `LOCK.NODE`. When the node rejects the name of a command, it has done nothing, so the
-//! request is sent once more under its other name, and the connection keeps to that one. This works in both directions,
-//! because an ACL can change while a connection is open.
+//! A connection starts with `LOCK.NODE`. A command whose name is rejected has had no effect, so it is resent under its
+//! other name, which the connection then keeps using. This works in both directions, because an ACL can change while a
+//! connection is open.
 
 use redis::{Arg, Cmd};
 
@@ -24,7 +24,8 @@ pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     let message = args.next()?;
     let mut alias = Cmd::new();
     if message == b"STATUS" {
-        // It has no alias. A vote for no time does nothing, and its error shows whether the node would take a real one.
+        // `STATUS` has no alias. A vote with a ttl of 0 has no effect, and its error shows whether the node would
+        // accept a real one.
         alias.arg(&["LOCK.QVOTE", "lock.quorum", "status", "0", "0", "0"]);
         return Some(alias);
     }

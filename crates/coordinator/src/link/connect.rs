@@ -1,8 +1,8 @@
-//! The steps that lead to a connection: the look-up, TCP, and the login with the handshake of TLS. Each has its own
-//! time, so a node that answers within the timeout can also be connected to in time. A slower one takes longer.
+//! Establishes a connection: DNS lookup, TCP connect, then TLS handshake and login. Each step has its own timeout, so
+//! connecting succeeds in time for any node whose round trip is within the node timeout.
 //!
-//! A connection ends when the name of its node stands for another address. Otherwise coordinators that connected at
-//! different times would take different servers for the same node.
+//! A connection is closed when its host name resolves to a new address. Otherwise coordinators that connected at
+//! different times would treat different servers as the same node.
 
 use super::super::transport::Transport;
 use super::host::Socket;
@@ -15,7 +15,7 @@ use std::mem;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
-/// The time between two look-ups of the name of a node that is connected, in microseconds.
+/// The interval between DNS lookups for a connected node, in microseconds.
 const CHECK_NAME_EVERY: u64 = 2_000_000;
 
 impl<T: Copy> Link<T> {
@@ -70,7 +70,7 @@ impl<T: Copy> Link<T> {
         self.failed(&reason, now);
     }
 
-    /// Whether a connection is being made to an address, and the node has not let this server in yet.
+    /// Whether the TCP connect or the login is in progress.
     pub(crate) fn is_connecting(&self) -> bool {
         match &self.state {
             State::Connecting(..) => true,
@@ -79,7 +79,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Leaves an address for the next. If there is none, the connection has failed for this reason.
+    /// Tries the host's next address, or fails with `reason` if there is none.
     pub(super) fn try_next_address(&mut self, reason: &str, now: SteadyMicros) {
         let Some(others) = self.others.take() else {
             return self.failed(reason, now);
@@ -88,7 +88,7 @@ impl<T: Copy> Link<T> {
         self.resolved(others, now);
     }
 
-    /// Leaves an address that has not answered. The wait for it was pause enough before the next attempt.
+    /// Tries the next address after a timeout. No backoff is needed, since the timeout was a pause already.
     pub(super) fn leave_silent(&mut self, reason: &str, now: SteadyMicros) {
         self.retry_after = 0;
         self.try_next_address(reason, now);
@@ -110,7 +110,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Sends the requests that have waited for the node to let this server in.
+    /// Sends the requests that waited for the login, and reports the overdue ones as unsent.
     pub(super) fn logged_in(&mut self, now: SteadyMicros) {
         let unsent = self.overdue.drain(..).map(|(tag, _)| (tag, Report::Unsent));
         self.reports.extend(unsent);
@@ -122,8 +122,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Gives the requests that wait for a connection the time of its next step. One that is sent again keeps its time,
-    /// or a node that closes every connection would keep it for ever.
+    /// Extends the deadlines of queued requests to cover the next step of connecting. A resent request keeps its
+    /// deadline, or a node that closes every connection would keep it pending forever.
     fn wait_until(&mut self, until: SteadyMicros) {
         for request in self.waiting.iter_mut().filter(|request| !request.was_sent) {
             request.due = until;
@@ -142,8 +142,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Closes the connection if that look-up has found only other addresses. One that fails says nothing, and an outage
-    /// of the name servers must not be one of the quorum.
+    /// Closes the connection if the host name no longer resolves to its address. A failed lookup is ignored, so that a
+    /// DNS outage does not take the quorum down.
     pub(super) fn name_checked(&mut self, now: SteadyMicros) {
         let Some(found) = self.name_check.as_mut().and_then(Lookup::take) else {
             return;
@@ -159,12 +159,12 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// The line for the log, if the name has moved since the last call.
+    /// Takes the log line about a changed address, if any.
     pub(crate) fn take_move(&mut self) -> Option<String> {
         self.moved.take()
     }
 
-    /// The address of a node that has no name.
+    /// The node's IP address, if it was configured by address rather than by name.
     fn ip(&self) -> Option<IpAddr> {
         self.address.host.parse().ok()
     }

@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// The server that this runs in.
+/// The server's event loop, as a link needs it.
 pub(crate) trait Host {
-    /// Has [`Link::ready`](super::Link::ready) called while the descriptor can be read from and, if `writes`, while it
-    /// can be written to. To be called again when that changes.
+    /// Registers a descriptor, so that [`Link::ready`](super::Link::ready) is called when it is readable or, with
+    /// `writes`, writable. Call it again to change `writes`.
     fn watch(&self, fd: RawFd, writes: bool) -> io::Result<()>;
 
     /// Stops watching a descriptor. To be called before the descriptor is closed.
@@ -44,7 +44,7 @@ impl Socket {
         })
     }
 
-    /// Says whether something is waiting to be written.
+    /// Switches the interest in writability on or off.
     pub(super) fn watch(&mut self, writes: bool) -> io::Result<()> {
         if mem::replace(&mut self.writes, writes) != writes {
             self.host.watch(self.transport.fd(), writes)?;

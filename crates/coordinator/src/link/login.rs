@@ -1,28 +1,28 @@
-//! How a connection begins.
+//! The handshake of a new connection.
 
 use super::super::transport::TlsFiles;
 use super::peers::Peers;
 use quorum::settings::Settings;
 use redis::cmd;
 
-/// What all connections of the same settings have in common.
+/// The connection settings that all links of a network share.
 pub(crate) struct Login {
-    /// The time after which an answer is late, in microseconds.
+    /// The node timeout, in microseconds.
     pub(super) timeout: u64,
-    /// The commands that come before all others: `HELLO` and `SUBSCRIBE`.
+    /// The encoded handshake: an optional `AUTH`, then `HELLO` and `SUBSCRIBE`.
     pub(super) commands: Vec<u8>,
-    /// Whether `AUTH` comes before them, which may fail.
+    /// Whether the handshake starts with an `AUTH` whose failure is ignored.
     pub(super) tries_user: bool,
     pub(super) tls: Option<TlsFiles>,
     pub(super) peers: Peers,
 }
 
 impl Login {
-    /// Every connection listens to the channel. With this protocol, messages can come between answers.
+    /// Every connection subscribes to `channel`. RESP3 lets Pub/Sub messages share a connection with ordinary replies.
     pub(crate) fn new(settings: &Settings, channel: &[u8]) -> Self {
         let (user, password) = (&settings.user, &settings.password);
         let mut commands = Vec::new();
-        // Released configurations may name a user that the nodes lack, and rely on their default user.
+        // Existing configurations may name a user that the nodes lack, and rely on falling back to the default user.
         let tries_user = password.is_empty() && !user.is_empty();
         if tries_user {
             cmd("AUTH")
@@ -53,8 +53,7 @@ impl Login {
         }
     }
 
-    /// The time from the first byte over a connection until the answer to `HELLO` is due, in microseconds. The handshake
-    /// of TLS 1.2 takes two round trips before that of the command.
+    /// The timeout for the reply to `HELLO`, in microseconds. A TLS 1.2 handshake adds two round trips.
     pub(super) fn duration(&self) -> u64 {
         let round_trips = if self.tls.is_some() { 3 } else { 1 };
         self.timeout.saturating_mul(round_trips)

@@ -1,4 +1,4 @@
-//! Looks up the addresses of a host and reads the files of TLS. That happens on a thread, because both can block.
+//! Resolves a host name and reads the TLS files. Both can block, so they run on a separate thread.
 
 use super::super::transport::{Tls, TlsFiles};
 use super::host::Host;
@@ -10,14 +10,14 @@ use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::thread::JoinHandle;
 
-/// What a connection needs.
+/// The result of a lookup.
 pub(super) struct Route {
     /// To be tried in this order.
     pub(super) addresses: Vec<SocketAddr>,
     pub(super) tls: Option<Tls>,
 }
 
-/// A look-up that is under way.
+/// A lookup running on its own thread.
 pub(super) struct Lookup {
     bell: UnixStream,
     thread: Option<JoinHandle<Result<Route, String>>>,
@@ -54,10 +54,10 @@ impl Lookup {
         self.bell.as_raw_fd()
     }
 
-    /// What was found, once the descriptor is ready.
+    /// Takes the result, if the thread has finished.
     pub(super) fn take(&mut self) -> Option<Result<Route, String>> {
         let found = self.thread.take_if(|thread| thread.is_finished())?.join();
-        // The panic hook has reported a panic.
+        // If the thread panicked, the panic hook has already logged it.
         Some(found.unwrap_or_else(|_| Err("DNS lookup failed".to_owned())))
     }
 }
@@ -65,8 +65,8 @@ impl Lookup {
 impl Drop for Lookup {
     fn drop(&mut self) {
         self.host.forget(self.bell.as_raw_fd());
-        // The module must not be unloaded while the thread runs its code. The owner looks at `Link::can_be_dropped`
-        // first, so that the server does not wait here.
+        // Join, because the module must not be unloaded while the thread runs its code. Callers check
+        // `Link::can_be_dropped` first, so this does not block the server.
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }

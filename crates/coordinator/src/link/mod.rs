@@ -1,15 +1,14 @@
-//! The connection to one node: made when there is something to send, kept, and made again when it breaks.
+//! The connection to one node. It is opened on demand, kept open, and reopened after a failure.
 //!
-//! All requests share the connection, and go out without waiting for each other's answers. Nothing here blocks: the
-//! event loop of the server says when the connection is ready and when time has passed.
+//! All requests are pipelined over it. Nothing blocks: the server's event loop drives I/O and timers.
 //!
-//! * `aliases.rs`: the commands for nodes of an earlier release.
-//! * `host.rs`: what this needs of the event loop.
-//! * `connect.rs`: the steps that lead to a connection, and names that move.
-//! * `lookup.rs`: the addresses of a host, and the files of TLS.
-//! * `login.rs`: the commands that come first.
-//! * `open.rs`: requests and answers over a connection that is open.
-//! * `peers.rs`: one connection per address.
+//! * `aliases.rs`: command names for nodes of older releases.
+//! * `host.rs`: the interface to the event loop.
+//! * `connect.rs`: connecting, and following DNS changes.
+//! * `lookup.rs`: resolving host names and reading TLS files.
+//! * `login.rs`: the handshake.
+//! * `open.rs`: requests and replies on an open connection.
+//! * `peers.rs`: allows only one connection per address.
 
 mod aliases;
 mod connect;
@@ -35,24 +34,24 @@ use std::mem;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// The shortest and the longest pause between two attempts to connect, in microseconds. It doubles with each failure.
+/// The minimum and maximum reconnect backoff, in microseconds. It doubles with each failure.
 const RETRY_AFTER: (u64, u64) = (50_000, 1_000_000);
 
 const TIMED_OUT: &str = "timed out";
 
-/// What came of a request to a node.
+/// The result of a request to a node.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Sent {
-    /// The node answered.
+    /// The node sent a reply other than an error.
     Answered(Value),
-    /// The node did nothing: it could not be reached, or answered an error.
+    /// The request had no effect: the node was unreachable, or replied with an error.
     Failed(String),
-    /// Nobody knows whether the node did what it was asked for.
+    /// The node may or may not have executed the request.
     Unknown(String),
 }
 
 impl Sent {
-    /// Tells errors from other answers.
+    /// Classifies a reply as success or error.
     pub(super) fn of(value: Value) -> Self {
         match value {
             Value::ServerError(error) => {
@@ -64,66 +63,67 @@ impl Sent {
     }
 }
 
-/// What a link says of a request: `Final`, or else `Overdue` and then one of the other two.
+/// A link's report on a request. Each request gets either `Final`, or `Overdue` followed by `Late` or `Unsent`.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Report {
     Final(Sent),
-    /// The node timeout is over. This is what the request comes to for a sender that waits no longer.
+    /// The node timeout has passed. Carries the result to assume if the sender stops waiting.
     Overdue(Sent),
-    /// What came of it after all, and how many microseconds that took.
+    /// The result of an overdue request, and its latency in microseconds.
     Late(Sent, u64),
-    /// The node has let this server in at last. The request has not gone out, because it may no longer be wanted.
+    /// A slow login has completed. The overdue request was not sent, because it may no longer be wanted.
     Unsent,
 }
 
-/// A request to a node. The sender knows it by its `tag`.
+/// A request to a node. Reports on it carry its `tag`.
 pub(super) struct Outbound<T> {
     pub(super) tag: T,
     pub(super) command: Rc<Cmd>,
-    /// Whether the node may carry it out twice.
+    /// Whether it is safe to resend the request after a broken connection.
     pub(super) may_repeat: bool,
 }
 
-/// See the [module](self).
+/// A reconnecting, pipelined connection to one node. `T` is the type of the requests' tags.
 pub(super) struct Link<T> {
     address: Address,
     login: Rc<Login>,
     host: Rc<dyn Host>,
     state: State<T>,
-    /// Requests that wait for a connection, or for their turn after a rejected name. The oldest is first.
+    /// Requests that wait for a connection, or behind a command that is being resent under its other name. Oldest
+    /// first.
     waiting: VecDeque<Unanswered<T>>,
-    /// Overdue requests that wait for the connection that is being made, and since when.
+    /// Requests that became overdue while connecting, with the time of that report.
     overdue: Vec<(T, SteadyMicros)>,
-    /// What came of requests, until it is taken.
+    /// The buffer for [`take_reports`](Self::take_reports).
     reports: Vec<(T, Report)>,
     /// The addresses of the host that have not been tried for this connection.
     others: Option<Route>,
-    /// The messages of the channel, until they are taken.
+    /// Received Pub/Sub messages, buffered for [`take_messages`](Self::take_messages).
     messages: Vec<Vec<u8>>,
     /// The pause after the next failure to connect.
     retry_after: u64,
-    /// The look-up that shows whether the name of the node still stands for the address of the connection.
+    /// A running DNS lookup that checks whether the host name still resolves to the connected address.
     name_check: Option<Lookup>,
     next_name_check: SteadyMicros,
-    /// The line for the log if it does not, until that is taken.
+    /// The pending log line about a changed address.
     moved: Option<String>,
 }
 
 enum State<T> {
-    /// There is no connection, and none is made before `retry`. `reason` says what became of the last one.
+    /// Disconnected for `reason`. No reconnect starts before `retry`.
     Closed {
         retry: SteadyMicros,
         reason: String,
     },
-    /// The addresses of the host are being looked up, until this moment.
+    /// A DNS lookup is running, with this deadline.
     Resolving(Lookup, SteadyMicros),
-    /// The connection is being made, until this moment.
+    /// A TCP connect is in progress, with this deadline.
     Connecting(Socket, SteadyMicros),
     Open(Open<T>),
 }
 
 impl<T> State<T> {
-    /// No connection, and no reason to wait with the next.
+    /// Disconnected, without an error.
     fn closed(retry: SteadyMicros) -> Self {
         let reason = String::new();
         Self::Closed { retry, reason }
@@ -155,7 +155,7 @@ impl<T: Copy> Link<T> {
         !matches!(self.state, State::Resolving(..)) && self.name_check.is_none()
     }
 
-    /// Whether the node is connected, but cannot call requests that wait.
+    /// Whether the node is connected but cannot notify waiters.
     pub(super) fn misses_calls(&self) -> bool {
         matches!(&self.state, State::Open(open) if !open.is_subscribed || open.uses_aliases)
     }
@@ -165,7 +165,7 @@ impl<T: Copy> Link<T> {
         self.fd() == Some(fd) || self.name_check.as_ref().map(Lookup::fd) == Some(fd)
     }
 
-    /// The descriptor of the connection, or of what leads to it.
+    /// The descriptor of the socket, or of the DNS lookup that precedes it.
     pub(super) fn fd(&self) -> Option<RawFd> {
         match &self.state {
             State::Closed { .. } => None,
@@ -176,17 +176,17 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// What came of requests since the last call.
+    /// Drains the reports on requests.
     pub(super) fn take_reports(&mut self) -> Vec<(T, Report)> {
         mem::take(&mut self.reports)
     }
 
-    /// The messages of the channel since the last call.
+    /// Drains the received Pub/Sub messages.
     pub(super) fn take_messages(&mut self) -> Vec<Vec<u8>> {
         mem::take(&mut self.messages)
     }
 
-    /// Accepts a request. [`flush`](Self::flush) sends it.
+    /// Queues a request for the next [`flush`](Self::flush).
     pub(super) fn send(&mut self, request: Outbound<T>, now: SteadyMicros) {
         let due = match &self.state {
             State::Open(open) => open.login_due().unwrap_or(now).max(self.time_out(now)),
@@ -212,7 +212,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Writes what has been accepted, and connects first if there is no connection.
+    /// Writes the queued requests, connecting first if necessary.
     pub(super) fn flush(&mut self, now: SteadyMicros) {
         if let State::Closed { retry, .. } = &self.state
             && *retry <= now
@@ -227,7 +227,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Goes on when the descriptor is ready.
+    /// Handles a readable or writable descriptor.
     pub(super) fn ready(&mut self, now: SteadyMicros) {
         self.name_checked(now);
         match &mut self.state {
@@ -249,7 +249,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Reports what has taken too long.
+    /// Times out requests, connection attempts and stalled connections.
     pub(super) fn run_timers(&mut self, now: SteadyMicros) {
         if self.is_connecting() && self.waiting.front().is_some_and(|first| first.due <= now) {
             for request in mem::take(&mut self.waiting) {
@@ -267,7 +267,7 @@ impl<T: Copy> Link<T> {
             self.give_up(&request, &reason);
         }
         match &mut self.state {
-            // Nobody can stop the thread. Later requests wait for the same look-up.
+            // The lookup thread cannot be cancelled, so later requests wait for the same lookup.
             State::Resolving(_, until) if *until <= now => {
                 *until = SteadyMicros(now.0.saturating_add(self.login.timeout));
                 self.fail_waiting("DNS lookup timed out", now);
@@ -293,8 +293,8 @@ impl<T: Copy> Link<T> {
     }
 
     /// When to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush) at the latest. While the link
-    /// [connects](Self::is_connecting), the first is also to be called several times a second. A timer for that would
-    /// keep the module from being unloaded for as long as a node is silent.
+    /// [connects](Self::is_connecting), the caller must also poll `run_timers` several times a second: a timer for that
+    /// would prevent `MODULE UNLOAD` for as long as a node is silent.
     pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
         let waiting = self.waiting.front().map(|request| request.due);
         let state = match &self.state {
@@ -306,7 +306,7 @@ impl<T: Copy> Link<T> {
         waiting.into_iter().chain(state).min()
     }
 
-    /// When a node has used up its time that is asked now.
+    /// The deadline of a request that is sent now.
     fn time_out(&self, now: SteadyMicros) -> SteadyMicros {
         SteadyMicros(now.0.saturating_add(self.login.timeout))
     }
@@ -317,13 +317,13 @@ impl<T: Copy> Link<T> {
             let value = match open.next_value() {
                 Ok(Some(value)) => value,
                 Ok(None) => {
-                    // Rejected requests go out again when no other can be rejected, so all keep their order.
+                    // Resend rejected requests only when no reply is outstanding, to preserve their order.
                     if open.expected.is_empty() {
                         self.waiting
                             .drain(..)
                             .for_each(|request| open.post(request));
                     }
-                    // TLS may have to answer.
+                    // Reading may have produced TLS records to send.
                     if let Err(error) = open.write() {
                         self.broke(&error, now);
                     }
@@ -355,7 +355,7 @@ impl<T: Copy> Link<T> {
                 Some(Expected::Late(tag, due)) => {
                     self.retry_after = 0;
                     let sent = match Sent::of(value) {
-                        // It is too late to send the request under its other name, and keep the order.
+                        // Resending it under its other name now would reorder it.
                         Sent::Failed(error) if rejects_name(&error) => {
                             Sent::Unknown(TIMED_OUT.to_owned())
                         }
@@ -372,7 +372,7 @@ impl<T: Copy> Link<T> {
                     }
                 },
                 Some(Expected::Subscription(_)) => {}
-                // Nobody asked for this answer.
+                // A reply without a request is a protocol error.
                 None => return self.broke(&ErrorKind::InvalidData.into(), now),
             }
         }
@@ -391,7 +391,7 @@ impl<T: Copy> Link<T> {
                     .partition_point(|other| other.rejection.is_some());
                 return self.waiting.insert(rejected, request);
             };
-            // The node accepts neither name. Report the error that is about the present one.
+            // The node accepts neither name. Report the error for `LOCK.NODE`, not for the alias.
             if request.is_alias {
                 sent = Sent::Failed(first);
             }
@@ -425,20 +425,20 @@ impl<T: Copy> Link<T> {
         }
         again.append(&mut self.waiting);
         again.make_contiguous().sort_by_key(|request| request.due);
-        // The next connection may reach another release.
+        // The node may have been upgraded or downgraded by the next connection.
         for request in &mut again {
             request.rejection = None;
         }
         self.waiting = again;
     }
 
-    /// Gives up what waits for a connection that could not be made.
+    /// Handles a failed connection attempt by failing all queued requests.
     fn failed(&mut self, reason: &str, now: SteadyMicros) {
         self.close(now, reason);
         self.fail_waiting(reason, now);
     }
 
-    /// Closes the connection, and returns the state before that.
+    /// Closes the connection, increases the backoff, and returns the previous state.
     fn close(&mut self, now: SteadyMicros, reason: &str) -> State<T> {
         let retry = SteadyMicros(now.0.saturating_add(self.retry_after));
         self.retry_after = (self.retry_after * 2).clamp(RETRY_AFTER.0, RETRY_AFTER.1);
@@ -455,13 +455,13 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Reports that a request has no answer.
+    /// Reports that a request will get no reply.
     fn give_up(&mut self, request: &Unanswered<T>, reason: &str) {
         let report = Report::Final(request.without_answer(reason));
         self.reports.push((request.request.tag, report));
     }
 
-    /// Reports that a request is overdue because connecting takes long. Later ones need not wait to find that out.
+    /// Reports a request as overdue because connecting is slow. Until that ends, new requests are reported so at once.
     fn set_aside(&mut self, request: &Unanswered<T>, now: SteadyMicros) {
         let (tag, sent) = (request.request.tag, request.without_answer(TIMED_OUT));
         self.overdue.push((tag, now));

@@ -1,4 +1,4 @@
-//! An open connection: requests go out one after another, and their answers come back in the same order.
+//! An open connection. Requests are pipelined, and replies arrive in the same order.
 
 use super::super::transport::Transport;
 use super::aliases::alias_of;
@@ -11,18 +11,17 @@ use redis::{Parser, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 
-/// A connection is closed when an answer is late by so many microseconds. Otherwise, requests to a node that is stopped
-/// would pile up.
+/// A connection is closed when a reply is overdue by this many microseconds, so that requests to a frozen node do not
+/// pile up.
 const STALLED_AFTER: u64 = 10_000_000;
 
-/// How many bytes are read in one turn of the event loop. A node that sends without end keeps the server busy for no
-/// longer than that takes.
+/// The maximum number of bytes read per event loop iteration, so that a flood from one node cannot stall the server.
 const READ_AT_ONCE: usize = 1 << 17;
 
-/// The longest answer, in bytes. That of `LOCK.INFO` has a tenth of it at most.
+/// The maximum size of a reply, in bytes. The reply to `LOCK.INFO` is at most a tenth of that.
 const MAX_ANSWER: usize = 1 << 20;
 
-/// A request whose answer has not come.
+/// A request that awaits its reply.
 pub(super) struct Unanswered<T> {
     pub(super) request: Outbound<T>,
     pub(super) due: SteadyMicros,
@@ -34,7 +33,7 @@ pub(super) struct Unanswered<T> {
 }
 
 impl<T> Unanswered<T> {
-    /// What it comes to if it gets no answer.
+    /// The result to report if no reply arrives.
     pub(super) fn without_answer(&self, reason: &str) -> Sent {
         if self.was_sent {
             Sent::Unknown(reason.to_owned())
@@ -44,11 +43,11 @@ impl<T> Unanswered<T> {
     }
 }
 
-/// What the next answer belongs to.
+/// A command whose reply is outstanding.
 pub(super) enum Expected<T> {
-    /// `HELLO`, which says whether the node lets this server in.
+    /// `HELLO`, whose reply shows whether the login succeeded.
     Login(SteadyMicros),
-    /// `SUBSCRIBE`. A user that has no right to it gets an error, and goes without calls.
+    /// `SUBSCRIBE`. If the ACL denies it, the connection works without notifications.
     Subscription(SteadyMicros),
     Request(Unanswered<T>),
     /// An overdue request, or `SUBSCRIBE`.
@@ -56,7 +55,7 @@ pub(super) enum Expected<T> {
 }
 
 impl<T> Expected<T> {
-    /// When the answer should have come.
+    /// The deadline of the reply.
     fn due(&self) -> SteadyMicros {
         match self {
             Self::Login(due) | Self::Subscription(due) | Self::Late(_, due) => *due,
@@ -65,7 +64,7 @@ impl<T> Expected<T> {
     }
 }
 
-/// See the [module](self).
+/// The buffers and outstanding requests of an open connection.
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
 pub(super) struct Open<T> {
     pub(super) socket: Socket,
@@ -73,26 +72,26 @@ pub(super) struct Open<T> {
     pub(super) uses_aliases: bool,
     /// Whether the node has confirmed `SUBSCRIBE`.
     pub(super) is_subscribed: bool,
-    /// Whether the next answer is that of an `AUTH` that may fail.
+    /// Whether to discard the next reply, which belongs to the optional `AUTH`.
     pub(super) skips_answer: bool,
     parser: Parser,
-    /// What is still to be written, from `written` on.
+    /// The output buffer. Bytes before `written` have been sent.
     out: Vec<u8>,
     written: usize,
-    /// What the next answers belong to, in order.
+    /// The commands whose replies are outstanding, oldest first.
     pub(super) expected: VecDeque<Expected<T>>,
-    /// How many answers are late. They are the first ones, since every request has the same time.
+    /// The number of overdue entries in `expected`. They are at the front, since all requests have the same timeout.
     late: usize,
-    /// Whether everything has been read that had arrived when the event loop reported the connection.
+    /// Whether the socket has been read empty since the last readiness event.
     is_drained: bool,
-    /// How many more bytes are read in this turn.
+    /// The remaining read budget of this event loop iteration, in bytes.
     left: usize,
-    /// How many bytes of an answer have been read that has not arrived in full.
+    /// The bytes read so far of an incomplete reply.
     unfinished: usize,
 }
 
 impl<T: Copy> Open<T> {
-    /// Logs in, which is due at `until`.
+    /// Queues the handshake, with the deadline `until`.
     pub(super) fn new(socket: Socket, login: &Login, until: SteadyMicros) -> Self {
         Self {
             socket,
@@ -114,7 +113,7 @@ impl<T: Copy> Open<T> {
         self.login_due().is_none()
     }
 
-    /// When the node's answer to the login is due, if it has not come yet.
+    /// The deadline of the login, if it is still in progress.
     pub(super) fn login_due(&self) -> Option<SteadyMicros> {
         match self.expected.front()? {
             Expected::Login(due) => Some(*due),
@@ -137,7 +136,7 @@ impl<T: Copy> Open<T> {
         }));
     }
 
-    /// Writes as much as the connection takes.
+    /// Writes until the buffer is empty or the socket would block.
     pub(super) fn write(&mut self) -> io::Result<()> {
         let transport = &mut self.socket.transport;
         while let Some(rest @ [_, ..]) = self.out.get(self.written..) {
@@ -164,13 +163,13 @@ impl<T: Copy> Open<T> {
         self.socket.watch(writes)
     }
 
-    /// The event loop has reported the connection: there may be something to read.
+    /// Resets the read budget after a readiness event.
     pub(super) fn is_readable(&mut self) {
         self.is_drained = false;
         self.left = READ_AT_ONCE;
     }
 
-    /// Reads the next answer or message. `None` when it has not arrived, or enough has been read in this turn.
+    /// Reads the next reply or push message. `None` if it is incomplete, or the read budget is spent.
     pub(super) fn next_value(&mut self) -> io::Result<Option<Value>> {
         let before = self.left;
         let mut source = Source {
@@ -196,7 +195,7 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// What the answer belongs to that has just been read.
+    /// Pops the command that the reply just read belongs to.
     pub(super) fn next_expected(&mut self) -> Option<Expected<T>> {
         let expected = self.expected.pop_front();
         if let Some(Expected::Late(..)) = expected {
@@ -205,7 +204,7 @@ impl<T: Copy> Open<T> {
         expected
     }
 
-    /// Reports the requests whose answers have become overdue.
+    /// Reports the requests that have become overdue.
     pub(super) fn report_overdue(&mut self, now: SteadyMicros, reports: &mut Vec<(T, Report)>) {
         while let Some(expected) = self.expected.get_mut(self.late)
             && let due = expected.due()
@@ -232,7 +231,7 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// When the next answer is late, or at once if there may be more to read.
+    /// The deadline of the next reply, or time zero if the read budget ran out and data may be left.
     pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
         if self.left == 0 {
             return Some(SteadyMicros(0));
@@ -242,13 +241,13 @@ impl<T: Copy> Open<T> {
     }
 }
 
-/// When a step of connecting that is due at this moment is given up. A node that is slow but gets votes counted must
-/// also be connected to.
+/// The hard deadline for a connection step that is due at `due`. Rounds accept votes that are this late, so connecting
+/// must tolerate the same delay.
 pub(super) fn at_the_latest(due: SteadyMicros) -> SteadyMicros {
     SteadyMicros(due.0.saturating_add(LONGEST_WAIT))
 }
 
-/// Where the parser reads from. It keeps the error that reading ended with, because the parser replaces it by another.
+/// The parser's input. Saves the original I/O error, which the parser would replace with its own.
 struct Source<'t> {
     transport: &'t mut Transport,
     is_drained: &'t mut bool,
@@ -266,7 +265,7 @@ impl Read for Source<'_> {
         let error = match read {
             Ok(0) => ErrorKind::UnexpectedEof.into(),
             Ok(count) => {
-                // The event loop says when there is more.
+                // After a short read, wait for the next readiness event instead of reading again.
                 *self.is_drained = count < len && self.transport.tells_all();
                 *self.left -= count;
                 return Ok(count);

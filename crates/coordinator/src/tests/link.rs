@@ -1,4 +1,4 @@
-//! The connection to a node, over real sockets to a node that the test plays.
+//! Tests of [`Link`] over real sockets, with the test acting as the node.
 
 use crate::link::{Host, Link, Login, Outbound, Report, Sent};
 use lock::time::SteadyMicros;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// How long a test waits before it fails.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The time that a node has, in the tests' own time.
+/// The node timeout, in simulated microseconds.
 const TIMEOUT: u64 = 100_000;
 
 const HELLO: &str = "*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n";
@@ -24,7 +24,7 @@ const HELLO_AUTH: &str =
     "*5\r\n$5\r\nHELLO\r\n$1\r\n3\r\n$4\r\nAUTH\r\n$7\r\ndefault\r\n$6\r\nsecret\r\n";
 const SUBSCRIBE: &str = "*2\r\n$9\r\nSUBSCRIBE\r\n$1\r\nc\r\n";
 
-/// Remembers what is watched.
+/// A fake event loop that records the registered descriptors.
 #[derive(Default)]
 struct Watched(RefCell<BTreeMap<RawFd, bool>>);
 
@@ -39,7 +39,7 @@ impl Host for Watched {
     }
 }
 
-/// A link and the node that it leads to. Time passes only when a test says so.
+/// A link and the listener of its fake node. The test advances time explicitly.
 struct Play {
     link: Link<u32>,
     host: Rc<Watched>,
@@ -47,7 +47,7 @@ struct Play {
     now: SteadyMicros,
     /// The first report of each request.
     answers: Vec<(u32, Sent)>,
-    /// The second, of those that were overdue.
+    /// The second report of each overdue request.
     late: Vec<(u32, Report)>,
 }
 
@@ -125,7 +125,7 @@ impl Play {
         stream
     }
 
-    /// Reads what was sent, which has to be this.
+    /// Asserts that the node receives `text` next.
     fn expect(&mut self, stream: &mut TcpStream, text: &str) {
         let mut read = Vec::new();
         self.turn_until(text, |_| {
@@ -138,7 +138,7 @@ impl Play {
         assert_eq!(String::from_utf8_lossy(&read), text);
     }
 
-    /// A connection that is logged in.
+    /// Accepts a connection and completes its handshake.
     fn logged_in(&mut self) -> TcpStream {
         let mut stream = self.accept();
         self.expect(&mut stream, &format!("{HELLO}{SUBSCRIBE}"));
@@ -155,7 +155,7 @@ impl Play {
         &self.answers
     }
 
-    /// Whether nothing is answered for now.
+    /// Whether no request has been reported yet.
     fn is_silent(&mut self) -> bool {
         self.turn();
         self.answers.is_empty()
@@ -243,7 +243,7 @@ fn messages_of_the_channel_come_between_answers() {
     assert_eq!(play.link.take_messages(), [b"hi".to_vec()]);
 }
 
-/// The server serves its clients in between.
+/// Reading in parts lets the server serve its clients in between.
 #[test]
 fn what_a_node_sends_in_a_flood_is_read_in_parts() {
     const MESSAGE: &[u8] = b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$2\r\nhi\r\n";
@@ -307,7 +307,7 @@ fn a_node_that_hangs_up_is_not_connected_to_in_a_hurry() {
     let mut play = Play::new("127.0.0.1", "");
     play.send(1, true);
     drop(play.logged_in());
-    // The first time it may have been an old connection.
+    // The first reconnect has no backoff, since the old connection may just have been stale.
     drop(play.logged_in());
     play.turn_until("end", |play| play.link.fd().is_none().then_some(()));
     for _ in 0..100 {
@@ -329,7 +329,7 @@ fn a_node_that_refuses_fails_requests_at_once_or_when_it_refuses_again() {
         matches!(&answers[0], (1, Sent::Failed(reason)) if reason.contains("refused")),
         "{answers:?}"
     );
-    // Whether a request waits for the next attempt or has no time for that.
+    // As the backoff grows, each request still fails, whether or not it waits for a reconnect.
     for tag in 2..9 {
         let before = play.answers.len();
         play.send(tag, true);

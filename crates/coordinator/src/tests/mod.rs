@@ -1,4 +1,4 @@
-//! The connection to a node, what the coordinator does when nodes are slow, and whether holders keep their locks.
+//! Tests of links, command encoding and slow nodes, and a simulation of a whole quorum.
 
 mod kept;
 mod link;

@@ -1,4 +1,4 @@
-//! The commands that nodes are sent.
+//! Tests of how messages are encoded.
 
 use crate::coordinator::{Job, Task};
 use crate::link::Sent;

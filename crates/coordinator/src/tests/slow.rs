@@ -1,5 +1,5 @@
-//! When a coordinator answers its clients, if nodes take their time. The test plays the nodes and their connections, and
-//! time is its own, in milliseconds.
+//! Tests of exactly when a coordinator replies if nodes are slow. Nodes, connections and time (in milliseconds) are
+//! simulated.
 
 use crate::coordinator::{Coordinator, Finished, Job, Number, Tag, Task};
 use crate::link::{Report, Sent};
@@ -15,18 +15,18 @@ use std::collections::BTreeMap;
 const TIMEOUT: u64 = 100;
 const LONGEST: u64 = 1_900;
 
-/// What a node does with messages.
+/// The behaviour of a simulated node.
 #[derive(Clone, Copy)]
 enum Node {
-    /// Says yes after so long.
+    /// Agrees after this delay.
     Yes(u64),
-    /// The same, but with a lower token than the others.
+    /// Agrees after this delay, but with a lower token than the others.
     Behind(u64),
-    /// Somebody else has the lock there.
+    /// Refuses after this delay, because another owner holds the lock.
     No(u64),
-    /// Stores votes after so long, and answers the rest at once.
+    /// Agrees after this delay, but replies to `STATUS` at once.
     Disk(u64),
-    /// Lets the coordinator in at this moment, and says yes at once from then on.
+    /// Completes the login at this time, and agrees at once from then on.
     Login(u64),
     Frozen,
     Dead,
@@ -46,7 +46,7 @@ struct Play {
 }
 
 impl Play {
-    /// A coordinator that has just heard of three healthy nodes, which become these.
+    /// A coordinator that has probed three healthy nodes, which from now on behave as `nodes` says.
     fn new(nodes: [Node; 3]) -> Self {
         Self::with_timeout(nodes, TIMEOUT)
     }
@@ -79,7 +79,7 @@ impl Play {
         )
     }
 
-    /// Does all that happens in this millisecond.
+    /// Processes all events of the current millisecond.
     fn turn(&mut self) {
         let (now, wall) = self.clocks();
         if self.now.is_multiple_of(100) {
@@ -171,7 +171,7 @@ impl Play {
         }
     }
 
-    /// What a client is told, and after how long.
+    /// Runs a request, and returns its outcome and its duration.
     fn ask(&mut self, task: Task) -> (&'static str, u64) {
         self.requests += 1;
         let (number, start, (now, wall)) = (Number(self.requests), self.now, self.clocks());
@@ -423,7 +423,7 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
     assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
 }
 
-/// The polls withdraw their votes from the first node, where that message is overdue too.
+/// The polls withdraw their votes from the slow first node, so their `UNVOTE`s time out too.
 #[test]
 fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
     for block in (400..1_500).step_by(50) {

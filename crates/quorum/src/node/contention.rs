@@ -1,7 +1,7 @@
-//! Who waits for the locks of a quorum, as operators are told. No vote depends on it.
+//! Statistics on a node's queues, for monitoring. No vote depends on them.
 //!
-//! A place begins with the time at which its request came. So a wait goes on counting when the request loses its place
-//! and asks again, or when this node restarts.
+//! A place contains the arrival time of its request. So the reported wait keeps counting if the request loses its place
+//! and rejoins, or if this node restarts.
 
 use super::queue::Extent;
 use lock::fence::Token;
@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// All queues that are not empty, in the orders in which operators ask for them.
+/// Indexes of the non-empty queues, by length and by age.
 #[derive(Debug, Default)]
 pub(super) struct Contention {
     pub(super) waiters: usize,
@@ -18,7 +18,7 @@ pub(super) struct Contention {
 }
 
 impl Contention {
-    /// Notes what has become of the queue of a lock.
+    /// Updates the indexes after a lock's queue has changed.
     pub(super) fn update(&mut self, key: &Rc<[u8]>, before: Option<Extent>, after: Option<Extent>) {
         if before == after {
             return;

@@ -1,19 +1,18 @@
-//! The attempts that have ended, as a node remembers them.
+//! A node's memory of recently ended attempts.
 //!
-//! The messages of an attempt can overtake each other, over several connections. If a vote came after the message that
-//! undoes it, it would leave a hold behind that nobody knows of, until its lease is over. So a node remembers which
-//! attempts have ended, and grants them nothing.
+//! Messages on different connections can be reordered. A `VOTE` that arrives after its `UNVOTE` would leave an orphaned
+//! hold until the lease expires. So a node remembers ended attempts and refuses their votes.
 
 use crate::attempt::Attempt;
 use std::collections::{HashSet, VecDeque};
 
-/// How many attempts are remembered. Messages overtake each other by moments, so the latest attempts are enough.
+/// The number of attempts to remember. Reordered messages arrive close together, so the most recent are enough.
 const CAPACITY: usize = 10_000;
 
 /// The attempts that have ended most recently.
 #[derive(Clone, Debug, Default)]
 pub(super) struct EndedAttempts {
-    /// Each attempt once, the latest last.
+    /// The attempts in `known`, oldest first.
     order: VecDeque<Attempt>,
     known: HashSet<Attempt>,
 }

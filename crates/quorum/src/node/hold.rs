@@ -1,4 +1,4 @@
-//! Renewals and releases of holds that a node voted for, and votes that are undone.
+//! How a node handles `EXTEND`, `END` and `UNVOTE`.
 
 use super::queue::Waiter;
 use super::vote::{is_by, later};
@@ -10,45 +10,43 @@ use lock::record::{Owner, RequestId};
 use lock::rules::{Layout, LockState, Remainder};
 use lock::time::SteadyMillis;
 
-/// The answer to a renewal.
+/// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Extended {
-    /// The hold has this token and came about by this attempt. Its lease ends at this deadline once that is written;
-    /// `None`: never.
+    /// Renewed: the hold's token, its attempt, and the deadline for the caller to write (`None` for no expiry).
     Until(Token, Attempt, Option<Deadline>),
-    /// Somebody else holds the lock alone, or the owner holds it by another grant, or by no attempt.
+    /// Another owner holds the lock exclusively, or this owner's hold has another token or is not a quorum's.
     NotYours,
-    /// Nobody holds the lock at this time of the node's monotonic clock, or only other readers do.
+    /// The lock is free, or only other readers hold it. Carries the node's monotonic time, for `RELOCK`.
     NoLock(SteadyMillis),
 }
 
-/// The answer to a release.
+/// The result of a release.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartEnded {
-    /// The hold had this token and came about by this attempt. It has ended, re-entries included.
+    /// The hold with this token and attempt has ended, including its re-entries.
     By(Token, Attempt, Remainder),
-    /// Somebody else holds the lock, or the owner holds it by another grant, or by no attempt.
+    /// Another owner holds the lock, or this owner's hold has another token or is not a quorum's.
     NotYours,
     /// Nobody holds the lock.
     NoLock,
 }
 
-/// The holder whose lock a message is about.
+/// Identifies the hold to renew or release.
 #[derive(Clone, Copy, Debug)]
 pub struct Holder<'a> {
     pub owner: Owner<'a>,
-    /// The grant that must hold the lock, if the message names one.
+    /// The token that the hold must have, if the message names one.
     pub token: Option<Token>,
     /// The request id of the owner's share, if it has one.
     pub of_share: Option<RequestId<'a>>,
 }
 
 impl Memory {
-    /// Undoes a vote. Returns the token of the hold and what is left of the lock, if the owner has a hold by this
-    /// attempt.
+    /// Undoes a vote. If the attempt held the lock, returns its token and the lock's remaining state.
     ///
-    /// A `waiter` keeps its place, unless it gives that up. If it held the lock, it knows that the lock is free, and is
-    /// not called.
+    /// `waiter` keeps its place unless its `keep_ms` is 0. If its own vote is undone, it already knows that the lock is
+    /// free, and is not notified.
     pub(crate) fn unvote(
         &mut self,
         found: &Found<'_>,
@@ -75,7 +73,7 @@ impl Memory {
         ended
     }
 
-    /// What an owner holds by an attempt.
+    /// The token of the owner's hold from this attempt, and the lock's state without that hold.
     fn part_of(
         state: &LockState<'_>,
         owner: Owner<'_>,
@@ -142,7 +140,7 @@ impl Memory {
 }
 
 impl Holder<'_> {
-    /// The token, the attempt and the deadline of the hold, if an attempt brought it about.
+    /// The token, attempt and deadline of the hold, if it is a quorum's.
     fn part(&self, state: &LockState<'_>) -> Option<(Token, Attempt, Option<Deadline>)> {
         let request = match state {
             LockState::Free => None,

@@ -1,4 +1,4 @@
-//! What a node tells operators of its queues.
+//! Read-only views of a node's queues, for monitoring.
 
 use super::Node;
 use super::queue::Queued;
@@ -12,7 +12,7 @@ impl Node {
         self.contention.waiters
     }
 
-    /// The requests that wait for a lock, the first one first.
+    /// The waiters for a lock, in queue order.
     pub fn queue_of(&self, key: &[u8]) -> impl Iterator<Item = Queued<'_>> {
         let memory = self.locks.get(key).into_iter();
         memory.flat_map(|memory| memory.queue.requests())
@@ -30,7 +30,7 @@ impl Node {
         longest.map(|(Reverse(len), key)| (key, *len))
     }
 
-    /// When the oldest request came that waits for a key which is not exempt.
+    /// The arrival time of the oldest waiter, ignoring exempt keys.
     pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<Token> {
         let mut oldest = self.contention.oldest.iter();
         oldest.find_map(|(since, key)| (!is_exempt(key)).then_some(*since))

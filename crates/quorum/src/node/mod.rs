@@ -1,19 +1,17 @@
-//! What a node does with the messages of a coordinator, and what it remembers besides the keys of locks.
+//! A node's side of the protocol: its decisions, and its in-memory state besides the keys.
 //!
-//! A node grants the lock of a quorum as it grants a lock of its own, with these differences:
+//! A node grants a quorum's lock like a single-server lock, with these differences:
 //!
-//! - A vote takes the token of the coordinator, if that is higher than all that the lock had on this node. So the nodes
-//!   agree on a token without being asked twice.
-//! - The hold keeps the attempt. A message of another attempt does not apply to it, even if the owner is the same.
-//! - A lease that starts again never becomes shorter: of its deadline and the new one, the later one counts. The
-//!   coordinator may have told its client of the earlier answer.
-//! - An attempt that has ended is granted nothing, because its messages may come late.
-//! - A lock whose key expired too early, because the clock was set, is granted to nobody else before the time is over
-//!   for which it was [promised](promises).
-//! - Clients that wait are served in the order of a [queue](queue).
+//! - A vote uses the coordinator's token if it exceeds all earlier tokens of the lock on this node. So the nodes
+//!   usually agree on a token in one round trip.
+//! - The hold stores its attempt. A message for another attempt does not affect it, even if the owner is the same.
+//! - Restarting a lease never shortens it, because the client may rely on the earlier deadline.
+//! - An ended attempt is granted nothing, because its messages may arrive late.
+//! - If a clock change expires a key early, the lock stays reserved for the time that was promised (`promises.rs`).
+//! - Waiters are served in order (`queue.rs`).
 //!
-//! A re-entry keeps the attempt. Every message about the hold then applies to all of its re-entries, and undoing a vote
-//! ends them all.
+//! A re-entry keeps the attempt. Every message about the hold applies to all its re-entries, and undoing the vote ends
+//! them all.
 
 mod contention;
 mod ended;
@@ -45,23 +43,23 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
     pub lock: Lock<'a>,
-    /// The holders, as the key has them.
+    /// The holders stored in the key.
     pub state: &'a LockState<'a>,
-    /// Whether clients wait for a lock of this server with the same key.
+    /// Whether the key also has single-server waiters.
     pub is_queued: bool,
     pub now: Now,
 }
 
-/// What a node remembers of one lock.
+/// A node's in-memory state for one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Memory {
     promises: Promises,
     queue: Queue,
 }
 
-/// Calls to coordinators whose clients wait.
+/// Notifying waiters.
 impl Memory {
-    /// Calls the requests whose turn it is. The lock is still as it was found.
+    /// Notifies the waiters whose turn it is, after a message that left the key unchanged.
     fn call_next(&mut self, found: &Found<'_>) {
         let now = found.now.steady.as_millis();
         let expiry = found.state.next_expiry().map(|deadline| {
@@ -71,8 +69,8 @@ impl Memory {
         self.call(Room::of(found.state), expiry, now);
     }
 
-    /// Calls the requests whose turn it is after a hold has ended or time has passed. The lock is free as far as its
-    /// key is concerned.
+    /// Notifies the waiters whose turn it is, after a release or a timer. Assumes that the key is free, and checks only
+    /// the promises.
     pub(crate) fn freed(&mut self, now: SteadyMillis) {
         self.call(Room::Everybody, None, now);
     }
@@ -82,41 +80,41 @@ impl Memory {
         self.queue.call(room.max(promised), expiry.max(until), now);
     }
 
-    /// Notes that somebody has deleted the lock.
+    /// Drops the promises after the key was deleted, and notifies the next waiters.
     pub(crate) fn taken_away(&mut self, now: SteadyMillis) {
         self.promises = Promises::default();
         self.freed(now);
     }
 
-    /// The requests to call since the last time.
+    /// Drains the places to notify.
     pub(crate) fn take_calls(&mut self) -> Vec<Place> {
         self.queue.take_calls()
     }
 
-    /// The last moment of all promises.
+    /// When the last promise expires.
     #[cfg(test)]
     pub(crate) fn promised_until(&self) -> Option<SteadyMillis> {
         self.promises.until()
     }
 
-    /// When to call [`freed`](Self::freed) because time has passed.
+    /// When a timer has to call [`freed`](Self::freed).
     #[cfg(test)]
     pub(crate) fn due(&self) -> Option<SteadyMillis> {
         self.queue.due()
     }
 }
 
-/// What this server remembers as a node.
+/// This server's in-memory state as a node.
 ///
-/// Nodes keep the locks of a quorum in one database, so the key alone names a lock.
+/// A quorum's locks are all in one database, so the key alone identifies a lock.
 #[derive(Debug, Default)]
 pub struct Node {
     ended: EndedAttempts,
-    /// A hash table would keep its memory when the locks have expired, and stall the server when it grows.
+    /// A B-tree, because a hash table would stall the server when it grows, and not shrink when locks expire.
     locks: BTreeMap<Rc<[u8]>, Memory>,
-    /// When the last promise about a lock ends.
+    /// Locks by the time at which their last promise expires.
     ends: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
-    /// When to look whether a request has to be called.
+    /// Locks by the time at which their queue has to be rechecked.
     due: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
     calls: Vec<Call>,
     contention: Contention,
@@ -129,7 +127,7 @@ pub struct Call {
     pub place: Place,
 }
 
-/// The messages of coordinators.
+/// Handlers for coordinators' messages.
 impl Node {
     /// Decides a vote.
     pub fn vote(
@@ -146,7 +144,7 @@ impl Node {
         })
     }
 
-    /// Replaces the first token of this attempt's hold by the second, which may be lower.
+    /// Changes the token of this attempt's hold from `tokens.0` to `tokens.1`, which may be lower.
     pub fn settle(
         &mut self,
         found: &Found<'_>,
@@ -176,8 +174,8 @@ impl Node {
         })
     }
 
-    /// Undoes a vote, which may still be under way. Returns the token of the hold and what is left of the lock, if the
-    /// owner has a hold by this attempt.
+    /// Undoes a vote, even one that has yet to arrive. If the attempt held the lock, returns its token and the lock's
+    /// remaining state.
     pub fn unvote(
         &mut self,
         found: &Found<'_>,
@@ -206,7 +204,7 @@ impl Node {
     }
 }
 
-/// What happens to locks without a message.
+/// Timers and keyspace events.
 impl Node {
     /// Whether the node remembers nothing about any lock.
     pub fn is_idle(&self) -> bool {
@@ -218,7 +216,7 @@ impl Node {
         self.locks.contains_key(lock.key)
     }
 
-    /// Notes that somebody has deleted a lock, by `DEL` or the like. It is free.
+    /// Frees a lock whose key was deleted, for example by `DEL`.
     pub fn taken_away(&mut self, lock: Lock<'_>, now: Now) {
         if self.remembers(lock) {
             self.change(lock.key, |memory| {
@@ -227,7 +225,7 @@ impl Node {
         }
     }
 
-    /// Notes that somebody has deleted all keys. Clients that wait ask again by themselves.
+    /// Forgets all locks after a database flush. Waiters rejoin with their next poll.
     pub fn flushed(&mut self) {
         self.locks = BTreeMap::new();
         self.ends = BTreeSet::new();
@@ -240,7 +238,7 @@ impl Node {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Looks at up to `count` locks, and calls the requests whose turn has come because time has passed.
+    /// Rechecks up to `count` locks whose timers are due, and notifies the waiters whose turn has come.
     pub fn run_timers(&mut self, now: Now, count: usize) {
         let now = now.steady.as_millis();
         for _ in 0..count {
@@ -255,18 +253,18 @@ impl Node {
         }
     }
 
-    /// Whether there are requests to call.
+    /// Whether notifications are pending.
     pub fn has_calls(&self) -> bool {
         !self.calls.is_empty()
     }
 
-    /// Up to `count` of the requests to call, the first ones first.
+    /// Takes up to `count` pending notifications, oldest first.
     pub fn take_calls(&mut self, count: usize) -> Vec<Call> {
         let count = count.min(self.calls.len());
         self.calls.drain(..count).collect()
     }
 
-    /// Forgets the promises about up to `count` locks that are over. To be called now and then. True if more may be.
+    /// Drops the expired promises of up to `count` locks. Call it periodically. Returns true if more may be left.
     pub fn give_back(&mut self, now: Now, count: usize) -> bool {
         let now = now.steady.as_millis();
         for _ in 0..count {
@@ -281,7 +279,7 @@ impl Node {
         true
     }
 
-    /// Changes what the node remembers about a lock, and keeps the timers and the figures in step.
+    /// Applies `change` to a lock's state, and updates the timers and statistics.
     fn change<R>(&mut self, key: &[u8], change: impl FnOnce(&mut Memory) -> R) -> R {
         let (key, mut memory) = self
             .locks
@@ -306,7 +304,7 @@ impl Node {
     }
 }
 
-/// Moves a lock to another moment.
+/// Moves a lock's entry in a timer index from `before` to `after`.
 fn reschedule(
     moments: &mut BTreeSet<(SteadyMillis, Rc<[u8]>)>,
     key: &Rc<[u8]>,

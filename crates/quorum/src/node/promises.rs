@@ -1,8 +1,7 @@
-//! Until when a node has promised a lock to the attempts that it voted for, by the monotonic clock.
+//! Promises: a node's copy of each lease on the monotonic clock.
 //!
-//! The lease of a hold is the deadline of its key, by the wall clock. When somebody sets that clock forward, the key
-//! expires while the client still relies on the lock. So a node votes for nobody else before the lease is over by both
-//! clocks.
+//! A key expires by the wall clock. If that clock is set forward, the key expires while the client still relies on the
+//! lock. So a node votes for no other attempt until the lease has expired on both clocks.
 
 use super::queue::Room;
 use crate::attempt::Attempt;
@@ -18,9 +17,9 @@ pub(super) struct Promises(Promised);
 enum Promised {
     #[default]
     Nothing,
-    /// To one attempt, up to this moment.
+    /// Promised to one attempt until this time.
     Exclusive(Attempt, SteadyMillis),
-    /// To several attempts: the last moment of each, and the same in the order of time.
+    /// Promised to readers: the deadlines by attempt, and the same entries ordered by time.
     Shared(
         BTreeMap<Attempt, SteadyMillis>,
         BTreeSet<(SteadyMillis, Attempt)>,
@@ -28,7 +27,7 @@ enum Promised {
 }
 
 impl Promises {
-    /// Whether a promise to another attempt forbids to grant the lock to this one.
+    /// Whether a promise to another attempt prevents a grant to this one.
     pub(super) fn keep_out(&self, attempt: Attempt, is_shared: bool, now: SteadyMillis) -> bool {
         match &self.0 {
             Promised::Nothing => false,
@@ -69,7 +68,7 @@ impl Promises {
         }
     }
 
-    /// The last moment of the promise to an attempt.
+    /// When the promise to an attempt expires.
     fn until_of(&self, attempt: Attempt) -> Option<SteadyMillis> {
         match &self.0 {
             Promised::Exclusive(holder, until) if *holder == attempt => Some(*until),
@@ -94,7 +93,7 @@ impl Promises {
         }
     }
 
-    /// Who can be granted the lock beside those to whom it is promised, and when everybody can.
+    /// Which requests the promises still admit, and when they will all have expired.
     pub(super) fn room(&self, now: SteadyMillis) -> (Room, Option<SteadyMillis>) {
         let Some(until) = self.until().filter(|until| *until >= now) else {
             return (Room::Everybody, None);
@@ -106,7 +105,7 @@ impl Promises {
         (room, Some(SteadyMillis(until.0.saturating_add(1))))
     }
 
-    /// The last moment of all promises; `None` if there are none.
+    /// When the last promise expires. `None` if there are none.
     pub(super) fn until(&self) -> Option<SteadyMillis> {
         match &self.0 {
             Promised::Nothing => None,

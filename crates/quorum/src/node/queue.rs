@@ -1,16 +1,15 @@
-//! The clients that wait for a lock of a quorum, as one node knows them.
+//! One node's queue of waiters for a quorum's lock.
 //!
-//! A client has a place by the moment at which its request came. All nodes have the same order, so no two clients block
-//! each other on different nodes. A node votes for nobody while a client waits that came earlier. When the lock is
-//! free, it calls the coordinator of the first client, and those of all readers that are next to each other at the
-//! front.
+//! Waiters are ordered by their arrival time at their coordinator. All nodes have the same order, so two waiters cannot
+//! block each other on different nodes. A node refuses a vote while an earlier, conflicting request waits. When the
+//! lock becomes free, it notifies the coordinator of the first waiter, or of each consecutive reader at the front.
 //!
-//! Nothing here grants anything. A node may always refuse a vote, and a call is a hint: one that is lost, or a place
-//! that the node does not know yet, costs time and not safety.
+//! The queue grants nothing. A node may always refuse a vote, and a notification is only a hint, so a lost notification
+//! or a missing place costs time but not safety.
 //!
-//! After a call, the coordinator has to ask within its node time-out. Otherwise its client loses the place until it
-//! asks again, so that nobody waits for longer for a client that is gone. A request that has not asked for ten
-//! time-outs loses its place wherever that is, so that operators are not shown clients that are gone.
+//! A notified coordinator must request a vote within `keep_ms`. Otherwise the waiter loses its place until its next
+//! round, so that a dead client does not block the queue. Any waiter that is silent for ten times `keep_ms` is dropped
+//! too, so that monitoring shows no dead clients.
 
 use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
@@ -19,25 +18,23 @@ use lock::time::SteadyMillis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The place of a request that waits.
+/// A waiter's position in the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// The token that the request proposed first, which is the time at which it came. No two requests of a coordinator
-    /// have the same.
+    /// The first token that the request proposed, which is its arrival time. Unique within a coordinator.
     pub since: Token,
-    /// What follows [`CHANNEL`] in the name of the channel to which the coordinator listens. Every coordinator has its
-    /// own.
+    /// The suffix after [`CHANNEL`] of the coordinator's own Pub/Sub channel.
     pub channel: Rc<[u8]>,
 }
 
-/// How the channels of all coordinators begin. A node publishes in no others.
+/// The prefix of all coordinators' channels. A node sends its notifications to no others.
 pub const CHANNEL: &str = "lock.quorum:";
 
 /// A request that waits if the lock is not free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiter {
     pub place: Place,
-    /// For how many milliseconds the node waits for the request when its turn has come.
+    /// How long the node keeps the place after notifying the waiter.
     pub keep_ms: u64,
 }
 
@@ -45,36 +42,36 @@ pub struct Waiter {
 #[derive(Clone, Copy, Debug)]
 pub struct Queued<'a> {
     pub owner: Owner<'a>,
-    /// The time at which it came.
+    /// The request's arrival time.
     pub since: Token,
     pub is_shared: bool,
 }
 
-/// A queue that is not empty.
+/// A summary of a non-empty queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) len: usize,
-    /// When its first request came.
+    /// The arrival time of the first waiter.
     pub(super) since: Token,
 }
 
-/// A node remembers a request for so many time-outs if it does not ask again while others have the lock.
+/// A waiter that sends no vote is dropped after this multiple of its `keep_ms`.
 const UNHEARD: u64 = 10;
 
-/// What the node knows about a request that waits.
+/// A queue entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Waiting {
     owner: OwnerBuf,
     is_shared: bool,
     keep_ms: u64,
-    /// When it asked last.
+    /// When the waiter last joined or refreshed its place.
     asked: SteadyMillis,
-    /// Since when it knows that the lock is free.
+    /// When the waiter was told that the lock is free.
     called: Option<SteadyMillis>,
 }
 
 impl Waiting {
-    /// The last moment at which others wait for this request if it is the first.
+    /// When this waiter times out if it is first in the queue.
     fn until(&self) -> SteadyMillis {
         let (from, ms) = match self.called {
             Some(called) => (called, self.keep_ms),
@@ -83,14 +80,14 @@ impl Waiting {
         SteadyMillis(from.0.saturating_add(ms))
     }
 
-    /// The last moment at which it counts as waiting, unless it asks again.
+    /// When this waiter times out anywhere in the queue, unless it refreshes its place.
     fn remembered_until(&self) -> SteadyMillis {
         let ms = self.keep_ms.saturating_mul(UNHEARD);
         SteadyMillis(self.asked.0.saturating_add(ms)).max(self.until())
     }
 }
 
-/// Who can be granted a lock.
+/// Which kinds of request a lock currently admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Room {
     Everybody,
@@ -112,18 +109,18 @@ impl Room {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Queue {
     places: BTreeMap<Place, Waiting>,
-    /// The places of those that do not share the lock.
+    /// The places of exclusive waiters.
     writers: BTreeSet<Place>,
     /// All places, by [`Waiting::remembered_until`].
     ends: BTreeSet<(SteadyMillis, Place)>,
-    /// When to look at the lock, because it is free by then if nobody renews it.
+    /// When the lock expires unless it is renewed.
     free_at: Option<SteadyMillis>,
-    /// The requests to call.
+    /// The places to notify.
     calls: Vec<Place>,
 }
 
 impl Queue {
-    /// Whether a request has to let others go first. A request without a place is behind all others.
+    /// Whether a conflicting waiter is ahead of this request. A request without a place ranks last.
     pub(super) fn is_before(&self, place: Option<&Place>, is_shared: bool) -> bool {
         let first = if is_shared {
             self.writers.first()
@@ -133,7 +130,7 @@ impl Queue {
         first.is_some_and(|first| place.is_none_or(|place| first < place))
     }
 
-    /// Adds a request, or notes that it has asked again. `knows` says that it knows the lock to be free.
+    /// Adds a waiter or refreshes its place. With `knows`, it counts as already notified that the lock is free.
     pub(super) fn join(
         &mut self,
         waiter: &Waiter,
@@ -172,7 +169,7 @@ impl Queue {
         }
     }
 
-    /// Calls the requests whose turn it is, unless they know that. `end` says when a lock expires that is held.
+    /// Notifies the waiters whose turn it is, once each. `end` is the expiry of the lock, if it is held.
     pub(super) fn call(&mut self, room: Room, end: Option<SteadyMillis>, now: SteadyMillis) {
         self.drop_silent(now);
         self.drop_forgotten(now);
@@ -200,8 +197,8 @@ impl Queue {
         }
     }
 
-    /// Drops the first requests while their coordinators are silent. Others of the same coordinator are dropped with
-    /// them, so that nobody waits for each of them in turn.
+    /// Drops timed-out waiters from the front. Their coordinator is presumed dead, so its other waiters go too, unless
+    /// they were refreshed later. Otherwise each would block the queue for another timeout.
     fn drop_silent(&mut self, now: SteadyMillis) {
         while let Some((place, waiting)) = self.places.first_key_value()
             && waiting.until() < now
@@ -216,7 +213,7 @@ impl Queue {
         }
     }
 
-    /// Drops the silent requests behind the first, which would be dropped as soon as they came to the front.
+    /// Drops timed-out waiters from the rest of the queue.
     fn drop_forgotten(&mut self, now: SteadyMillis) {
         while self.ends.first().is_some_and(|(end, _)| *end < now)
             && let Some((_, place)) = self.ends.pop_first()
@@ -225,7 +222,7 @@ impl Queue {
         }
     }
 
-    /// When to use [`call`](Self::call) because time has passed.
+    /// When a timer has to run [`call`](Self::call).
     pub(super) fn due(&self) -> Option<SteadyMillis> {
         let (_, first) = self.places.first_key_value()?;
         let (earliest_end, _) = self.ends.first()?;
@@ -242,7 +239,7 @@ impl Queue {
         })
     }
 
-    /// All requests, the first one first.
+    /// All waiters, in queue order.
     pub(super) fn requests(&self) -> impl Iterator<Item = Queued<'_>> {
         self.places.iter().map(|(place, waiting)| Queued {
             owner: waiting.owner.as_owner(),
@@ -251,7 +248,7 @@ impl Queue {
         })
     }
 
-    /// The requests to call since the last time.
+    /// Drains the places to notify.
     pub(super) fn take_calls(&mut self) -> Vec<Place> {
         std::mem::take(&mut self.calls)
     }

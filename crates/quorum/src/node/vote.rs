@@ -1,4 +1,4 @@
-//! Votes, and the messages that follow a vote on which a majority agreed.
+//! How a node handles `VOTE`, `SETTLE` and `RELOCK`.
 
 use super::queue::Waiter;
 use super::{Found, Memory};
@@ -9,7 +9,7 @@ use lock::record::{Owner, Record, RequestId};
 use lock::rules::{Acquire, Layout, LockState, Mode, Put, Write, grant_under, lease};
 use lock::time::{SteadyMillis, UnixMicros};
 
-/// What a coordinator asks for, and for whom.
+/// The arguments that `VOTE`, `SETTLE` and `RELOCK` have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct Ballot<'a> {
     pub owner: Owner<'a>,
@@ -20,7 +20,6 @@ pub struct Ballot<'a> {
 }
 
 impl<'a> Ballot<'a> {
-    /// A request of one attempt.
     pub fn new(owner: Owner<'a>, ttl: Ttl, attempt: Attempt, is_shared: bool) -> Self {
         Self {
             owner,
@@ -31,7 +30,7 @@ impl<'a> Ballot<'a> {
         }
     }
 
-    /// The same as a request for a lock of this server.
+    /// The equivalent single-server request.
     pub fn asked(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner,
@@ -46,7 +45,7 @@ impl<'a> Ballot<'a> {
         }
     }
 
-    /// The hold of this attempt, in the mode that it asks for.
+    /// This attempt's existing hold, if it has the requested mode.
     fn hold(&self, state: &LockState<'_>) -> Option<Held> {
         match state {
             LockState::Exclusive(hold) if !self.is_shared && hold.is_of(self.owner) => {
@@ -71,7 +70,7 @@ impl<'a> Ballot<'a> {
         }
     }
 
-    /// When the lease of a hold ends if it starts again now; `None`: never.
+    /// The deadline of `held` if its lease restarts now. `None` means no expiry.
     fn again(&self, held: &Held, now: UnixMicros) -> Option<Deadline> {
         later(held.deadline, self.ttl, self.is_shared, now)
     }
@@ -84,7 +83,7 @@ struct Held {
     holds: u64,
 }
 
-/// Whether a request id is that of an attempt.
+/// Whether `request` is the id of `attempt`.
 pub(super) fn is_by(request: Option<RequestId<'_>>, attempt: Attempt) -> bool {
     request.and_then(Attempt::of_request) == Some(attempt)
 }
@@ -100,14 +99,14 @@ pub(super) fn later(
     deadline.map(|deadline| deadline.max(lease))
 }
 
-/// The answer to a vote, or to a message that follows one.
+/// The result of `VOTE`, `SETTLE` or `RELOCK`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Voted {
-    /// The attempt holds the lock under this token once `Write` is done.
+    /// Granted with this token. The caller must apply the `Write`.
     Granted(Token, Write),
-    /// The attempt holds the lock already. The lease ends at this deadline once that is written; `None`: never.
+    /// The attempt already holds the lock. The caller must write this deadline (`None` for no expiry).
     Kept(Token, Option<Deadline>),
-    /// The attempt holds the lock already, and has this token once `Write` is done.
+    /// The attempt's hold gets this new token. The caller must apply the `Write`.
     Settled(Token, Write),
     /// Somebody else holds the lock or is before this client in the queue, or the hold is gone.
     Refused,
@@ -115,18 +114,18 @@ pub enum Voted {
     NoTokenLeft,
 }
 
-/// The time in which a node that lost a lock may grant it again.
+/// The period in which a node accepts a `RELOCK`.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
-    /// When the node said that nobody holds the lock, by its own monotonic clock.
+    /// When the node reported the lock as missing, by its own monotonic clock.
     pub at: SteadyMillis,
-    /// Milliseconds from then.
+    /// The length of the period, in milliseconds.
     pub within: u64,
 }
 
 impl Window {
-    /// Whether the time is not over. At its end, another owner may already have the lock. If `at` is in the future, the
-    /// server has been restarted since, and the window is closed.
+    /// Whether `now` is inside the window. Afterwards, another owner may have the lock. An `at` in the future means
+    /// that the server has restarted, which closes the window.
     fn is_open(&self, now: SteadyMillis) -> bool {
         let passed = now.0.checked_sub(self.at.0);
         passed.is_some_and(|passed| passed < self.within)
@@ -134,10 +133,10 @@ impl Window {
 }
 
 impl Memory {
-    /// Decides a vote. A lock that can be granted gets `token`, or a higher one if the lock has had that here. A
-    /// repeated vote starts the lease again.
+    /// Decides a vote. A grant gets `token`, raised if necessary above the lock's earlier tokens on this node. A
+    /// duplicate vote restarts the lease.
     ///
-    /// A `waiter` that is refused joins the queue.
+    /// A refused `waiter` joins the queue.
     pub(crate) fn vote(
         &mut self,
         found: &Found<'_>,
@@ -171,7 +170,7 @@ impl Memory {
         voted
     }
 
-    /// Notes that a request was refused. If it waits, it is called when its turn has come.
+    /// Queues a refused request if it is a waiter, and notifies the waiters whose turn it is.
     fn refuse(&mut self, found: &Found<'_>, ballot: &Ballot<'_>, waiter: Option<&Waiter>) {
         let now = found.now.steady.as_millis();
         if let Some(waiter) = waiter {
@@ -246,7 +245,7 @@ impl Memory {
             .make(ballot.attempt, ballot.is_shared, ballot.ttl, now);
     }
 
-    /// Whether the lock can be granted, whoever is in the queue.
+    /// Whether the lock can be granted, ignoring the quorum's queue.
     fn has_room(&self, found: &Found<'_>, ballot: &Ballot<'_>) -> bool {
         let now = found.now.steady.as_millis();
         !found.is_queued

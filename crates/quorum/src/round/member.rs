@@ -4,19 +4,19 @@ use super::message::{Answer, Message, Step};
 use crate::attempt::Attempt;
 use lock::fence::Token;
 
-/// What is known of a node.
+/// The state of one node in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Member {
-    /// It has not answered the first message.
+    /// The node has not replied to the first message.
     Asked,
-    /// It granted another token and has been told the one that counts.
+    /// The node granted a different token, and has been sent `SETTLE`.
     Settling,
-    /// Its last answer.
+    /// The node's latest reply.
     Said(Answer),
 }
 
 impl Member {
-    /// The token that it granted, if it has not been told another.
+    /// The token that the node granted, unless a `SETTLE` is pending.
     pub(super) fn granted(&self) -> Option<Token> {
         match self {
             Self::Said(Answer::Granted(token)) => Some(*token),
@@ -24,12 +24,12 @@ impl Member {
         }
     }
 
-    /// Whether it has granted the lock, or may still say so.
+    /// Whether the node has granted the lock, or has yet to reply.
     pub(super) fn may_grant(&self) -> bool {
         !matches!(self, Self::Said(_)) || self.granted().is_some()
     }
 
-    /// The hold that it renewed.
+    /// The hold that the node renewed.
     pub(super) fn renewed(&self) -> Option<(Token, Attempt)> {
         match self {
             Self::Said(Answer::Renewed { token, attempt }) => Some((*token, *attempt)),
@@ -37,7 +37,7 @@ impl Member {
         }
     }
 
-    /// The attempt whose hold it ended.
+    /// The attempt whose hold the node released.
     pub(super) fn released(&self) -> Option<Attempt> {
         match self {
             Self::Said(Answer::Released(attempt)) => Some(*attempt),
@@ -45,15 +45,16 @@ impl Member {
         }
     }
 
-    /// What it has to be told after a release ended the hold of this attempt elsewhere. It is told nothing if it ended
-    /// the hold too, or may still say so.
+    /// The `UNVOTE` for this node after a majority has released `attempt`. `None` if the node released it too, or has
+    /// yet to reply.
     pub(super) fn after_release(&self, node: usize, attempt: Attempt) -> Option<Step> {
         let is_left = matches!(self, Self::Said(_)) && self.released() != Some(attempt);
         let message = Message::Unvote { attempt };
         is_left.then_some(Step::Send { node, message })
     }
 
-    /// What it has to be told when a majority has the lock under this token and attempt for so many milliseconds.
+    /// The `SETTLE` or `RELOCK` that aligns this node with the majority's hold, which is valid for `validity`
+    /// milliseconds.
     pub(super) fn repair(
         &self,
         node: usize,

@@ -1,4 +1,4 @@
-//! What a client asks for, what nodes are sent and answer, and what the client is told.
+//! The inputs and outputs of a round: requests, messages, replies and outcomes.
 
 use super::nodes::Nodes;
 use crate::attempt::Attempt;
@@ -6,23 +6,23 @@ use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::SteadyMillis;
 
-/// What a client asks for.
+/// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// The lock, under this token or a higher one.
+    /// Acquire the lock, with this token or a higher one.
     Acquire {
         ttl: Ttl,
-        /// The coordinator's time, as a token that it would mint.
+        /// The coordinator's current time, as a token.
         token: Token,
-        /// A new attempt, also when a request is tried again.
+        /// Unique for each round, including retries.
         attempt: Attempt,
     },
-    /// A lease of `ttl` from now. A token names the grant that must hold the lock.
+    /// Renew the lease for `ttl` from now. If `token` is given, the hold must have it.
     Renew { ttl: Ttl, token: Option<Token> },
-    /// The end of the hold. A token names the grant that must hold the lock.
+    /// Release the lock. If `token` is given, the hold must have it.
     ///
-    /// Without a token, a message that comes late can end a later hold of the same owner. So either the token is
-    /// known, or each hold has another owner.
+    /// Without a token, a delayed message can end a later hold of the same owner. So clients must either pass the token
+    /// or use a new owner for each hold.
     Release { token: Option<Token> },
 }
 
@@ -44,7 +44,7 @@ impl Request {
         }
     }
 
-    /// Replaces an answer that does not fit the first message by [`Answer::Failed`].
+    /// Replaces a reply of the wrong kind for this request with [`Answer::Failed`].
     pub(super) fn fitting(&self, answer: Answer) -> Answer {
         let fits = match answer {
             Answer::Granted(_) | Answer::Refused => matches!(self, Self::Acquire { .. }),
@@ -57,27 +57,27 @@ impl Request {
     }
 }
 
-/// What is sent to a node, beside the key, the owner, the mode and the `ttl` of the request.
+/// A message to a node. The key, owner, mode and `ttl` come from the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// Grant the lock, under this token or a higher one.
     Vote { token: Token, attempt: Attempt },
-    /// The hold that you granted to this attempt under `from` has the token `to`.
+    /// Change the token of this attempt's hold from `from` to `to`.
     Settle {
         attempt: Attempt,
         from: Token,
         to: Token,
     },
-    /// The attempt has failed: release what it holds.
+    /// The attempt has failed or was released: end its hold.
     Unvote { attempt: Attempt },
-    /// Start the lease again.
+    /// Restart the lease.
     Renew { token: Option<Token> },
-    /// A majority holds the lock under this token, and you said that it is missing. Grant it, if less than `within`
-    /// milliseconds have passed since `at`.
+    /// Restore the majority's hold on a node that reported it missing, if less than `within` milliseconds have passed
+    /// since `at`.
     Relock {
         token: Token,
         attempt: Attempt,
-        /// The time that the node itself gave.
+        /// The node's monotonic time when it reported the lock missing.
         at: SteadyMillis,
         within: u64,
     },
@@ -85,32 +85,32 @@ pub enum Message {
     Release { token: Option<Token> },
 }
 
-/// What a node answered. An answer that does not fit the message counts as [`Failed`](Self::Failed).
+/// A node's reply. A reply of the wrong kind for its message counts as [`Failed`](Self::Failed).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
-    /// The attempt holds the lock there under this token.
+    /// The attempt holds the lock on this node, with this token.
     Granted(Token),
-    /// Somebody else holds the lock there or is before this client in the queue, or the hold is gone.
+    /// Another owner holds the lock or is ahead in the queue, or the hold to settle is gone.
     Refused,
-    /// The lease has started again. The hold has this token and came about by this attempt.
+    /// The hold with this token and attempt was renewed.
     Renewed { token: Token, attempt: Attempt },
-    /// The hold that this attempt brought about has ended.
+    /// The hold of this attempt was released.
     Released(Attempt),
-    /// Somebody else holds the lock there, or the owner holds it by another grant.
+    /// Another owner holds the lock, or this owner's hold has another token.
     NotYours,
-    /// Nobody holds the lock there. A renewal also gets this answer if only other readers do.
+    /// The lock is free on this node. A renewal also gets this reply if only other readers hold it.
     NoLock {
         /// The time of the node's own monotonic clock.
         at: SteadyMillis,
     },
     /// An error. The node has certainly done nothing.
     Failed,
-    /// No answer in time. The node may have done what it was asked for, or may still do it.
+    /// A timeout. The node may have executed the message, or may still do so.
     Unknown,
 }
 
 impl Answer {
-    /// Whether the node had to write something before it said so.
+    /// Whether this reply required a write on the node.
     pub fn is_stored(self) -> bool {
         matches!(
             self,
@@ -119,18 +119,18 @@ impl Answer {
     }
 }
 
-/// How many nodes gave which kind of answer.
+/// The number of nodes for each kind of reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// They did what was asked for. Of renewals: as many as agree on a hold.
+    /// Nodes that executed the request. For a renewal or release, the largest group that names the same hold.
     pub agreed: usize,
-    /// They answered, and did not do it.
+    /// Nodes that replied but did not agree.
     pub refused: usize,
-    /// [`Answer::Failed`].
+    /// Nodes that gave [`Answer::Failed`].
     pub failed: usize,
-    /// [`Answer::Unknown`], or no answer before the validity was used up.
+    /// Nodes that gave [`Answer::Unknown`], or had not replied when the validity ran out.
     pub unknown: usize,
-    /// They were still to answer when that no longer mattered.
+    /// Nodes whose replies are still outstanding.
     pub unheard: usize,
 }
 
@@ -140,8 +140,8 @@ impl Counts {
         self.agreed + self.refused + self.failed + self.unknown + self.unheard
     }
 
-    /// What a renewal or release comes to on which no majority agrees; `None` while nodes that were not heard can
-    /// change that. `is_others` says that somebody else was found to hold the lock.
+    /// The outcome of a renewal or release without a majority, or `None` while outstanding replies can change it.
+    /// `is_others` means that a node reported another holder.
     pub(super) fn without_majority(self, nodes: Nodes, is_others: bool) -> Option<Outcome> {
         let majority = nodes.majority();
         let unclear = self.agreed + self.failed + self.unknown;
@@ -159,15 +159,15 @@ impl Counts {
     }
 }
 
-/// What the client is told.
+/// The result of a round, for the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The client holds the lock for so many milliseconds from now, at least 1.
+    /// The client holds the lock for `validity` milliseconds from now, at least 1.
     Acquired { token: Token, validity: u64 },
-    /// A majority answered, and some refused: others hold the lock, or ask for it at the same time. Nothing is left of
-    /// the attempt but what expires by itself. Another one may succeed after a random delay.
+    /// A majority replied, but too few granted the lock: others hold it or are competing for it. The attempt's votes
+    /// are undone, and a retry may succeed.
     NotAcquired,
-    /// The client holds the lock for so many milliseconds from now, at least 1.
+    /// The client keeps the lock for `validity` milliseconds from now, at least 1.
     Renewed { token: Token, validity: u64 },
     /// A majority ended the hold.
     Released,
@@ -175,16 +175,16 @@ pub enum Outcome {
     NotYours,
     /// No majority has such a hold.
     NoLock,
-    /// So many nodes failed or did not answer in time that there was no majority, or that nobody knows whether there
-    /// was. What a client was told before stays true.
+    /// Too many nodes failed or timed out to establish a majority. The validity from an earlier grant or renewal is not
+    /// shortened.
     NoQuorum(Counts),
 }
 
-/// What the caller has to do.
+/// An action for the caller of a round to execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send a message to the node of this index.
     Send { node: usize, message: Message },
-    /// Tell the client. This comes once in each round, unless the client has gone before.
+    /// Reply to the client. Occurs once per round, unless the client disconnects first.
     Answer(Outcome),
 }

@@ -1,56 +1,51 @@
-//! One round: a request of a client, sent to all nodes at once, and what follows from their answers.
+//! A round: one client request, sent to all nodes in parallel and decided by their replies.
 //!
-//! A [`Round`] is told what each node answered, and says what to send and what to tell the client. The caller sends
-//! each [`Message`] with a time-out of its own and passes on every answer, also those that nobody waits for any more.
-//! The messages of a round to one node have to go out in the order in which they come from here. They may still be
-//! lost, late or out of order, and a message that was sent again may arrive twice.
+//! A [`Round`] consumes replies and returns the steps to take. The caller sends each [`Message`] with a timeout, and
+//! passes in every reply, even after the outcome. It must send a round's messages to each node in order. The network
+//! may still lose, delay, reorder or duplicate them.
 //!
-//! A majority is always one of the nodes that are *configured*: two halves of a divided network must not both find a
-//! majority among the nodes that they reach.
+//! A majority is always counted among the *configured* nodes, so the two sides of a partition cannot both have one.
 //!
 //! # What a node does
 //!
-//! A node keeps the owner, the token, the attempt and the lease of each hold. An attempt is the name of the round that
-//! brought the hold about. The node also knows the highest token that it has ever stored for each lock, whoever chose
-//! it.
+//! A node stores the owner, token, attempt and lease of each hold. The attempt is the id of the round that acquired it.
+//! The node also tracks the highest token that it has ever stored for each lock.
 //!
-//! | message | answer |
+//! | message | reply |
 //! |---|---|
-//! | [`Vote`](Message::Vote) | a free lock is granted under `max(token, highest + 1)`: `Granted`. If this attempt holds it already: `Granted` with the stored token, and the lease starts again. Otherwise `Refused` |
-//! | [`Settle`](Message::Settle) | if this attempt holds the lock under `from` or `to`, `to` becomes its token, even if that is lower, and the lease starts again: `Granted(to)`. Otherwise, *also if the lock is free*, `Refused` |
-//! | [`Unvote`](Message::Unvote) | the attempt has ended, and all that it holds is released, re-entries included |
-//! | [`Renew`](Message::Renew) | `Renewed` and the lease starts again, `NotYours` or `NoLock`. A hold that no round brought about is `NotYours`, and the shares of other readers are `NoLock` |
-//! | [`Relock`](Message::Relock) | a free lock, or a share beside other readers, is granted under exactly this token and attempt, if less than `within` has passed on the node's clock since it said `NoLock` |
-//! | [`Release`](Message::Release) | `Released`, and the attempt of the hold has ended; `NotYours` or `NoLock`. A hold that no round brought about is `NotYours` |
+//! | [`Vote`](Message::Vote) | `Granted` with `max(token, highest + 1)` if the lock is free. If this attempt already holds it, `Granted` with the stored token, and the lease restarts. Otherwise `Refused` |
+//! | [`Settle`](Message::Settle) | `Granted(to)` if this attempt holds the lock with `from` or `to`. The token becomes `to`, even if that is lower, and the lease restarts. Otherwise `Refused`, *even if the lock is free* |
+//! | [`Unvote`](Message::Unvote) | ends the attempt and releases its hold, including re-entries |
+//! | [`Renew`](Message::Renew) | `Renewed`, which restarts the lease, `NotYours` or `NoLock`. A single-server hold gives `NotYours`, and other readers' shares give `NoLock` |
+//! | [`Relock`](Message::Relock) | grants a free lock, or a share beside other readers, with exactly this token and attempt, if less than `within` has passed on the node's clock since its `NoLock` |
+//! | [`Release`](Message::Release) | `Released`, which ends the hold's attempt, `NotYours` or `NoLock`. A single-server hold gives `NotYours` |
 //!
-//! `Vote` and `Relock` of an attempt that has ended are `Refused`.
+//! `Vote` and `Relock` for an ended attempt are `Refused`.
 //!
-//! A node that may have lost what it stored answers [`Failed`](Answer::Failed) to `Vote`, `Settle` and `Relock` until
-//! the longest `ttl` in use is over, and starts with its clock as its highest token.
+//! A node that may have lost its data replies [`Failed`](Answer::Failed) to `Vote`, `Settle` and `Relock` until the
+//! longest allowed `ttl` has passed. It then uses its clock as its highest token.
 //!
-//! **A lease that starts again never becomes shorter**: of its deadline and the new one, the later one counts. Any node
-//! may have carried out a round that failed. If that shortened leases, a client would rely on an earlier answer that is
-//! no longer true.
+//! **Restarting a lease never shortens it.** Any node may have executed a round that failed, while the client still
+//! relies on the validity of an earlier reply.
 //!
-//! # Why nothing stays behind
+//! # Why no hold is left behind
 //!
-//! A node outside of the majority can hear of a release before it is told the token that counts, or before the vote. It
-//! then finds no hold under that token. So a release goes on after its answer: the nodes that ended the hold say which
-//! attempt brought it about. If a majority names the same one, the others are told to release what this attempt holds.
-//! They refuse whatever comes later.
+//! A node outside the majority can receive a release before the `Settle` or even the `Vote`, and then finds no hold
+//! with that token. So a release continues after its outcome. The nodes that ended the hold report its attempt. If a
+//! majority reports the same one, the other nodes get an `Unvote` for it, and refuse its later messages.
 //!
 //! # Why tokens rise
 //!
-//! The client is told of a grant when a majority stores one token, the highest that a majority granted. The next
-//! majority has a node in common with this one, and that node grants a higher token.
+//! The client gets a grant only once a majority stores the same token, the highest that a majority granted. The next
+//! majority shares a node with this one, and that node grants a higher token.
 //!
-//! No late message may bring a token back after another owner had the lock, since a renewal would then find a majority
-//! for it. A late `Vote` gets a new token, or one of a node that the later owner's majority was not told of, and those
-//! are too few. A late `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is too
-//! late by the node's own clock.
+//! A late message must not restore a token after another owner has had the lock, or a renewal could find a majority for
+//! it. A late `Vote` can get the old token only on nodes outside the later owner's majority, which are too few. A late
+//! `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is refused by the node's
+//! own clock.
 //!
-//! A node that lost its state no longer knows what it granted. Tokens still rise, as long as none of them is further
-//! ahead of the clocks than the node waited.
+//! A node that lost its data has forgotten its tokens. Tokens still rise, provided that none was further ahead of the
+//! clocks than the node waited.
 
 mod member;
 mod message;
@@ -67,10 +62,10 @@ use lock::fence::Token;
 use lock::time::SteadyMicros;
 use validity::longest_validity;
 
-/// How far a round has come.
+/// The phase of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
-    /// It is not decided.
+    /// The round is undecided.
     Open,
     /// A majority has granted the lock, and has to store this token.
     Settling(Token),
@@ -78,29 +73,29 @@ pub(crate) enum Stage {
     Held(Token, Attempt),
     /// The client was told that a majority ended the hold of this attempt.
     Ended(Attempt),
-    /// Nothing that comes now changes anything.
+    /// The round is finished, and further replies cause no steps.
     Over,
 }
 
-/// What depends on the answers that are still missing.
+/// How much the outstanding replies of a round matter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stake {
-    /// Nothing, or a lock that no majority has granted yet.
+    /// No granted lock depends on them.
     Nothing,
-    /// What a client is told about a lock that a majority has granted.
+    /// They decide the client's reply, but cannot cost a holder its lock.
     Reply,
-    /// Whether a holder keeps its lock.
+    /// They decide whether a holder keeps its lock.
     Lease,
 }
 
-/// One request of a client that is under way.
+/// The state machine for one round of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
     pub(crate) request: Request,
     pub(crate) nodes: Nodes,
-    /// When the first message was sent, at the earliest.
+    /// A time no later than the sending of the first message.
     pub(crate) start: SteadyMicros,
-    /// One for each node.
+    /// The state of each node, by index.
     pub(crate) members: Vec<Member>,
     pub(crate) stage: Stage,
     /// See [`Round::withdraw`].
@@ -122,9 +117,9 @@ impl Round {
         (round, steps)
     }
 
-    /// Notes what a node answered, or that it did not answer in time ([`Answer::Unknown`]).
+    /// Records a node's reply, or its timeout as [`Answer::Unknown`].
     ///
-    /// Only the first answer to a message counts. Answers to messages that need none do no harm.
+    /// Only the first reply to a message counts. Replies to follow-up messages that need none are ignored.
     pub fn answered(&mut self, node: usize, answer: Answer, now: SteadyMicros) -> Vec<Step> {
         let Some(member) = self.members.get_mut(node) else {
             return Vec::new();
@@ -158,9 +153,9 @@ impl Round {
         }
     }
 
-    /// Releases a lock whose client has gone before it got the answer. The round tells nobody anything after this.
+    /// Undoes an acquire whose client disconnected before the reply. The round then produces no outcome.
     ///
-    /// Renewals and releases go on, since the client wanted what they do.
+    /// Renewals and releases continue, since the client wanted their effect.
     pub fn client_gone(&mut self) -> Vec<Step> {
         match self.request {
             Request::Acquire { attempt, .. } if self.stage != Stage::Over => {
@@ -171,8 +166,8 @@ impl Round {
         }
     }
 
-    /// Undoes the votes of an acquire that has just begun on these nodes, without waiting for their answers. The round
-    /// then only finds out where the lock is free: it fails even if a majority grants the lock.
+    /// Undoes a new acquire's votes on `nodes` without waiting for the replies. The round then only discovers where the
+    /// lock is free: it fails even if a majority grants the lock.
     pub fn withdraw(&mut self, nodes: NodeSet) -> Vec<Step> {
         let (Request::Acquire { attempt, .. }, Stage::Open) = (self.request, self.stage) else {
             return Vec::new();
@@ -207,12 +202,12 @@ impl Round {
         matches!(member, Some(Member::Said(Answer::Failed | Answer::Unknown)))
     }
 
-    /// Whether the outcome still depends on answers.
+    /// Whether the outcome still depends on outstanding replies.
     pub fn is_undecided(&self) -> bool {
         matches!(self.stage, Stage::Open | Stage::Settling(_))
     }
 
-    /// What depends on the answers that are still missing.
+    /// How much the outstanding replies matter.
     pub fn stake(&self) -> Stake {
         match (self.stage, self.request) {
             (Stage::Open, Request::Renew { .. }) => Stake::Lease,
@@ -230,7 +225,7 @@ impl Round {
         Some(SteadyMicros(self.start.0.saturating_add(longest)))
     }
 
-    /// Whether no answer leads to another step. [`Round::client_gone`] still can, until a client is told of its lock.
+    /// Whether no further reply can produce a step. [`Round::client_gone`] still can, until the grant is delivered.
     #[cfg(test)]
     pub fn is_done(&self) -> bool {
         match self.stage {
@@ -240,7 +235,7 @@ impl Round {
         }
     }
 
-    /// Decides the round if the answers so far allow it.
+    /// Decides the round if the replies so far allow it.
     fn advance(&mut self, now: SteadyMicros) -> Vec<Step> {
         let elapsed = now.0.saturating_sub(self.start.0);
         let valid = self.request.ttl().map(|ttl| validity(ttl, elapsed));
@@ -258,7 +253,7 @@ impl Round {
         }
     }
 
-    /// Decides an acquire that has so much validity left.
+    /// Decides an acquire. `valid` is the remaining validity, in milliseconds.
     fn acquire(&mut self, attempt: Attempt, valid: Option<u64>) -> Vec<Step> {
         let majority = self.nodes.majority();
         let Some(validity) = valid else {
@@ -299,8 +294,8 @@ impl Round {
         steps
     }
 
-    /// Gives up an acquire that no majority can grant any more, once it is clear whether that is because others have
-    /// the lock.
+    /// Fails an acquire that can no longer win a majority, once the replies show whether the outcome is `NotAcquired`
+    /// or `NoQuorum`.
     fn fail_if_clear(&mut self, attempt: Attempt) -> Vec<Step> {
         let majority = self.nodes.majority();
         let counts = self.counts(self.count(|member| member.granted().is_some()));
@@ -313,7 +308,7 @@ impl Round {
         }
     }
 
-    /// Gives up an acquire. All nodes are told to release what they granted, since nobody knows which did.
+    /// Fails an acquire. Every node gets an `UNVOTE`, since even a silent one may have granted the lock.
     fn fail(&mut self, attempt: Attempt) -> Vec<Step> {
         self.stage = Stage::Over;
         let counts = self.counts(self.count(|member| member.granted().is_some()));
@@ -329,8 +324,8 @@ impl Round {
         steps
     }
 
-    /// Decides a renewal that has so much validity left. A renewal that fails releases nothing: the client may still
-    /// hold the lock by an earlier answer.
+    /// Decides a renewal with `valid` milliseconds of validity left. A failed renewal releases nothing, because the
+    /// client's previous lease may still be valid.
     fn renew(&mut self, valid: Option<u64>) -> Vec<Step> {
         let (agreed, hold) = most_frequent(&self.members.iter().filter_map(Member::renewed));
         let (Some((token, attempt)), true) = (hold, agreed >= self.nodes.majority()) else {
@@ -366,7 +361,7 @@ impl Round {
             .collect()
     }
 
-    /// Ends a renewal or release on which too few nodes agree, if those that were not heard cannot change that.
+    /// Ends a renewal or release that lacks a majority, unless outstanding replies can still change the outcome.
     fn end_without_majority(&mut self, agreed: usize) -> Vec<Step> {
         let is_others = self.members.contains(&Member::Said(Answer::NotYours));
         let counts = self.counts(agreed);
@@ -377,8 +372,8 @@ impl Round {
         vec![Step::Answer(outcome)]
     }
 
-    /// Tells a node that answered after the client was told what the majority has, but only while the majority
-    /// certainly has it. After that, another owner may have had the lock.
+    /// Repairs a node that replied after the outcome, but only within the validity. Later, another owner may have had
+    /// the lock.
     fn repair_late(
         &self,
         node: usize,
@@ -394,7 +389,7 @@ impl Round {
         Vec::from_iter(member.repair(node, token, attempt, validity))
     }
 
-    /// Counts the answers, `agreed` being known.
+    /// Tallies the replies, given the number of nodes that agreed.
     fn counts(&self, agreed: usize) -> Counts {
         let failed = self.count(|member| *member == Member::Said(Answer::Failed));
         let unknown = self.count(|member| *member == Member::Said(Answer::Unknown));
@@ -409,7 +404,7 @@ impl Round {
         }
     }
 
-    /// Counts the nodes of which something is true.
+    /// Counts the nodes that match a predicate.
     fn count(&self, is: impl Fn(&Member) -> bool) -> usize {
         self.members.iter().filter(|member| is(member)).count()
     }
@@ -422,7 +417,7 @@ impl Round {
     }
 }
 
-/// The most frequent item, and how often it comes. Of several the last one counts.
+/// Returns the count and value of the most frequent item. The last one wins a tie.
 fn most_frequent<T: Copy + PartialEq>(
     items: &(impl Iterator<Item = T> + Clone),
 ) -> (usize, Option<T>) {

@@ -1,10 +1,9 @@
 //! How many nodes a quorum has, and how many of them are a majority.
 
-/// The most nodes that a quorum can have. Each lock is asked of all of them, so more nodes make it slower and not
-/// safer.
+/// The maximum size of a quorum. Every request goes to all nodes, so more would only slow it down.
 pub const MAX_NODES: usize = 15;
 
-/// How many nodes are configured: 1..=[`MAX_NODES`]. Each is known by its index below that.
+/// The number of configured nodes, from 1 to [`MAX_NODES`]. Nodes are identified by zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nodes(usize);
 
@@ -14,18 +13,17 @@ impl Nodes {
         (1..=MAX_NODES).contains(&count).then_some(Self(count))
     }
 
-    /// How many there are.
     pub fn count(self) -> usize {
         self.0
     }
 
-    /// More than half of them, so that two majorities have a node in common. Half of an even number is not enough.
+    /// More than half of the nodes, so that any two majorities overlap.
     pub fn majority(self) -> usize {
         self.0 / 2 + 1
     }
 }
 
-/// Some of the nodes, by their indexes.
+/// A bit set of node indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeSet(u16);
 
@@ -42,12 +40,11 @@ impl NodeSet {
         self.0 & bit(node) != 0
     }
 
-    /// How many there are.
     pub fn count(self) -> usize {
         usize::try_from(self.0.count_ones()).unwrap_or(0)
     }
 
-    /// Whether all of them are among the others.
+    /// Whether this is a subset of `others`.
     pub fn is_within(self, others: Self) -> bool {
         self.0 & !others.0 == 0
     }

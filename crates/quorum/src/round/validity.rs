@@ -14,7 +14,7 @@ pub fn validity(ttl: Ttl, elapsed: u64) -> Option<u64> {
         .filter(|left| *left > 0)
 }
 
-/// The validity if no time passed; 0 for a `ttl` that is too short for any.
+/// The validity of a round that took no time. 0 if the allowance for clock drift uses up the `ttl`.
 pub(super) fn longest_validity(ttl: Ttl) -> u64 {
     let ttl = ttl.millis();
     ttl.saturating_sub(ttl / 100 + 2)

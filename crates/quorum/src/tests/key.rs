@@ -1,4 +1,4 @@
-//! The key of a lock, as a server has it.
+//! An in-memory stand-in for a lock's key.
 
 use lock::fence::Token;
 use lock::lease::Deadline;
@@ -18,7 +18,7 @@ pub(super) enum Key {
 }
 
 impl Key {
-    /// What `state()` of a server's key does.
+    /// Decodes the key as the module does for a real one.
     pub(super) fn state(&self, owner: u8, request: Option<RequestId<'_>>) -> LockState<'_> {
         match self {
             Self::None => LockState::Free,

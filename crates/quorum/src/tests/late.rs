@@ -1,8 +1,8 @@
-//! Random histories in which nodes are slow, and rounds wait for late answers as a coordinator does.
+//! Random histories with slow nodes, in which rounds wait for late replies as a coordinator does.
 //!
-//! Rounds, their patience and the nodes are the real ones. Each client has a coordinator of its own. It acquires the lock,
-//! renews it a few times, and releases it or lets it expire. Messages keep their order. How long they take, there and
-//! back, changes now and then, up to far beyond the node timeout and the lease.
+//! Rounds, reply timeouts and nodes are the production code. Each client has its own coordinator. It acquires the lock,
+//! renews it a few times, and releases it or lets it expire. Messages stay in order. The delay in each direction
+//! changes at random, and can exceed both the node timeout and the lease.
 
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
@@ -23,11 +23,11 @@ const TIMEOUT: u32 = 100;
 const TTL: u32 = 3_000;
 const DELAYS: [u32; 8] = [0, 0, 30, 150, 250, 500, 900, 3_500];
 
-/// The nodes tell so many attempts apart.
+/// The number of attempts that a test node's bit set can distinguish.
 const ATTEMPTS: u64 = 63;
 const CLIENTS: usize = 2;
 
-/// A message to a node, and then the answer to it.
+/// A message in flight, and later its reply.
 struct Mail {
     round: usize,
     message: Message,
@@ -45,11 +45,11 @@ struct Running {
 struct Client {
     health: Health,
     rounds: Vec<Running>,
-    /// What is under way to and from each node, and how long each way takes.
+    /// For each node, the messages in flight and the delay in each direction.
     links: Vec<(VecDeque<Mail>, [u32; 2])>,
-    /// When it asks next, unless it waits for an answer.
+    /// The time of the client's next request. `None` while it waits for a reply.
     next: Option<u32>,
-    /// The token of its lock, and until when it relies on that.
+    /// The client's token and the end of its validity.
     hold: Option<(Token, u32)>,
 }
 
@@ -61,7 +61,7 @@ struct World {
     fault: Option<Fault>,
     attempts: u64,
     highest: Option<Token>,
-    /// Grants and renewals that needed an answer which came after the node timeout.
+    /// The number of grants and renewals that depended on an overdue reply.
     late_grants: usize,
 }
 
@@ -81,7 +81,7 @@ impl World {
             hold: None,
         };
         let mut nodes = vec![Node::default(); count];
-        // It is ahead of all clocks, so tokens have to be settled.
+        // This node's tokens are ahead of all clocks, which forces `SETTLE`s.
         nodes[0].highest = 1 << 30;
         Self {
             now: 0,
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// Returns how many grants needed late answers, or what went wrong.
+    /// Returns the number of grants that depended on overdue replies, or the violated invariant.
     fn run(mut self) -> Result<usize, &'static str> {
         while self.attempts < ATTEMPTS {
             self.now += TICK;
@@ -150,7 +150,7 @@ impl World {
         self.follow(client, round, steps)
     }
 
-    /// Lets messages and answers between a client and a node arrive, or become overdue.
+    /// Delivers the due messages and replies between a client and a node, and reports timeouts.
     fn carry(&mut self, client: usize, node: usize) -> Result<(), &'static str> {
         let (state, now) = (&mut self.clients[client], self.now);
         let (mails, delays) = &mut state.links[node];

@@ -1,4 +1,4 @@
-//! Each rule of rounds and nodes by itself, random histories, and exhaustive searches.
+//! Unit tests, random histories and exhaustive searches for rounds and nodes.
 
 mod key;
 mod late;

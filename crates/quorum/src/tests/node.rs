@@ -1,4 +1,4 @@
-//! A node with one lock: the real decisions, carried out on a key. Time is in milliseconds.
+//! A test node with one lock, which applies the production decisions to an in-memory key. Times are in milliseconds.
 
 use super::key::Key;
 use crate::attempt::Attempt;
@@ -12,7 +12,7 @@ use lock::rules::{Asker, Put, Write};
 use lock::time::{Now, SteadyMillis, UnixMicros, UnixMillis};
 use std::hash::{Hash, Hasher};
 
-/// A rule that is left out.
+/// An injected bug that disables one rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// A client relies on the lock for the whole lease.
@@ -23,15 +23,15 @@ pub(super) enum Fault {
     SettlesAnything,
     /// `Relock` is never too late.
     RelocksAtAnyTime,
-    /// A lease that starts again can become shorter.
+    /// Restarting a lease can shorten it.
     Shortens,
     /// A node grants locks to attempts that have ended.
     ForgetsEnds,
-    /// A release ends with its answer.
+    /// A release sends no follow-up `UNVOTE`s.
     ReleasesOnce,
-    /// The highest token does not count those that a coordinator chose.
+    /// A node's highest token ignores the tokens that a coordinator told it to store.
     SeesOnlyOwn,
-    /// A lease ends with its key.
+    /// A node ignores its promises, and trusts the key's expiry.
     TrustsClock,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Node {
     pub(super) key: Key,
     pub(super) memory: Memory,
     pub(super) highest: u64,
-    /// It has lost what it stored, and does not vote before the leases that it may have granted have expired.
+    /// After losing its data, the node does not vote until this time.
     pub(super) restarting_until: Option<u32>,
     /// The attempts that have ended, a bit for each.
     pub(super) ended: u64,
@@ -92,7 +92,7 @@ impl Node {
         })
     }
 
-    /// Adds what the key says to a digest.
+    /// Hashes the key's contents into `digest`.
     pub(super) fn put_key(&self, digest: &mut impl Hasher) {
         match &self.key {
             Key::None => {}
@@ -107,7 +107,7 @@ impl Node {
         }
     }
 
-    /// Whether somebody has the lock, alone or not.
+    /// Whether the lock is held, in either mode.
     pub(super) fn is_held(&self) -> bool {
         self.key != Key::None
     }
@@ -267,7 +267,7 @@ fn attempt_of(message: Message) -> Attempt {
     }
 }
 
-/// Grants a lock to a message that must not get one.
+/// Builds an unconditional grant, to inject a bug.
 fn settled(ballot: &Ballot<'_>, token: Token, until: u32) -> Voted {
     let value = Record {
         token,
@@ -282,7 +282,7 @@ fn settled(ballot: &Ballot<'_>, token: Token, until: u32) -> Voted {
     Voted::Settled(token, Write::Record(put))
 }
 
-/// The lock, for which no client of this server alone waits.
+/// The lock in this state, with no single-server waiters.
 fn found<'a>(state: &'a lock::rules::LockState<'a>, now: u32) -> Found<'a> {
     Found {
         lock: LOCK,

@@ -1,4 +1,4 @@
-//! Each rule of a round by itself, and all of them in random histories.
+//! Unit tests for each rule of a round, and property tests for all of them together.
 
 use super::node::{Node, Sender};
 use crate::attempt::Attempt;
@@ -65,7 +65,7 @@ fn begin(request: Request, nodes: usize) -> Round {
     round
 }
 
-/// The steps after these answers, one from each node in order, without any delay.
+/// Feeds one reply per node to the round, in order and without delay, and returns the resulting steps.
 fn all_answer(round: &mut Round, answers: &[Answer]) -> Vec<Step> {
     let steps = |(node, answer): (usize, &Answer)| round.answered(node, *answer, at(0));
     answers.iter().enumerate().flat_map(steps).collect()
@@ -160,7 +160,7 @@ fn a_majority_of_one_token_has_the_lock() {
     assert!(round.is_done());
 }
 
-/// redlock-py PR#6: half of the nodes, or a majority of the nodes that answer, is none.
+/// Neither half of the nodes nor a majority of the responding ones is a quorum (redlock-py PR#6).
 #[test]
 fn half_of_the_nodes_is_no_majority() {
     let mut round = begin(acquire(), 4);
@@ -191,7 +191,7 @@ fn the_highest_token_is_written_back_before_the_client_is_told() {
     assert_eq!(all_answer(&mut round, &[granted(5), granted(9)]), []);
     let steps = round.answered(2, granted(7), at(1));
     assert_eq!(steps, [settle(0, 5, 9), settle(2, 7, 9)]);
-    // A node that answers later is told as well, even if its token is higher.
+    // A node that replies later gets a `SETTLE` too, even if its token is higher.
     assert_eq!(round.answered(3, granted(11), at(2)), [settle(3, 11, 9)]);
     assert_eq!(round.answered(3, granted(9), at(3)), []);
     let steps = round.answered(2, granted(9), at(4));
@@ -210,7 +210,7 @@ fn a_node_that_does_not_store_the_token_is_no_member() {
         let steps = all_answer(&mut round, &[granted(5), granted(9)]);
         assert_eq!(steps, [settle(0, 5, 9)]);
         assert_eq!(round.answered(0, answer, at(1)), []);
-        // The third can still make up for it.
+        // The third node can still complete the majority.
         let mut other = round.clone();
         let steps = other.answered(2, granted(9), at(2));
         assert_eq!(steps, [Step::Answer(acquired(9, LONGEST - 2))]);
@@ -239,7 +239,7 @@ fn a_late_node_is_told_only_while_the_majority_surely_has_the_lock() {
     assert!(round.is_done());
 }
 
-/// node-redlock#369.
+/// A majority that arrives after the validity must not grant the lock (node-redlock#369).
 #[test]
 fn a_slow_majority_uses_up_the_validity() {
     let mut round = begin(acquire(), 3);
@@ -428,7 +428,7 @@ fn a_renewal_counts_those_that_agree_on_the_hold() {
     }
 }
 
-/// redsync#186.
+/// A renewal restores the lock on nodes that lost it (redsync#186).
 #[test]
 fn a_renewal_locks_those_again_that_lost_it() {
     let relock = |node, within| {
@@ -531,7 +531,7 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
         Answer::Unknown,
         Answer::Released(Attempt(2)),
     ] {
-        // Before the client is told, and after.
+        // The dissenting node gets an `UNVOTE` whether it replies before or after the outcome.
         let mut round = begin(Request::Release { token: None }, 3);
         assert_eq!(all_answer(&mut round, &[RELEASED, other]), []);
         let steps = round.answered(2, RELEASED, at(0));
@@ -616,11 +616,11 @@ fn orders(count: usize) -> Vec<Vec<usize>> {
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Normal,
-    /// It answers with an error and does nothing.
+    /// The node replies with an error and does nothing.
     Broken,
-    /// Nothing arrives.
+    /// No message reaches the node.
     Lost,
-    /// Everything arrives, and no answer comes back.
+    /// Messages arrive, but all replies are lost.
     Mute,
 }
 
@@ -647,7 +647,7 @@ fn plan() -> impl Strategy<Value = Plan> {
     })
 }
 
-/// Rounds with nodes, whose messages arrive in the order in which they were sent.
+/// A round and its nodes, connected by in-order queues.
 struct Network {
     round: Round,
     nodes: Vec<Node>,

@@ -1,23 +1,17 @@
-//! An exhaustive search: every order in which a few clients, their rounds, the nodes and the
-//! messages between them can act, within bounds.
+//! A bounded model checker: explores every interleaving of a few clients, their rounds, the nodes and the messages.
 //!
-//! The rounds are the real ones and the nodes are those of `node.rs`. A message or answer may be
-//! lost, late, overtaken, or (so many times in all) carried out twice: once sent, it can arrive at
-//! any later moment, or never. A node that crashes and keeps its state is one that messages reach
-//! late, so it needs no case of its own. Time passes in ticks; a lease ends at the earliest one
-//! tick before its `ttl` is over, which is the difference of clocks that rounds allow for, or at
-//! any moment after.
+//! Rounds are the production code, and nodes come from `node.rs`. A message or reply can arrive at any later time or
+//! never, and a limited number of messages are duplicated. A node that restarts with its data is equivalent to delayed
+//! messages, so it needs no separate event. Time passes in ticks. A lease can expire one tick before its `ttl`, which
+//! is the clock drift that rounds allow for, or at any later time.
 //!
-//! What must be true in every state:
+//! Invariants:
 //!
-//! * two clients never hold the lock at once, each by the validity that it was told, unless both are readers;
-//! * a client that is told of a new hold gets a higher token than the one who held it last, and
-//!   nobody is told of a hold that is older than that;
-//! * where it is looked for: once every message has arrived and every client has released what it was
-//!   told of, no node has a hold.
+//! * The validities of two clients never overlap, unless both are readers.
+//! * A new holder gets a higher token than the previous one, and no older hold is confirmed afterwards.
+//! * Optionally: once all messages have arrived and all clients have released, no node has a hold.
 //!
-//! Each search is followed by others with one rule left out, which have to find that this is not
-//! true any more.
+//! Further searches each disable one rule, and must find a violation.
 
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
@@ -30,17 +24,17 @@ use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// Milliseconds of a tick. Rounds allow for clocks that differ by so much, with a short `ttl`.
+/// The length of a tick in milliseconds. It equals the allowance for clock drift with a short `ttl`.
 const TICK: u32 = 2;
 
 /// What a client does next. Renewals and releases need a lock that was granted.
 #[derive(Clone, Copy, Debug)]
 enum Op {
-    /// For so many ticks. Each try is another attempt.
+    /// Acquire with a ttl in ticks, as a new attempt.
     Acquire(u32),
-    /// For so many ticks, with or without a token.
+    /// Renew with a ttl in ticks, with or without a token.
     Renew(u32, bool),
-    /// With or without a token.
+    /// Release, with or without a token.
     Release(bool),
 }
 
@@ -65,22 +59,22 @@ struct Setup {
     horizon: u32,
     /// How many ticks pass at once.
     step: u32,
-    /// How many messages can be under way while time passes. Lost messages always count, and messages that can no
-    /// longer change anything never do.
+    /// The maximum number of messages in flight across a tick. Lost messages count, unless they can no longer have an
+    /// effect.
     late: usize,
-    /// How often a message is carried out again.
+    /// The maximum number of duplicated messages.
     repeats: u8,
     /// How often a node loses its state.
     losses: u8,
     /// How often the wall clock of a node is set forward by more than any lease.
     jumps: u8,
-    /// For how many ticks it refuses to vote then.
+    /// The ticks for which a node refuses to vote after losing its state.
     delay: u32,
     /// Whether a coordinator may give up waiting for a node at any time.
     times_out: bool,
-    /// Whether clients may go away before they are told.
+    /// Whether clients may disconnect before their reply.
     clients_go: bool,
-    /// Whether an answer arrives as soon as it is given.
+    /// Whether replies arrive without delay.
     prompt: bool,
     /// Whether the search looks for holds that stay behind after the last message.
     tidy: bool,
@@ -114,7 +108,7 @@ const PLAIN: Setup = Setup {
     fault: None,
 };
 
-/// A message on its way to a node, or there.
+/// A message to a node, in flight or delivered.
 #[derive(Clone, Copy, Debug)]
 struct Mail {
     message: Message,
@@ -125,7 +119,7 @@ struct Mail {
 #[derive(Clone, Debug, Default)]
 struct Link {
     mails: Vec<Mail>,
-    /// On its way back.
+    /// The reply in flight.
     answer: Option<Answer>,
 }
 
@@ -144,7 +138,7 @@ struct Client {
     rounds: Vec<Rc<Running>>,
     /// The token of its last grant.
     token: Option<Token>,
-    /// The first tick at which it does not rely on holding the lock any more.
+    /// The first tick at which the client no longer relies on its lock.
     until: u32,
 }
 
@@ -164,7 +158,7 @@ struct World {
     trail: Option<Rc<Trail>>,
 }
 
-/// What has happened, latest first.
+/// A linked list of past events, latest first.
 struct Trail {
     event: Event,
     before: Option<Rc<Trail>>,
@@ -259,7 +253,7 @@ fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
     Ok(seen.len())
 }
 
-/// Hashes numbers that are hashes already.
+/// An identity hasher, for values that are already hashes.
 #[derive(Default)]
 pub(super) struct Hashed(u64);
 
@@ -646,7 +640,7 @@ impl World {
         } else {
             validity
         };
-        // What is less than a tick is not lost.
+        // Round up, so that a partial tick of validity is checked too.
         let until = now + valid.div_ceil(TICK);
         let state = &mut self.clients[client];
         state.until = state.until.max(until);
@@ -667,7 +661,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether no node has a hold that no client uses any more.
+    /// Fails if a hold remains after all clients have finished and all messages have arrived.
     fn is_tidy(&self, setup: &Setup) -> Result<(), &'static str> {
         let is_over = |(state, script): (&Client, &[Op])| {
             // A client that is granted nothing has nothing to release.
@@ -688,7 +682,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether no client will be told anything any more.
+    /// Whether all clients have finished their scripts, so that this state needs no further exploring.
     fn is_settled(&self, setup: &Setup) -> bool {
         if setup.tidy {
             return false;
@@ -720,12 +714,12 @@ impl World {
         };
         let holds = || {
             let node = &self.nodes[link];
-            // There is something to undo without a key, too, if the lock is still promised.
+            // A promise can outlive the key, and still needs undoing.
             node.hold().map_or(node.until().is_some(), |hold| {
                 usize::from(hold.owner) == client
             })
         };
-        // This does not work out where nodes and links have different numbers.
+        // This pruning is valid only if link indexes equal node indexes.
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
@@ -745,7 +739,7 @@ impl World {
         count
     }
 
-    /// A hash of all that distinguishes this state. The order of the nodes does not, if all rounds count all of them.
+    /// A hash of the state, for deduplication. It ignores the order of the nodes if they are interchangeable.
     fn key(&self) -> u64 {
         let mut nodes: Vec<u64> = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {
@@ -853,7 +847,7 @@ impl World {
     }
 }
 
-/// Separates what belongs to different rounds.
+/// Separates the data of different rounds in a hash.
 const LINK: u64 = 1 << 40;
 
 /// A quick hash of many small numbers.
@@ -921,7 +915,7 @@ impl Digest {
 const ONCE: &[Op] = &[Op::Acquire(3)];
 const RELEASES: &[Op] = &[Op::Acquire(3), Op::Release(true)];
 
-/// Adds to [`Setup::late`] of the searches that find nothing.
+/// The environment variable that increases [`Setup::late`] in the searches that must pass.
 const MORE_LATE: &str = "REDIS_LOCK_SEARCH_LATE";
 
 /// Two clients, a node that is ahead of all clocks, and a coordinator whose clock is behind.
@@ -932,7 +926,7 @@ const BASE: Setup = Setup {
     ..PLAIN
 };
 
-/// Searches all of it, and with more messages late if the environment says so.
+/// Asserts that the search finds no violation.
 #[track_caller]
 fn holds(setup: Setup) {
     let more = std::env::var(MORE_LATE).map_or(0, |more| more.parse().expect("a number"));
@@ -1162,7 +1156,7 @@ fn nothing_stays_behind_when_every_message_has_arrived() {
         highest: &[0, 0, 0],
         ..TIDY
     });
-    // If a release ended with its answer, nodes with another token, or without a vote, would keep their holds.
+    // Without follow-up `UNVOTE`s, nodes with another token or a late vote would keep their holds.
     let fault = Some(Fault::ReleasesOnce);
     fails(Setup { fault, ..TIDY }, LEFT);
 }

@@ -1,4 +1,4 @@
-//! Nodes do what the table in `round/mod.rs` says.
+//! Checks nodes against a model of the table in `round/mod.rs`.
 
 use super::key::Key;
 use crate::attempt::Attempt;
@@ -34,7 +34,7 @@ struct ModelPromise {
     until: u64,
 }
 
-/// A node as the table of the round describes it.
+/// A reference model of a node, following the table in `round/mod.rs`.
 #[derive(Debug, Default)]
 struct Model {
     holds: BTreeMap<u8, ModelHold>,
@@ -57,7 +57,7 @@ impl Model {
                     && self.holds.values().all(|hold| hold.is_shared))
     }
 
-    /// The hold of the owner. A token names the grant that it must come from.
+    /// The owner's hold, which must have `token` if one is given.
     fn own(&self, owner: u8, token: Option<u64>) -> Option<ModelHold> {
         let hold = self.holds.get(&owner).copied();
         hold.filter(|hold| token.is_none_or(|token| token == hold.token))
@@ -110,9 +110,9 @@ struct Step {
     attempt: u64,
     is_shared: bool,
     ttl: i64,
-    /// How many milliseconds pass before it.
+    /// The milliseconds that pass before this step.
     passed: u64,
-    /// By how many milliseconds the wall clock is set then.
+    /// The jump of the wall clock before this step, in milliseconds.
     set: i64,
 }
 
@@ -149,7 +149,7 @@ fn step() -> impl Strategy<Value = Step> {
         )
 }
 
-/// Plays a message on a key. Returns the token that the node answers, or 0 for a refusal.
+/// Executes a message on a key. Returns the token in the node's reply, or 0 for a refusal.
 fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now) -> u64 {
     let name = [step.owner];
     let owner = Owner::new(&name).expect("in range");
@@ -239,7 +239,7 @@ fn found<'a>(state: &'a LockState<'a>, now: Now) -> Found<'a> {
     }
 }
 
-/// The same for the model.
+/// Executes a message on the model, and returns the expected result of [`play`].
 fn expect(model: &mut Model, step: &Step, now: Now) -> u64 {
     let &Step { owner, attempt, .. } = step;
     let until = now.wall.as_millis().0 + step.ttl;
@@ -340,7 +340,7 @@ fn ballot(is_shared: bool) -> Ballot<'static> {
     )
 }
 
-/// A hold of `o` that never expires, with this request id and so many re-entries.
+/// A record of the owner `o`, with this request id and hold count.
 fn record(id: Option<&[u8]>, holds: u64) -> Vec<u8> {
     let record = Record {
         token: token(5),
@@ -351,7 +351,7 @@ fn record(id: Option<&[u8]>, holds: u64) -> Vec<u8> {
     record.encode().to_vec()
 }
 
-/// Any hold of `o`.
+/// Matches any hold of the owner `o`.
 fn holder() -> Holder<'static> {
     Holder {
         owner: Owner::new(b"o").expect("in range"),

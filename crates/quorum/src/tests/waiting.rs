@@ -1,19 +1,17 @@
-//! A search through every order in which clients can wait for a lock, acquire it and release it.
+//! A model checker for waiting: explores every order in which clients can queue for a lock, acquire it and release it.
 //!
-//! Rounds, nodes and turns are the real ones. No message is lost, and those between a coordinator and a node arrive in
-//! order, as over a connection. A client only asks again when it is called. So if a call is missing, a client still
-//! waits when nothing is under way any more, and the search finds that.
+//! Rounds, nodes and turns are the production code. Messages are delivered reliably and in order. A waiter retries only
+//! when it is notified, so a missing notification shows up as a waiter that is stuck in a final state.
 //!
 //! Time passes only when nothing else can happen. Then the leases and places of dead clients expire.
 //!
-//! Some searches have clients that do not wait. They settle ties as a coordinator does, and keep the lock.
+//! Some searches use non-blocking clients, which break ties as a coordinator does and never release.
 //!
-//! What must be true:
+//! Invariants:
 //!
-//! * two clients never hold the lock at once;
-//! * in the end, every client that did not die or give up has had the lock;
-//! * then no node remembers anything;
-//! * of clients that do not wait, one has the lock, and no place is left.
+//! * Two clients never hold the lock at once, unless both are readers.
+//! * In the end, every waiter that did not die or give up has had the lock, and the nodes keep no state.
+//! * One of the non-blocking clients gets the lock, and no place is left behind.
 
 use super::node::{Node, Sender};
 use super::search::{Digest, Hashed};
@@ -30,8 +28,7 @@ use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// Milliseconds of a lease, and for which a node waits for a client that it has called. A place that is not renewed
-/// outlasts a lease.
+/// The lease and the waiters' `keep_ms`, in milliseconds. A place lasts ten times `KEEP`, and so outlasts a lease.
 const TTL: u32 = 1_000;
 const KEEP: u64 = 300;
 
@@ -43,10 +40,10 @@ struct Setup {
     nodes: usize,
     /// Whether each client shares the lock.
     clients: &'static [bool],
-    /// How many of them may die, and how many may give up.
+    /// How many clients may die. `leaves` is how many may give up.
     deaths: u8,
     leaves: u8,
-    /// Whether the clients ask once, and how many nodes are down for them.
+    /// Whether the clients are non-blocking. `down` is the number of nodes that are down.
     are_tries: bool,
     down: usize,
     /// The rule that is left out.
@@ -55,13 +52,13 @@ struct Setup {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// Nodes send no calls.
+    /// Nodes send no notifications.
     Silence,
-    /// The queue of each node has another order.
+    /// Each node orders its queue differently.
     Disorder,
     /// A client that does not wait gives up after its first round.
     AsksOnce,
-    /// It does not listen for nodes that are slower than the majority.
+    /// A non-blocking client ignores the nodes that are slower than the majority.
     Hasty,
 }
 
@@ -181,7 +178,7 @@ fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
     Ok(seen.len())
 }
 
-/// Takes one random way through the states.
+/// Takes one random walk through the states.
 fn walk(setup: &Setup, mut seed: u64) -> Result<(), Box<Violation>> {
     let mut world = World::new(setup);
     loop {
@@ -243,7 +240,7 @@ impl World {
         SteadyMillis(self.now.into()).as_micros()
     }
 
-    /// What can happen next. Pauses end and time passes only when nothing is under way.
+    /// The possible next events. Pauses end and time passes only when no other event is possible.
     fn next_events(&self, setup: &Setup) -> Vec<Event> {
         let mut events = self.events(setup);
         if events.is_empty() && setup.are_tries {
@@ -280,7 +277,7 @@ impl World {
         events
     }
 
-    /// When something changes because time passes.
+    /// The time of the next expiry or timer.
     fn next_moment(&self) -> Option<u32> {
         let moments = self.nodes.iter().flat_map(|node| {
             let due = node.memory.due();
@@ -296,7 +293,7 @@ impl World {
             Event::Arrive(number, node) => {
                 let mail = self.clients[number].to[node].pop_front();
                 self.arrive(setup, number, node, mail.expect("a message"));
-                // An answer only waits if a call is before it.
+                // Deliver the reply at once, unless a notification is queued ahead of it.
                 let from = &mut self.clients[number].from[node];
                 if from.len() == 1
                     && let Some(answer) = from.pop_front_if(|back| matches!(back, Back::Answer(..)))
@@ -484,7 +481,7 @@ impl World {
         self.call(setup, index);
     }
 
-    /// Sends the calls of a node.
+    /// Sends a node's pending notifications.
     fn call(&mut self, setup: &Setup, node: usize) {
         for place in self.nodes[node].memory.take_calls() {
             let client = &mut self.clients[usize::from(place.channel[0])];
@@ -543,7 +540,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks the last state, in which nothing is under way.
+    /// Checks the invariants of a final state.
     fn is_well(&self, setup: &Setup) -> Result<(), &'static str> {
         let mut clients = self.clients.iter();
         if setup.are_tries {
@@ -587,7 +584,7 @@ impl World {
         digest.finish()
     }
 
-    /// A hash of all that belongs to one node. It does not depend on the number of the node, because all are alike.
+    /// A hash of one node's state and messages. It omits the node's index, because nodes are interchangeable.
     fn node_key(&self, setup: &Setup, index: usize) -> u64 {
         let mut digest = Digest::default();
         let node = &self.nodes[index];
@@ -642,7 +639,7 @@ fn holds_by_chance(setup: Setup) {
     }
 }
 
-/// The number of random ways, where there are too many states to visit all.
+/// The number of random walks for setups that are too large to search exhaustively.
 const WALKS: u64 = 300;
 
 const WAITS: &str = "somebody who waits for a free lock";

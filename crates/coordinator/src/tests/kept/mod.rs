@@ -18,7 +18,7 @@ use world::{Client, LOST, Verdict, World};
 const TTL: u64 = 6_000;
 const SEEDS: u64 = 12;
 
-/// Replaces [`SEEDS`], for a longer run.
+/// The environment variable that overrides [`SEEDS`].
 const MORE_SEEDS: &str = "REDIS_LOCK_KEPT_SEEDS";
 
 fn seeds() -> u64 {
@@ -112,7 +112,7 @@ fn a_crowd_of_waiters_leaves_one_slow_node_time_for_the_renewals_that_need_it() 
     world.stop(2);
     add_shards(&mut world)?;
     world.servers[1].sync = 500;
-    // It comes back with none of the locks.
+    // Node 2 comes back with none of the locks.
     world.start(2);
     world.pass(16_000)?;
     assert_eq!((world.holders(), world.waiters()[0]), (SHARDS, STANDBYS));
@@ -176,7 +176,7 @@ fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Ve
     Ok(())
 }
 
-/// The near node calls long before the others, so a poll begins in between.
+/// The near node's notification arrives long before the others, so a poll starts in between.
 #[test]
 fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
@@ -187,13 +187,13 @@ fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
         world.pass(1_000)?;
     }
     for _ in 0..8 {
-        // A poll that is under way would have to end first.
+        // Release just after a poll, since one in flight would delay the hand-over.
         let votes = world.servers[1].votes;
         while world.servers[1].votes == votes {
             world.pass(20)?;
         }
         world.release("leader");
-        // The longest pause after a call, and a round.
+        // The longest pause after a notification, plus one round.
         world.pass(150 + 400 + 50)?;
         assert_eq!(world.holders(), 1);
         world.join(Client::writer("leader"));

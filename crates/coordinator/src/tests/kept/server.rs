@@ -1,5 +1,5 @@
-//! A node as a server runs it. In each turn of its event loop it reads some bytes of each connection, syncs if it has
-//! written anything, and only then replies. Its decisions are the real ones.
+//! A simulated server around the real node logic. Each event loop iteration reads a limited amount from each
+//! connection, syncs if it wrote anything, and only then replies.
 
 use super::key::Key;
 use lock::fence::{Fence, Token};
@@ -14,7 +14,7 @@ use quorum::node::{
 use redis::Value;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How many bytes a server reads of a connection in one turn.
+/// The bytes that a server reads per connection and iteration.
 const READ_AT_ONCE: usize = 16 * 1024;
 
 /// A command on its way to a server.
@@ -24,35 +24,35 @@ pub(super) struct Command {
 }
 
 pub(super) enum Output {
-    /// The next answer on the connection of this coordinator.
+    /// A reply to the coordinator with this index.
     Answer(usize, Value),
     Call(Call),
 }
 
 #[derive(Default)]
 pub(super) struct Server {
-    /// How many milliseconds a sync takes, and the way to this server.
+    /// The duration of an fsync, in milliseconds. `distance` is the network delay.
     pub(super) sync: u64,
     pub(super) distance: u64,
-    /// With this, a renewal gets 0 if only other readers have the lock.
+    /// Injects a bug: a renewal gets 0 instead of "missing" if only other readers hold the lock.
     pub(super) hides_missing_shares: bool,
     pub(super) is_down: bool,
     pub(super) is_frozen: bool,
-    /// How many votes it was asked for.
+    /// The number of `VOTE`s executed.
     pub(super) votes: u64,
     pub(super) unvotes: usize,
     pub(super) node: Node,
-    /// What each coordinator has sent.
+    /// The unread commands of each coordinator.
     pub(super) inputs: BTreeMap<usize, VecDeque<Command>>,
     keys: BTreeMap<String, Key>,
     fence: Fence,
-    /// What goes out when the sync is over, at `busy_until`.
+    /// Output that is held back until the fsync ends at `busy_until`.
     outputs: Vec<Output>,
     busy_until: u64,
 }
 
 impl Server {
-    /// Forgets all that is not on the disk.
+    /// Crashes the server. Only its keys and tokens survive.
     pub(super) fn stop(&mut self) {
         self.is_down = true;
         self.is_frozen = false;
@@ -72,7 +72,7 @@ impl Server {
             .count()
     }
 
-    /// Runs the event loop until it has to wait. Returns what goes out now.
+    /// Runs the event loop until it would block, and returns the output to deliver now.
     pub(super) fn run(&mut self, id: usize, now: Now) -> Vec<Output> {
         let ms = now.steady.as_millis().0;
         let mut outputs = Vec::new();
@@ -107,7 +107,7 @@ impl Server {
         self.outputs.extend(calls.into_iter().map(Output::Call));
     }
 
-    /// The commands of one turn, each with its coordinator.
+    /// Reads the commands for one iteration, each with the index of its coordinator.
     fn read(&mut self, ms: u64) -> Vec<(usize, Vec<String>)> {
         let mut commands = Vec::new();
         for (coordinator, input) in &mut self.inputs {
@@ -125,7 +125,7 @@ impl Server {
         commands
     }
 
-    /// Carries out a message about a lock. Returns the answer, and what has become of the key.
+    /// Executes a message on a key. Returns the reply and the key's new state.
     fn execute(&mut self, words: &[String], mut key: Key, now: Now) -> (Value, Key) {
         let name = words[1].as_str();
         let number = |index: usize| words[index].parse::<u64>().expect("a number");

@@ -27,7 +27,7 @@ pub(super) const LOST: &str = "a renewed lock was lost";
 pub(super) struct Client {
     key: String,
     is_shared: bool,
-    /// Its token, and until when it relies on the lock.
+    /// The client's token and the end of its validity.
     hold: Option<(Token, u64)>,
 }
 
@@ -56,7 +56,7 @@ struct Link {
 }
 
 impl Link {
-    /// What the connection reports of the next answer.
+    /// Matches a reply to the oldest outstanding message, and builds the link's report.
     fn answered(&mut self, sent: Sent, now: u64) -> Option<(Tag, Report)> {
         match self.overdue.pop_front() {
             Some((tag, since)) => Some((tag, Report::Late(sent, (now - since) * 1_000))),
@@ -100,7 +100,7 @@ pub(super) struct World {
     /// The client of each request that is under way.
     requests: BTreeMap<Number, usize>,
     last_request: u64,
-    /// When which client renews.
+    /// Scheduled renewals, as time and client index.
     renewals: BTreeSet<(u64, usize)>,
     ttl: u64,
     now: u64,
@@ -131,7 +131,7 @@ impl World {
         holds.count()
     }
 
-    /// How many places each node has.
+    /// The number of waiters on each node.
     pub(super) fn waiters(&self) -> Vec<usize> {
         let servers = self.servers.iter();
         servers.map(|server| server.node.waiters()).collect()
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// Lets some of the locks change hands for which others wait.
+    /// Releases a random subset of the locks that have waiters.
     pub(super) fn release_some(&mut self, random: &mut fastrand::Rng) {
         let askers = self.requests.values().map(|client| &self.clients[*client]);
         let waiters = askers.filter(|client| client.hold.is_none());
@@ -265,7 +265,7 @@ impl World {
 
     fn ask(&mut self, client: usize, task: Task) {
         let Client { key, is_shared, .. } = &self.clients[client];
-        // The first letter tells the owners of a lock apart. The length is that of the packages' owners.
+        // Simulated nodes identify an owner by its first byte. The length matches the packages' owner names.
         let rank = self.clients[..client]
             .iter()
             .filter(|other| other.key == *key);
