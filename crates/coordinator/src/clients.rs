@@ -3,12 +3,12 @@
 //! Everything runs on the main thread, over non-blocking connections. Messages to the nodes are written in one batch
 //! before the loop sleeps.
 
-use super::coordinator::{Done, Finished, Job, Note, Number};
+use super::coordinator::{Done, Finished, Job, LogLine, Number};
 use super::error::Error;
 use super::link::Host;
 use super::losses::Losses;
 use super::network::Network;
-use super::places::Places;
+use super::waiter_limits::WaiterLimits;
 use lock::time::{SteadyMicros, UnixMicros};
 use module_api::{Blocked, Context, EventLoop, Handle, Reply, monotonic_clock, wall_clock};
 use quorum::health::Health;
@@ -31,7 +31,7 @@ pub(crate) struct Clients {
     former: Vec<Network>,
     blocked: HashMap<Number, Blocked<Clients>>,
     /// Counts and limits the clients that wait with `BLOCK`.
-    pub(crate) patient: Places,
+    pub(crate) waiters: WaiterLimits,
     numbers: HashMap<Handle, Number>,
     next_number: u64,
     /// Whether something may have to be sent before the server sleeps.
@@ -44,7 +44,7 @@ pub(crate) struct Clients {
 pub(crate) struct Message {
     pub(crate) done: Done,
     /// Set when the reply is written. If the client disconnects first, its grant is released.
-    pub(crate) was_told: Cell<bool>,
+    pub(crate) was_delivered: Cell<bool>,
 }
 
 impl Message {
@@ -101,11 +101,11 @@ fn now() -> SteadyMicros {
     SteadyMicros(monotonic_clock())
 }
 
-fn log(ctx: Context<'_>, notes: Vec<Note>) {
-    for note in notes {
-        match note {
-            Note::Warning(text) => ctx.warn(&format!("redis-quorum: {text}")),
-            Note::Notice(text) => ctx.log(&format!("redis-quorum: {text}")),
+fn log(ctx: Context<'_>, log_lines: Vec<LogLine>) {
+    for line in log_lines {
+        match line {
+            LogLine::Warning(text) => ctx.warn(&format!("redis-quorum: {text}")),
+            LogLine::Notice(text) => ctx.log(&format!("redis-quorum: {text}")),
         }
     }
 }
@@ -121,16 +121,16 @@ impl Clients {
         if !ctx.may_block() {
             return Err(Error::WithoutConnection);
         }
-        self.follow_settings(ctx);
+        self.apply_settings(ctx);
         if self.network.is_none() {
             return Err(Error::NoNodes);
         }
-        let patient = job
+        let waiting_user = job
             .task
-            .is_patient()
+            .is_blocking()
             .then(|| ctx.with_user(|user| Rc::<[u8]>::from(user)));
-        if let Some(user) = &patient {
-            let room = self.patient.check(user);
+        if let Some(user) = &waiting_user {
+            let room = self.waiters.check(user);
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
@@ -142,8 +142,8 @@ impl Clients {
         self.numbers.insert(blocked.handle(), number);
         self.blocked.insert(number, blocked);
         self.losses.asked(number, &job);
-        if let Some(user) = patient {
-            self.patient.take(number, user);
+        if let Some(user) = waiting_user {
+            self.waiters.take(number, user);
         }
         if let Some(network) = &mut self.network {
             network.ask(number, job, now(), UnixMicros(wall_clock()));
@@ -153,7 +153,7 @@ impl Clients {
     }
 
     /// Replaces the network if the settings have changed. Rounds in progress finish on the old one.
-    pub(crate) fn follow_settings(&mut self, ctx: Context<'_>) {
+    pub(crate) fn apply_settings(&mut self, ctx: Context<'_>) {
         let is_present = |network: &Network| network.settings == self.settings;
         if (self.network.as_ref()).map_or(self.settings.nodes.is_empty(), is_present) {
             return;
@@ -163,7 +163,7 @@ impl Clients {
         self.network = Network::new(&self.settings, &host, former.as_ref());
         if let Some(mut former) = former {
             former.retire(now());
-            log(ctx, former.coordinator.take_notes());
+            log(ctx, former.coordinator.take_log_lines());
             self.former.push(former);
         }
         let Settings {
@@ -172,12 +172,12 @@ impl Clients {
         if self.settings.tls && tls_cert.is_empty() != tls_key.is_empty() {
             let text = "no client certificate is sent to the nodes until both quorum.tls-cert-file and \
                         quorum.tls-key-file are set";
-            log(ctx, vec![Note::Warning(text.to_owned())]);
+            log(ctx, vec![LogLine::Warning(text.to_owned())]);
         }
         if self.settings.password.is_empty() && !self.settings.user.is_empty() {
             let text = "quorum.user has no quorum.password: unless it is a nopass user, nodes are accessed as their \
                         default user";
-            log(ctx, vec![Note::Warning(text.to_owned())]);
+            log(ctx, vec![LogLine::Warning(text.to_owned())]);
         }
         self.watch(ctx);
         self.needs_flush = true;
@@ -231,7 +231,7 @@ impl Clients {
     /// Rereads `maxclients`. Waiters may use nine tenths of it, so that other clients can still connect.
     pub(crate) fn note_max_clients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
-        self.patient.max_blocked = max - max / 10;
+        self.waiters.max_blocked = max - max / 10;
     }
 
     /// Whether a DNS lookup thread is running.
@@ -298,14 +298,14 @@ impl Clients {
         for done in all {
             self.stats.count(&done.result);
             self.losses.ended(done.number, Some(&done.result));
-            self.patient.leave(done.number);
+            self.waiters.leave(done.number);
             let Some(client) = self.blocked.remove(&done.number) else {
                 continue;
             };
             self.numbers.remove(&client.handle());
             let message = Message {
                 done,
-                was_told: Cell::new(false),
+                was_delivered: Cell::new(false),
             };
             if !message.is_grant() {
                 // Only a grant has to be undone if the reply is never delivered.
@@ -316,11 +316,11 @@ impl Clients {
     }
 
     /// Called when the server frees a reply. Releases a grant that was not delivered.
-    pub(crate) fn answered(&mut self, message: &Message) {
+    pub(crate) fn replied(&mut self, message: &Message) {
         if !message.is_grant() {
             return;
         }
-        if message.was_told.get() {
+        if message.was_delivered.get() {
             self.told(message.done.number);
         } else {
             self.release(message.done.number);
@@ -330,7 +330,7 @@ impl Clients {
     /// Records that a reply was delivered to its client.
     fn told(&mut self, number: Number) {
         for network in self.networks() {
-            network.coordinator.client_told(number);
+            network.coordinator.reply_delivered(number);
         }
     }
 
@@ -341,7 +341,7 @@ impl Clients {
         };
         self.release(number);
         self.losses.ended(number, None);
-        self.patient.leave(number);
+        self.waiters.leave(number);
         if let Some(client) = self.blocked.remove(&number) {
             client.release();
         }

@@ -27,13 +27,13 @@ pub(crate) const SETTINGS: &[Setting<Clients>] = &[
         |clients| &mut clients.settings.retry_jitter_ms,
     ),
     Setting::number(c"max-waiters", 100_000, 0..=MAX_WAITERS, |clients| {
-        &mut clients.patient.max
+        &mut clients.waiters.max
     }),
     Setting::number(
         c"max-waiters-per-user",
         100_000,
         0..=MAX_WAITERS,
-        |clients| &mut clients.patient.max_per_user,
+        |clients| &mut clients.waiters.max_per_user,
     ),
     Setting::text_by(c"nodes", normalize_nodes, |clients| {
         &mut clients.settings.nodes

@@ -7,11 +7,10 @@
 //! * The network's `Coordinator`, a state machine without I/O, runs the job as one or more rounds of the `quorum`
 //!   crate. `requests.rs` encodes their messages as `LOCK.NODE` commands and parses the replies.
 //! * One `Link` per node sends the commands over a non-blocking `Transport`, and reports replies and timeouts.
-//! * When a majority has decided, `Clients` unblocks the client, and `answers.rs` builds the reply.
+//! * When a majority has decided, `Clients` unblocks the client, and `replies.rs` builds the reply.
 
 #![forbid(unsafe_code)]
 
-mod answers;
 mod clients;
 mod commands;
 mod config;
@@ -21,9 +20,10 @@ mod link;
 mod losses;
 mod module;
 mod network;
-mod places;
+mod replies;
 mod requests;
 mod transport;
+mod waiter_limits;
 
 #[cfg(test)]
 mod tests;

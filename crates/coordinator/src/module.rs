@@ -1,10 +1,10 @@
 //! The module's entry points and event handlers.
 
-use super::answers::answer_to;
 use super::clients::{Clients, Message};
 use super::commands::COMMANDS;
 use super::config::SETTINGS;
 use super::error::Error;
+use super::replies::reply_to;
 use module_api::{Context, Entry, Event, Handle, Module, Reply, Setting, Topic, Wakeup};
 use quorum::health::{Health, spare};
 use std::ffi::CStr;
@@ -50,7 +50,7 @@ impl Module for Clients {
     }
 
     fn on_timer(&mut self, ctx: Context<'_>) -> bool {
-        self.follow_settings(ctx);
+        self.apply_settings(ctx);
         self.run_timers();
         true
     }
@@ -60,12 +60,12 @@ impl Module for Clients {
             Event::BeforeSleep => self.flush(),
             Event::SettingsChanged => {
                 self.note_max_clients(ctx);
-                self.follow_settings(ctx);
+                self.apply_settings(ctx);
                 false
             }
             Event::Cron => {
                 // No event fires for settings from the configuration file, or for those set under a deprecated name.
-                self.follow_settings(ctx);
+                self.apply_settings(ctx);
                 self.watch(ctx);
                 false
             }
@@ -78,12 +78,12 @@ impl Module for Clients {
     }
 
     fn reply(message: &Message) -> Result<Reply, Error> {
-        message.was_told.set(true);
-        answer_to(message)
+        message.was_delivered.set(true);
+        reply_to(message)
     }
 
     fn on_answered(&mut self, _ctx: Context<'_>, message: Message) -> bool {
-        self.answered(&message);
+        self.replied(&message);
         false
     }
 

@@ -1,8 +1,8 @@
 //! The coordinator and its connections to the nodes, for one version of the settings.
 
-use super::coordinator::{Coordinator, Job, Note, Number, Pending, Tag};
+use super::coordinator::{Coordinator, Job, LogLine, Number, Pending, Tag};
 use super::link::{Host, Link, Login};
-use super::requests::call_of;
+use super::requests::notification_of;
 use lock::time::{SteadyMicros, UnixMicros};
 use quorum::settings::{Settings, parse_nodes};
 use std::os::fd::RawFd;
@@ -66,21 +66,21 @@ impl Network {
     }
 
     /// Runs the periodic health and DNS checks, and returns lines to log. Call it several times a second.
-    pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<Note> {
+    pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<LogLine> {
         self.coordinator.read_clocks(now, wall);
-        self.coordinator.hears_calls = !self.links.iter().any(Link::misses_calls);
+        self.coordinator.gets_notifications = !self.links.iter().any(Link::misses_notifications);
         for link in self.links.iter_mut().filter(|link| link.is_connecting()) {
             link.ready(now);
             link.run_timers(now);
         }
         self.coordinator.watch(now);
         self.exchange(now);
-        let mut notes = self.coordinator.take_notes();
+        let mut log_lines = self.coordinator.take_log_lines();
         for link in &mut self.links {
             link.check_name(now);
-            notes.extend(link.take_move().map(Note::Warning));
+            log_lines.extend(link.take_move().map(LogLine::Warning));
         }
-        notes
+        log_lines
     }
 
     /// Cancels the request of a client that disconnected before its reply.
@@ -137,8 +137,8 @@ impl Network {
                     self.coordinator.reported(tag, report, now);
                 }
                 for message in link.take_messages() {
-                    if let Some((since, key)) = call_of(&message) {
-                        self.coordinator.called(node, key, since, now);
+                    if let Some((since, key)) = notification_of(&message) {
+                        self.coordinator.notified(node, key, since, now);
                     }
                 }
             }

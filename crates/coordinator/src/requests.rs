@@ -10,7 +10,7 @@ use quorum::clock::Reading;
 use quorum::health::Status;
 use quorum::info::LockInfo;
 use quorum::node::{Place, Waiter};
-use quorum::round::{Answer, Message};
+use quorum::round::{Message, NodeReply};
 use redis::{Cmd, Value, cmd};
 
 /// Encodes a message. `VOTE` and `UNVOTE` include the place of `waiter`, if any.
@@ -89,7 +89,7 @@ fn with_place(command: &mut Cmd, place: &Place, keep_ms: u64) {
 }
 
 /// Parses a node's notification: the waiter's rank, a space, and the lock's key.
-pub(super) fn call_of(message: &[u8]) -> Option<(Token, &[u8])> {
+pub(super) fn notification_of(message: &[u8]) -> Option<(Token, &[u8])> {
     let space = message.iter().position(|byte| *byte == b' ')?;
     let (since, key) = message.split_at_checked(space)?;
     let since = std::str::from_utf8(since).ok()?.parse().ok()?;
@@ -109,45 +109,45 @@ fn with_token(command: &mut Cmd, token: Option<Token>) {
 }
 
 /// Parses the reply to a message. If a renewal finds a share, records that in `job`.
-pub(super) fn answer_to(job: &Job, message: Message, sent: Sent) -> Answer {
+pub(super) fn reply_to(job: &Job, message: Message, sent: Sent) -> NodeReply {
     let value = match sent {
-        Sent::Answered(value) => value,
-        Sent::Failed(_) => return Answer::Failed,
-        Sent::Unknown(_) => return Answer::Unknown,
+        Sent::Replied(value) => value,
+        Sent::Failed(_) => return NodeReply::Failed,
+        Sent::Unknown(_) => return NodeReply::Unknown,
     };
     match (message, value) {
         (Message::Renew { .. }, Value::Array(items)) => match items.as_slice() {
-            [Value::Int(-1), Value::Int(at)] => Answer::NoLock {
+            [Value::Int(-1), Value::Int(at)] => NodeReply::NoLock {
                 at: SteadyMillis(at.unsigned_abs()),
             },
             [token, attempt, Value::BulkString(mode)] => {
                 let token = number(token).and_then(Token::new);
                 let Some((token, attempt)) = token.zip(number(attempt).map(Attempt)) else {
-                    return Answer::Failed;
+                    return NodeReply::Failed;
                 };
                 if mode == b"shared" {
                     job.found_shares.borrow_mut().push(attempt);
                 }
-                Answer::Renewed { token, attempt }
+                NodeReply::Renewed { token, attempt }
             }
-            _ => Answer::Failed,
+            _ => NodeReply::Failed,
         },
-        (Message::Renew { .. } | Message::Release { .. }, Value::Int(0)) => Answer::NotYours,
-        (Message::Release { .. }, Value::Int(-1)) => Answer::NoLock {
+        (Message::Renew { .. } | Message::Release { .. }, Value::Int(0)) => NodeReply::NotYours,
+        (Message::Release { .. }, Value::Int(-1)) => NodeReply::NoLock {
             at: SteadyMillis(0),
         },
         (Message::Release { .. }, attempt) => number(&attempt)
             .map(Attempt)
-            .map_or(Answer::Failed, Answer::Released),
+            .map_or(NodeReply::Failed, NodeReply::Released),
         (Message::Vote { .. } | Message::Settle { .. } | Message::Relock { .. }, value) => {
             match value {
-                Value::Nil => Answer::Refused,
+                Value::Nil => NodeReply::Refused,
                 value => number(&value)
                     .and_then(Token::new)
-                    .map_or(Answer::Failed, Answer::Granted),
+                    .map_or(NodeReply::Failed, NodeReply::Granted),
             }
         }
-        _ => Answer::Failed,
+        _ => NodeReply::Failed,
     }
 }
 
@@ -173,25 +173,25 @@ pub(super) fn status_command() -> Cmd {
 }
 
 /// Parses the reply to `STATUS`. The times of request and reply bound when the node read its clock.
-pub(super) fn status_of(sent: Sent, asked: SteadyMicros, answered: SteadyMicros) -> Status {
+pub(super) fn status_of(sent: Sent, asked: SteadyMicros, replied: SteadyMicros) -> Status {
     let votes = |value: &Value| match value.as_sequence()? {
         [time, Value::BulkString(id), ..] => Some(Status::Votes {
             id: id.clone(),
-            clock: Reading::new(UnixMicros(number(time)?), asked, answered),
+            clock: Reading::new(UnixMicros(number(time)?), asked, replied),
         }),
         _ => None,
     };
     match sent {
-        Sent::Answered(value) => votes(&value)
+        Sent::Replied(value) => votes(&value)
             .unwrap_or_else(|| Status::Fails("unexpected reply to LOCK.NODE STATUS".to_owned())),
-        Sent::Failed(error) if knows_only_votes(&error) => Status::Answers,
+        Sent::Failed(error) if lacks_status(&error) => Status::Answers,
         Sent::Failed(reason) | Sent::Unknown(reason) => Status::Fails(reason),
     }
 }
 
 /// Whether an error for `STATUS` just means that the node runs an older release. Such a node rejects either the missing
 /// key argument, or the ttl or key of the dummy vote that replaces `STATUS`.
-fn knows_only_votes(error: &str) -> bool {
+fn lacks_status(error: &str) -> bool {
     error.starts_with("ERR wrong number of arguments")
         || error.starts_with("ERR ttl ")
         || denies_key(error)
@@ -211,7 +211,7 @@ pub(super) fn info_command(job: &Job) -> Cmd {
 /// Converts the result of `LOCK.INFO` into the node's view of the lock, or the reason for the failure.
 pub(super) fn info_of(sent: Sent) -> Result<LockInfo, String> {
     match sent {
-        Sent::Answered(value) => {
+        Sent::Replied(value) => {
             lock_info(&value).ok_or_else(|| "unexpected reply to LOCK.INFO".to_owned())
         }
         Sent::Failed(reason) | Sent::Unknown(reason) => Err(reason),

@@ -119,7 +119,7 @@ impl Transport {
     }
 
     /// Whether a short read means that no data is left. TLS may have buffered more.
-    pub(super) fn tells_all(&self) -> bool {
+    pub(super) fn is_unbuffered(&self) -> bool {
         matches!(self, Self::Plain(_))
     }
 

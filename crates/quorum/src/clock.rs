@@ -20,9 +20,9 @@ pub struct Reading {
 
 impl Reading {
     /// The node read `time` at some point between the request and its reply.
-    pub fn new(time: UnixMicros, asked: SteadyMicros, answered: SteadyMicros) -> Self {
+    pub fn new(time: UnixMicros, asked: SteadyMicros, replied: SteadyMicros) -> Self {
         Self {
-            least: ahead(time, answered),
+            least: ahead(time, replied),
             most: ahead(time, asked),
         }
     }

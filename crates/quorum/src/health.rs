@@ -1,7 +1,7 @@
 //! Which nodes vote, as far as a coordinator knows, and how many more may fail.
 
 use crate::clock::Reading;
-use crate::pace::Pace;
+use crate::latency::Latency;
 use crate::reasons::printable_reason;
 use crate::round::{NodeSet, Nodes};
 use lock::time::SteadyMicros;
@@ -21,7 +21,7 @@ pub enum Status {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Contact {
     #[default]
-    Answered,
+    Replied,
     /// An error reply or a connection error.
     Failed,
     /// A timeout.
@@ -59,16 +59,16 @@ struct Known {
     contact: Contact,
     /// Whether the node was last logged as not voting.
     is_faulty: bool,
-    pace: Pace,
+    latency: Latency,
 }
 
 impl Known {
     /// Whether no vote is to be expected, however long a round waits.
     fn is_gone(&self, now: SteadyMicros) -> bool {
         match self.contact {
-            Contact::Answered => false,
+            Contact::Replied => false,
             Contact::Failed => self.is_faulty,
-            Contact::Late => self.pace.is_out_of_reach(now),
+            Contact::Late => self.latency.is_out_of_reach(now),
         }
     }
 
@@ -155,33 +155,34 @@ impl Health {
     /// Whether a node has been silent for as long as a round waits, or took longer than that for its last answer.
     pub fn is_out_of_reach(&self, node: usize, now: SteadyMicros) -> bool {
         let known = self.known.get(node);
-        known.is_some_and(|known| known.pace.is_out_of_reach(now))
+        known.is_some_and(|known| known.latency.is_out_of_reach(now))
     }
 
     /// The latency tracker of a node.
-    pub fn pace(&mut self, node: usize) -> Option<&mut Pace> {
-        Some(&mut self.known.get_mut(node)?.pace)
+    pub fn latency(&mut self, node: usize) -> Option<&mut Latency> {
+        Some(&mut self.known.get_mut(node)?.latency)
     }
 
     /// How many microseconds the last slow vote of a node took, if the node still counts as slow.
     pub fn slowness(&self, node: usize, now: SteadyMicros) -> Option<u64> {
-        self.known.get(node)?.pace.slowness(now)
+        self.known.get(node)?.latency.slowness(now)
     }
 
     /// How many nodes count as slow.
     pub fn slow(&self, now: SteadyMicros) -> usize {
-        self.those(|known| known.pace.slowness(now).is_some())
+        self.those(|known| known.latency.slowness(now).is_some())
             .count()
     }
 
     /// How many microseconds the quickest majority takes for a vote, if every majority has a slow node.
     pub fn slowness_of_majority(&self, now: SteadyMicros) -> Option<u64> {
         let present = || self.known.iter().filter(|known| !known.is_gone(now));
-        let is_quick = |known: &&Known| !known.is_behind(now) && known.pace.slowness(now).is_none();
+        let is_quick =
+            |known: &&Known| !known.is_behind(now) && known.latency.slowness(now).is_none();
         let quick = present().filter(is_quick).count();
         let slowest = self.nodes.majority().checked_sub(quick + 1)?;
         let mut slow: Vec<u64> = present()
-            .filter_map(|known| known.pace.slowness(now))
+            .filter_map(|known| known.latency.slowness(now))
             .collect();
         slow.sort_unstable();
         slow.get(slowest).copied()
@@ -194,14 +195,14 @@ impl Health {
 
     /// The nodes that are slow, or whose last message timed out.
     pub fn late(&self, now: SteadyMicros) -> NodeSet {
-        self.those(|known| known.contact == Contact::Late || known.pace.slowness(now).is_some())
+        self.those(|known| known.contact == Contact::Late || known.latency.slowness(now).is_some())
     }
 
     /// Whether a round can still find a majority if it leaves these nodes out.
     pub fn can_spare(&self, nodes: NodeSet, now: SteadyMicros) -> bool {
         // A node that does not vote yet still answers other messages.
         let gone = self.those(|known| {
-            known.is_gone(now) || (known.is_faulty && known.contact == Contact::Answered)
+            known.is_gone(now) || (known.is_faulty && known.contact == Contact::Replied)
         });
         let missing = |node: &usize| nodes.contains(*node) || gone.contains(*node);
         self.is_majority_without((0..self.nodes.count()).filter(missing).collect())
@@ -228,7 +229,7 @@ impl Health {
     pub fn contacted(&mut self, node: usize, contact: Contact) -> bool {
         self.known.get_mut(node).is_some_and(|known| {
             let is_new = std::mem::replace(&mut known.contact, contact) != contact;
-            is_new && known.is_faulty == (contact == Contact::Answered)
+            is_new && known.is_faulty == (contact == Contact::Replied)
         })
     }
 
@@ -269,7 +270,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pace::LONGEST_WAIT;
+    use crate::latency::LONGEST_WAIT;
     use lock::time::UnixMicros;
 
     fn health(addresses: &str, former: Option<&Health>) -> Health {
@@ -328,7 +329,7 @@ mod tests {
         assert!(health.can_spare(slow, now));
         health.heard(2, Status::Fails("NOVOTE".to_owned()));
         // The node rejects `VOTE` but accepts `UNVOTE`, so its last contact can be either.
-        for contact in [Contact::Failed, Contact::Answered] {
+        for contact in [Contact::Failed, Contact::Replied] {
             health.contacted(2, contact);
             assert!(!health.can_spare(slow, now), "{contact:?}");
         }
@@ -339,7 +340,10 @@ mod tests {
         let mut health = health("a,b,c", None);
         let miss = |health: &mut Health, node| {
             health.contacted(node, Contact::Late);
-            health.pace(node).expect("a node").missed(SteadyMicros(0));
+            health
+                .latency(node)
+                .expect("a node")
+                .missed(SteadyMicros(0));
         };
         let (soon, later) = (SteadyMicros(LONGEST_WAIT - 1), SteadyMicros(LONGEST_WAIT));
         miss(&mut health, 0);
@@ -348,7 +352,7 @@ mod tests {
         assert!(!health.is_vote_futile(0, soon));
         assert!(health.is_vote_futile(0, later) && health.is_vote_futile(1, later));
         assert!(!health.is_vote_futile(2, later));
-        health.contacted(1, Contact::Answered);
+        health.contacted(1, Contact::Replied);
         assert!(!health.is_vote_futile(0, later));
     }
 }

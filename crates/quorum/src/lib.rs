@@ -6,8 +6,8 @@
 //! [`round::Outcome`] for the client. After a failed acquire, [`turn::Turn`] (with `BLOCK`) or [`tie::Tie`] (without)
 //! decides when to retry.
 //!
-//! * `patience.rs`: how long a round waits for late replies.
-//! * `health.rs`, `pace.rs`: which nodes vote, and how fast they reply.
+//! * `reply_timeout.rs`: how long a round waits for late replies.
+//! * `health.rs`, `latency.rs`: which nodes vote, and how fast they reply.
 //! * `clock.rs`: the time that a coordinator proposes as a token.
 //! * `attempt.rs`: the id that links a hold to the round that acquired it.
 //! * `info.rs`: the majority's view of a lock.
@@ -24,10 +24,10 @@ pub mod attempt;
 pub mod clock;
 pub mod health;
 pub mod info;
+pub mod latency;
 pub mod node;
-pub mod pace;
-pub mod patience;
 pub mod reasons;
+pub mod reply_timeout;
 pub mod round;
 pub mod settings;
 pub mod tie;

@@ -10,7 +10,7 @@
 //!
 //! A held lock that one node lacks looks like an endless tie, so the number of rounds is limited.
 
-use crate::round::{Answer, NodeSet, Nodes};
+use crate::round::{NodeReply, NodeSet, Nodes};
 use std::time::Duration;
 
 /// After this many rounds, a request retries only if the nodes notify it.
@@ -56,11 +56,11 @@ impl Tie {
     }
 
     /// Records a node's reply to the latest round's vote.
-    pub fn answered(&mut self, node: usize, answer: Answer) {
+    pub fn replied(&mut self, node: usize, reply: NodeReply) {
         self.unheard.remove(node);
-        match answer {
-            Answer::Granted(_) => self.granted.insert(node),
-            Answer::Refused => self.refused.insert(node),
+        match reply {
+            NodeReply::Granted(_) => self.granted.insert(node),
+            NodeReply::Refused => self.refused.insert(node),
             _ => {}
         }
     }

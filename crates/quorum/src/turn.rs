@@ -3,7 +3,7 @@
 //! A node notifies its first waiter when the lock becomes free there. One notification does not start a round, because
 //! the other nodes may not have seen the release yet. The coordinator waits until the lock is free on a majority.
 
-use crate::round::{Answer, NodeSet, Nodes};
+use crate::round::{NodeReply, NodeSet, Nodes};
 
 /// The nodes on which the lock is free for one waiter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct Turn {
     pub(super) free: NodeSet,
     /// Whether a notification has arrived since the latest round began. Without one, a retry would have the same
     /// outcome.
-    pub(super) is_called: bool,
+    pub(super) is_notified: bool,
     /// Whether any node has ever voted for this request.
     had_vote: bool,
 }
@@ -19,7 +19,7 @@ pub struct Turn {
 impl Turn {
     /// Notes that a round begins.
     pub fn begin(&mut self) {
-        self.is_called = false;
+        self.is_notified = false;
     }
 
     /// The nodes on which the lock is free, if they are a minority. A vote that stayed there for a whole round would
@@ -34,13 +34,13 @@ impl Turn {
 
     /// Notes that the round is [withdrawn](crate::round::Round::withdraw). If it finds the lock free, another must follow.
     pub fn withdrawn(&mut self) {
-        self.is_called = true;
+        self.is_notified = true;
     }
 
     /// Records the reply to a vote. A node that granted the lock counts as free, since a failed round undoes its vote.
-    pub fn answered(&mut self, node: usize, answer: Answer) {
-        match answer {
-            Answer::Granted(_) => {
+    pub fn replied(&mut self, node: usize, reply: NodeReply) {
+        match reply {
+            NodeReply::Granted(_) => {
                 self.free.insert(node);
                 self.had_vote = true;
             }
@@ -49,14 +49,14 @@ impl Turn {
     }
 
     /// Records a node's notification.
-    pub fn called(&mut self, node: usize) {
+    pub fn notified(&mut self, node: usize) {
         self.free.insert(node);
-        self.is_called = true;
+        self.is_notified = true;
     }
 
     /// Whether the next round should begin at once.
     pub fn has_come(&self, nodes: Nodes) -> bool {
-        self.is_called && self.free.count() >= nodes.majority()
+        self.is_notified && self.free.count() >= nodes.majority()
     }
 
     /// Whether the lock is not known to be free on any node.

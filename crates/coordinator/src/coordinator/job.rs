@@ -26,7 +26,7 @@ pub(crate) struct Job {
     /// outside the majority may have a stale hold of the same owner in the other mode.
     pub(crate) found_shares: RefCell<Vec<Attempt>>,
     /// Whether the reply includes the owner, because the server generated it.
-    pub(crate) tells_owner: bool,
+    pub(crate) returns_owner: bool,
 }
 
 impl Job {
@@ -38,7 +38,7 @@ impl Job {
             task,
             wants_share: false,
             found_shares: RefCell::default(),
-            tells_owner: false,
+            returns_owner: false,
         }
     }
 
@@ -76,7 +76,7 @@ impl Task {
     }
 
     /// Whether the client waits for a lock that is not free.
-    pub(crate) fn is_patient(&self) -> bool {
+    pub(crate) fn is_blocking(&self) -> bool {
         matches!(
             self,
             Self::Acquire {

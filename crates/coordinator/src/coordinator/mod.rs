@@ -26,7 +26,7 @@ mod waiting;
 mod watch;
 
 pub(crate) use job::{Done, Finished, Job, Number, Task};
-pub(crate) use watch::Note;
+pub(crate) use watch::LogLine;
 
 use super::link::{Outbound, Sent};
 use super::requests::{command_of, may_repeat};
@@ -38,9 +38,9 @@ use quorum::attempt::Attempt;
 use quorum::clock::Clock;
 use quorum::health::Health;
 use quorum::node::{CHANNEL, Waiter};
-use quorum::patience::Patience;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Answer, Counts, Message, Nodes, Outcome, Request, Step};
+use quorum::reply_timeout::ReplyTimeout;
+use quorum::round::{Counts, Message, NodeReply, Nodes, Outcome, Request, Step};
 use quorum::settings::{Address, Settings};
 use quorum::tie::Tie;
 use quorum::turn::Turn;
@@ -55,19 +55,19 @@ use uuid::Uuid;
 use watch::{Probe, status_request};
 
 /// How long acquires wait after startup for the nodes to report their clocks.
-const FOR_CLOCKS: Duration = Duration::from_millis(500);
+const CLOCK_SYNC_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Matches a node's reply to the message that caused it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
     round: RoundId,
     pub(super) node: usize,
-    what: What,
+    purpose: Purpose,
 }
 
 /// Why a message was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum What {
+enum Purpose {
     Round(Message),
     /// A `STATUS` to a node that was unreachable. The enclosed vote is sent only if the node replies in time.
     BeforeVote(Message),
@@ -101,7 +101,7 @@ pub(super) struct Coordinator {
     health: Health,
     probes: Vec<Probe>,
     /// Whether all connected nodes can send notifications to this coordinator.
-    pub(super) hears_calls: bool,
+    pub(super) gets_notifications: bool,
     /// Set when the settings have changed. Rounds in progress finish, but no new ones start.
     is_retired: bool,
     last_round: u64,
@@ -123,7 +123,7 @@ pub(super) struct Coordinator {
     due: BTreeSet<(SteadyMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
     done: Vec<Done>,
-    notes: Vec<Note>,
+    log_lines: Vec<LogLine>,
 }
 
 /// A request whose reply is not yet known to have reached its client.
@@ -215,7 +215,7 @@ impl Coordinator {
             is_clock_wrong: former.is_some_and(|former| former.is_clock_wrong),
             health,
             probes: vec![Probe::DUE; nodes.len()],
-            hears_calls: false,
+            gets_notifications: false,
             is_retired: false,
             // The inherited backlogs are keyed by round.
             last_round: former.map_or(0, |former| former.last_round),
@@ -232,7 +232,7 @@ impl Coordinator {
             due: BTreeSet::new(),
             outgoing: Vec::new(),
             done: Vec::new(),
-            notes: Vec::new(),
+            log_lines: Vec::new(),
         })
     }
 
@@ -296,7 +296,7 @@ impl Coordinator {
         self.requests.insert(number, pending);
         if is_early {
             self.early.push(number);
-            self.pause(number, FOR_CLOCKS, now);
+            self.pause(number, CLOCK_SYNC_TIMEOUT, now);
         } else {
             self.begin_round(number, now);
         }
@@ -307,7 +307,7 @@ impl Coordinator {
     pub(super) fn retire(&mut self, now: SteadyMicros) {
         self.is_retired = true;
         for number in self.requests.keys().copied().collect::<Vec<_>>() {
-            self.go_on(number, now);
+            self.recheck_pause(number, now);
         }
     }
 
@@ -341,7 +341,7 @@ impl Coordinator {
                     running.is_settled = true;
                     running.waiter = None;
                     let steps = running.round.client_gone();
-                    self.follow(round, steps, now);
+                    self.execute_steps(round, steps, now);
                 }
             }
         }
@@ -349,7 +349,7 @@ impl Coordinator {
     }
 
     /// Forgets a request whose reply has been delivered.
-    pub(super) fn client_told(&mut self, number: Number) {
+    pub(super) fn reply_delivered(&mut self, number: Number) {
         if let Some(Pending { round, .. }) = self.requests.remove(&number) {
             if let Some(running) = self.rounds.get_mut(&round) {
                 running.is_settled = true;
@@ -359,70 +359,70 @@ impl Coordinator {
     }
 
     /// Handles the final result of a message. Called once per message.
-    fn answered(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: SteadyMicros) {
-        match tag.what {
-            What::Round(message) => {
-                if let Some(answer) = self.round_answered(tag, message, sent, now)
+    fn replied(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: SteadyMicros) {
+        match tag.purpose {
+            Purpose::Round(message) => {
+                if let Some(reply) = self.round_replied(tag, message, sent, now)
                     && is_in_time
-                    && answer.is_stored()
-                    && let Some(pace) = self.health.pace(tag.node)
+                    && reply.is_stored()
+                    && let Some(latency) = self.health.latency(tag.node)
                 {
-                    pace.stored_in_time();
+                    latency.stored_in_time();
                 }
             }
-            What::BeforeVote(vote) if is_in_time => self.before_vote(tag, vote, sent, now),
-            What::BeforeVote(vote) => {
-                self.round_answered(tag, vote, sent, now);
+            Purpose::BeforeVote(vote) if is_in_time => self.before_vote(tag, vote, sent, now),
+            Purpose::BeforeVote(vote) => {
+                self.round_replied(tag, vote, sent, now);
             }
-            What::Info | What::Status(_) => self.surveyed(tag, sent, now),
-            What::Probe(_) | What::Leave | What::Resent => {}
+            Purpose::Info | Purpose::Status(_) => self.surveyed(tag, sent, now),
+            Purpose::Probe(_) | Purpose::Leave | Purpose::Resent => {}
         }
     }
 
     /// Passes the result of a message to its round, and returns the parsed reply.
-    fn round_answered(
+    fn round_replied(
         &mut self,
         tag: Tag,
         message: Message,
         sent: Sent,
         now: SteadyMicros,
-    ) -> Option<Answer> {
+    ) -> Option<NodeReply> {
         let running = self.rounds.get_mut(&tag.round)?;
         let number = running.number;
-        let (answer, steps) = running.answered((tag.node, message), sent, now);
-        if !matches!(answer, Answer::Failed | Answer::Unknown) {
-            running.patience.answered(tag.node, &self.health, now);
+        let (reply, steps) = running.replied((tag.node, message), sent, now);
+        if !matches!(reply, NodeReply::Failed | NodeReply::Unknown) {
+            running.reply_timeout.replied(tag.node, &self.health, now);
         }
         let is_vote = matches!(message, Message::Vote { .. });
         if is_vote && let Some(pending) = self.requests.get_mut(&number) {
-            pending.turn.answered(tag.node, answer);
+            pending.turn.replied(tag.node, reply);
             if pending.round == tag.round {
-                pending.tie.answered(tag.node, answer);
+                pending.tie.replied(tag.node, reply);
             }
         }
-        self.end_if_hopeless(tag.round);
-        self.follow(tag.round, steps, now);
+        self.end_if_rejected(tag.round);
+        self.execute_steps(tag.round, steps, now);
         if is_vote {
             self.skip_nodes_that_are_down(number, now);
         }
-        self.go_on(number, now);
-        Some(answer)
+        self.recheck_pause(number, now);
+        Some(reply)
     }
 
     /// Sends a deferred vote if the node replied to `STATUS` in time and the round is still undecided.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: SteadyMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
-            (Some(running), Sent::Answered(_) | Sent::Failed(_)) => {
+            (Some(running), Sent::Replied(_) | Sent::Failed(_)) => {
                 running.unanswered = running.unanswered.saturating_sub(1);
                 let (node, message) = (tag.node, vote);
-                self.follow(tag.round, vec![Step::Send { node, message }], now);
+                self.execute_steps(tag.round, vec![Step::Send { node, message }], now);
             }
             (_, Sent::Failed(reason) | Sent::Unknown(reason)) => {
-                self.round_answered(tag, vote, Sent::Failed(reason), now);
+                self.round_replied(tag, vote, Sent::Failed(reason), now);
             }
-            (None, Sent::Answered(_)) => {
-                self.round_answered(tag, vote, Sent::Failed("timed out".to_owned()), now);
+            (None, Sent::Replied(_)) => {
+                self.round_replied(tag, vote, Sent::Failed("timed out".to_owned()), now);
             }
         }
     }
@@ -443,8 +443,8 @@ impl Coordinator {
                     };
                     running.deadline = None;
                     let (number, steps) = (running.number, running.round.time_passed(now));
-                    self.follow(round, steps, now);
-                    self.go_on(number, now);
+                    self.execute_steps(round, steps, now);
+                    self.recheck_pause(number, now);
                 }
             }
         }
@@ -453,7 +453,7 @@ impl Coordinator {
     /// Begins a round of a request.
     fn begin_round(&mut self, number: Number, now: SteadyMicros) {
         if let Some((round, steps)) = self.open_round(number, now) {
-            self.follow(round, steps, now);
+            self.execute_steps(round, steps, now);
         }
     }
 
@@ -488,21 +488,22 @@ impl Coordinator {
         pending.stage = Stage::Asking;
         pending.round = round;
         pending.is_postponed = false;
-        let has_place = job.task.is_patient() || pending.tie.is_repeated();
+        let has_place = job.task.is_blocking() || pending.tie.is_repeated();
         let of = (
             number,
             job,
             has_place.then(|| self.queue(number, now)).flatten(),
         );
-        let (running, steps) = Running::begin(of, request, self.nodes, self.patience(now), now);
+        let (running, steps) =
+            Running::begin(of, request, self.nodes, self.reply_timeout(now), now);
         self.rounds.insert(round, running);
         Some((round, steps))
     }
 
     /// Executes the steps that a round has returned.
-    fn follow(&mut self, round: RoundId, steps: Vec<Step>, now: SteadyMicros) {
+    fn execute_steps(&mut self, round: RoundId, steps: Vec<Step>, now: SteadyMicros) {
         let outcome = steps.iter().find_map(|step| match step {
-            Step::Answer(outcome) => Some(*outcome),
+            Step::Reply(outcome) => Some(*outcome),
             Step::Send { .. } => None,
         });
         // Conclude first, because the messages below tell the nodes whether the request keeps waiting.
@@ -521,8 +522,8 @@ impl Coordinator {
                 running.unanswered += 1;
                 if matches!(message, Message::Vote { .. }) && self.health.is_vote_futile(node, now)
                 {
-                    let what = What::BeforeVote(message);
-                    self.outgoing.push(status_request(round, node, what));
+                    let purpose = Purpose::BeforeVote(message);
+                    self.outgoing.push(status_request(round, node, purpose));
                     continue;
                 }
                 // Most messages are the same for all nodes.
@@ -535,7 +536,7 @@ impl Coordinator {
                     tag: Tag {
                         round,
                         node,
-                        what: What::Round(message),
+                        purpose: Purpose::Round(message),
                     },
                     command,
                     may_repeat: may_repeat(message),
@@ -573,7 +574,7 @@ impl Coordinator {
         let (job, waiter, tie) = (Rc::clone(&pending.job), pending.waiter.take(), pending.tie);
         self.done.push(Done {
             number,
-            owner: job.tells_owner.then(|| job.owner.clone()),
+            owner: job.returns_owner.then(|| job.owner.clone()),
             result: Finished::Round(outcome, failures),
         });
         if waiter.is_none() {
@@ -584,7 +585,7 @@ impl Coordinator {
         let winner = self.rounds.get(&pending.round).filter(|_| is_acquired);
         let nodes: Vec<usize> = (0..self.nodes.count())
             .filter(|node| !winner.is_some_and(|running| running.round.has_granted(*node)))
-            .filter(|node| job.task.is_patient() || tie.may_have_place(*node))
+            .filter(|node| job.task.is_blocking() || tie.may_have_place(*node))
             .collect();
         self.leave(&job, waiter, nodes.into_iter());
     }
@@ -611,8 +612,8 @@ impl Coordinator {
     }
 
     /// The reply timeout for a round or survey that starts now.
-    fn patience(&self, now: SteadyMicros) -> Patience {
-        Patience::new(
+    fn reply_timeout(&self, now: SteadyMicros) -> ReplyTimeout {
+        ReplyTimeout::new(
             &self.health,
             self.node_timeout_ms.saturating_mul(1_000),
             now,

@@ -1,7 +1,7 @@
 //! Handles the links' reports, and waits for replies beyond the node timeout.
 
 use super::watch::contact_of;
-use super::{Coordinator, Due, RoundId, Tag, What};
+use super::{Coordinator, Due, Purpose, RoundId, Tag};
 use crate::link::{Report, Sent};
 use lock::time::SteadyMicros;
 use quorum::health::Contact;
@@ -11,22 +11,22 @@ use quorum::round::{Message, Stake, Step};
 impl Coordinator {
     /// Handles a link's report on a message from [`take_outgoing`](Self::take_outgoing).
     pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
-        self.note_pace(tag, &report, now);
+        self.record_latency(tag, &report, now);
         self.track_cleanup(tag, &report, now);
         self.resume_polls(tag, &report, now);
-        if let What::Probe(asked) | What::Status(asked) = tag.what {
+        if let Purpose::Probe(asked) | Purpose::Status(asked) = tag.purpose {
             self.status_reported(tag, &report, asked, now);
         }
         match report {
-            Report::Final(sent) => self.answered(tag, sent, true, now),
+            Report::Final(sent) => self.replied(tag, sent, true, now),
             Report::Overdue(sent) if may_await(tag) => {
                 let overdue = self.overdue.entry(tag.round).or_default();
                 overdue.messages.push((tag, sent));
             }
-            Report::Overdue(sent) => self.answered(tag, sent, false, now),
+            Report::Overdue(sent) => self.replied(tag, sent, false, now),
             Report::Late(sent, _) => {
                 if self.take_overdue(tag).is_some() {
-                    self.answered(tag, sent, false, now);
+                    self.replied(tag, sent, false, now);
                 }
             }
             Report::Unsent => {
@@ -52,7 +52,7 @@ impl Coordinator {
                 None => drop(self.overdue.remove(&round)),
                 Some((until, tag)) if until <= now => {
                     if let Some(sent) = self.take_overdue(tag) {
-                        self.answered(tag, sent, false, now);
+                        self.replied(tag, sent, false, now);
                     }
                 }
                 Some((until, _)) => {
@@ -71,7 +71,7 @@ impl Coordinator {
             let messages = &self.overdue.get(&round)?.messages;
             match messages.iter().find(|(tag, _)| tag.node == node)? {
                 (_, Sent::Failed(reason) | Sent::Unknown(reason)) => Some(reason.clone()),
-                (_, Sent::Answered(_)) => None,
+                (_, Sent::Replied(_)) => None,
             }
         };
         let running = self.rounds.get(&round);
@@ -81,23 +81,23 @@ impl Coordinator {
     }
 
     /// Updates the node's health and latency from a report.
-    fn note_pace(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
-        let is_of_round = matches!(tag.what, What::Round(_) | What::BeforeVote(_));
+    fn record_latency(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+        let is_of_round = matches!(tag.purpose, Purpose::Round(_) | Purpose::BeforeVote(_));
         match report {
             Report::Final(sent) if is_of_round => self.note_contact(tag.node, contact_of(sent)),
             Report::Overdue(_) if is_of_round => self.note_contact(tag.node, Contact::Late),
             _ => {}
         }
-        let Some(pace) = self.health.pace(tag.node) else {
+        let Some(latency) = self.health.latency(tag.node) else {
             return;
         };
         match *report {
-            Report::Final(Sent::Answered(_)) | Report::Unsent => pace.heard(None, now),
-            Report::Overdue(_) => pace.missed(now),
-            Report::Late(Sent::Answered(_), took) => {
-                pace.heard(Some(took), now);
-                if matches!(tag.what, What::Round(message) if is_vote(message)) {
-                    pace.voted_late(took, now);
+            Report::Final(Sent::Replied(_)) | Report::Unsent => latency.heard(None, now),
+            Report::Overdue(_) => latency.missed(now),
+            Report::Late(Sent::Replied(_), took) => {
+                latency.heard(Some(took), now);
+                if matches!(tag.purpose, Purpose::Round(message) if is_vote(message)) {
+                    latency.voted_late(took, now);
                     self.slow_votes += 1;
                 }
             }
@@ -108,7 +108,7 @@ impl Coordinator {
     fn awaited_until(&self, tag: Tag, now: SteadyMicros) -> SteadyMicros {
         let of_round = || {
             let running = self.rounds.get(&tag.round)?;
-            Some((running.patience, running.stake()))
+            Some((running.reply_timeout, running.stake()))
         };
         let of_survey = || {
             let survey = self.surveys.get(&tag.round)?;
@@ -117,10 +117,10 @@ impl Coordinator {
             } else {
                 Stake::Nothing
             };
-            Some((survey.patience, stake))
+            Some((survey.reply_timeout, stake))
         };
-        (of_round().or_else(of_survey)).map_or(now, |(patience, stake)| {
-            patience.until(tag.node, stake, &self.health, now)
+        (of_round().or_else(of_survey)).map_or(now, |(reply_timeout, stake)| {
+            reply_timeout.until(tag.node, stake, &self.health, now)
         })
     }
 
@@ -134,7 +134,7 @@ impl Coordinator {
     /// Sends a message that was held up by a slow login, but only if its client still waits for the round. Otherwise a
     /// vote could arrive after its `UNVOTE`, or a release without a token after the owner's next vote.
     fn send_again(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
-        let What::Round(message) = tag.what else {
+        let Purpose::Round(message) = tag.purpose else {
             return self.ask_for_survey(tag);
         };
         match self.rounds.get_mut(&tag.round) {
@@ -143,19 +143,19 @@ impl Coordinator {
             {
                 running.unanswered = running.unanswered.saturating_sub(1);
                 let node = tag.node;
-                self.follow(tag.round, vec![Step::Send { node, message }], now);
+                self.execute_steps(tag.round, vec![Step::Send { node, message }], now);
             }
-            _ => self.answered(tag, sent, false, now),
+            _ => self.replied(tag, sent, false, now),
         }
     }
 }
 
 /// Whether a late reply to this message is worth waiting for.
 fn may_await(tag: Tag) -> bool {
-    match tag.what {
-        What::Round(message) => is_vote(message),
-        What::Info | What::Status(_) => true,
-        What::BeforeVote(_) | What::Probe(_) | What::Leave | What::Resent => false,
+    match tag.purpose {
+        Purpose::Round(message) => is_vote(message),
+        Purpose::Info | Purpose::Status(_) => true,
+        Purpose::BeforeVote(_) | Purpose::Probe(_) | Purpose::Leave | Purpose::Resent => false,
     }
 }
 

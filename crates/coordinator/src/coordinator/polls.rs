@@ -8,10 +8,10 @@
 //! * Their votes occupy a node that lacks the holder's lock, which keeps renewals from copying the lock there. So those
 //!   votes are withdrawn at once.
 
-use super::{Coordinator, Number, RoundId, Stage, Tag, What};
+use super::{Coordinator, Number, Purpose, RoundId, Stage, Tag};
 use crate::link::Report;
 use lock::time::SteadyMicros;
-use quorum::round::{Answer, Message, Step};
+use quorum::round::{Message, NodeReply, Step};
 
 impl Coordinator {
     /// Begins a poll of a request. False if it is postponed.
@@ -28,15 +28,15 @@ impl Coordinator {
             return false;
         }
         if let Some((round, mut steps)) = self.open_round(number, now) {
-            steps.extend(self.restrain(round, now));
-            self.follow(round, steps, now);
+            steps.extend(self.restrict_poll(round, now));
+            self.execute_steps(round, steps, now);
         }
         true
     }
 
     /// Frees the slot of a finished poll, and starts the postponed polls that now fit.
     pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
-        if let What::Round(Message::Vote { .. }) | What::BeforeVote(_) = tag.what
+        if let Purpose::Round(Message::Vote { .. }) | Purpose::BeforeVote(_) = tag.purpose
             && !matches!(report, Report::Overdue(_))
             && let Some(rounds) = self.polls.unanswered.get_mut(tag.node)
         {
@@ -61,7 +61,7 @@ impl Coordinator {
     }
 
     /// Applies the restrictions for polls to a new round. Returns extra steps to execute after its votes.
-    fn restrain(&mut self, round: RoundId, now: SteadyMicros) -> Vec<Step> {
+    fn restrict_poll(&mut self, round: RoundId, now: SteadyMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();
         };
@@ -77,8 +77,8 @@ impl Coordinator {
         running.left_out = self.polls.full();
         for (node, rounds) in self.polls.unanswered.iter_mut().enumerate() {
             if running.left_out.contains(node) {
-                pending.turn.answered(node, Answer::Failed);
-                steps.extend(running.round.answered(node, Answer::Failed, now));
+                pending.turn.replied(node, NodeReply::Failed);
+                steps.extend(running.round.replied(node, NodeReply::Failed, now));
             } else if late.contains(node) {
                 rounds.insert(round);
             }

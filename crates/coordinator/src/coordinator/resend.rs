@@ -5,7 +5,7 @@
 //! since later grants have higher tokens. An `END` without one could end its owner's next hold, and is never resent.
 
 use super::backlog::{Backlog, Cleanup};
-use super::{Coordinator, Note, RoundId, Running, Tag, Task, What};
+use super::{Coordinator, LogLine, Purpose, RoundId, Running, Tag, Task};
 use crate::link::{Outbound, Report, Sent};
 use crate::requests::{command_of, rejects_request};
 use lock::time::SteadyMicros;
@@ -28,7 +28,7 @@ impl Delivery {
             Report::Overdue(_) => Self::Overdue,
             Report::Unsent => Self::Lost,
             Report::Final(sent) | Report::Late(sent, _) => match sent {
-                Sent::Answered(_) => Self::Done,
+                Sent::Replied(_) => Self::Done,
                 Sent::Failed(error) if error.starts_with("ERR max number of clients") => Self::Lost,
                 Sent::Failed(error) if rejects_request(error) => Self::Done,
                 Sent::Failed(_) | Sent::Unknown(_) => Self::Lost,
@@ -40,11 +40,11 @@ impl Delivery {
 impl Coordinator {
     /// Updates a node's backlog from a link's report. Call it before the report can end its round.
     pub(super) fn track_cleanup(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
-        match tag.what {
-            What::Round(message @ Message::Unvote { .. }) => {
+        match tag.purpose {
+            Purpose::Round(message @ Message::Unvote { .. }) => {
                 self.track_unvote(tag, message, Delivery::of(report), now);
             }
-            What::Resent => self.track_resent(tag, Delivery::of(report)),
+            Purpose::Resent => self.track_resent(tag, Delivery::of(report)),
             _ => {}
         }
     }
@@ -83,7 +83,7 @@ impl Coordinator {
                 tag: Tag {
                     round: cleanup.round,
                     node,
-                    what: What::Resent,
+                    purpose: Purpose::Resent,
                 },
                 // No `PLACE`: the request may have stopped waiting.
                 command: Rc::new(command_of(&cleanup.job, cleanup.message, None)),
@@ -94,7 +94,7 @@ impl Coordinator {
         if dropped > 0
             && let Some(address) = self.addresses.get(node)
         {
-            self.notes.push(Note::Notice(format!(
+            self.log_lines.push(LogLine::Notice(format!(
                 "the resend list for {address} had no room for {dropped} messages: that node may keep some \
                  released locks until they expire"
             )));

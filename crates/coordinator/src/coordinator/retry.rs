@@ -3,18 +3,18 @@
 use super::running::Running;
 use super::{Coordinator, Due, Number, RoundId, Stage};
 use lock::time::SteadyMicros;
+use quorum::latency::LONGEST_WAIT;
 use quorum::node::Waiter;
-use quorum::pace::LONGEST_WAIT;
-use quorum::round::{Answer, Outcome};
+use quorum::round::{NodeReply, Outcome};
 use quorum::tie::Next;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a refused non-blocking acquire waits for the nodes that are slower than the majority.
-const LISTEN: Duration = Duration::from_millis(250);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The longest pause between a waiter's polls while the nodes are fast. It bounds the cost of a lost notification.
-const LONGEST_REST: Duration = Duration::from_millis(500);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Coordinator {
     /// Schedules a pause after a round. Returns false if the round's outcome is final.
@@ -34,18 +34,20 @@ impl Coordinator {
         };
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         let pause = match outcome {
-            Outcome::NotAcquired if !task.is_patient() => Some(LISTEN),
+            Outcome::NotAcquired if !task.is_blocking() => Some(STRAGGLER_TIMEOUT),
             // The poll found the lock free but had withdrawn its votes, so retry even after the timeout.
             Outcome::NotAcquired
                 if running.round.is_withdrawn() && pending.turn.has_come(self.nodes) =>
             {
                 Some(Duration::ZERO)
             }
-            Outcome::NotAcquired if self.hears_calls && pending.turn.is_held_everywhere() => {
-                let longest = longest_rest(running, now);
+            Outcome::NotAcquired
+                if self.gets_notifications && pending.turn.is_held_everywhere() =>
+            {
+                let longest = max_poll_interval(running, now);
                 task.pause(elapsed, delay.max(longest.min(elapsed / 4)))
             }
-            Outcome::NotAcquired | Outcome::NoQuorum(_) if !running.is_hopeless() => {
+            Outcome::NotAcquired | Outcome::NoQuorum(_) if !running.is_rejected() => {
                 task.pause(elapsed, delay)
             }
             _ => None,
@@ -71,7 +73,7 @@ impl Coordinator {
     }
 
     /// Ends or shortens a request's pause if new replies or notifications allow that.
-    pub(super) fn go_on(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn recheck_pause(&mut self, number: Number, now: SteadyMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
         };
@@ -79,7 +81,7 @@ impl Coordinator {
             return;
         }
         let has_turn = pending.turn.has_come(self.nodes);
-        if pending.job.task.is_patient() || pending.round == RoundId::NONE {
+        if pending.job.task.is_blocking() || pending.round == RoundId::NONE {
             if has_turn || self.is_retired {
                 self.wake(number, now);
             } else if !pending.turn.is_held_everywhere() {
@@ -115,11 +117,11 @@ impl Coordinator {
         let is_poll = !has_turn && pending.round != RoundId::NONE && !self.is_retired;
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         // A round at the end of the request's timeout is a full round, not a poll.
-        if is_poll && let Some(pause) = pending.job.task.pause(elapsed, LONGEST_REST) {
+        if is_poll && let Some(pause) = pending.job.task.pause(elapsed, MAX_POLL_INTERVAL) {
             if !self.poll(number, now) {
                 self.pause(number, pause, now);
             }
-        } else if pending.job.task.is_patient()
+        } else if pending.job.task.is_blocking()
             || pending.round == RoundId::NONE
             || matches!(
                 pending.tie.next(self.health.down(now), has_turn),
@@ -153,24 +155,24 @@ impl Coordinator {
         let Some(pending) = self.requests.get(&number) else {
             return;
         };
-        let (Stage::Asking, false) = (pending.stage, pending.job.task.is_patient()) else {
+        let (Stage::Asking, false) = (pending.stage, pending.job.task.is_blocking()) else {
             return;
         };
         let round = pending.round;
         let down = (pending.tie).not_worth_waiting_for(self.nodes, self.health.down(now));
         for node in (0..self.nodes.count()).filter(|node| down.contains(*node)) {
             if let Some(running) = self.rounds.get_mut(&round) {
-                let steps = running.round.answered(node, Answer::Unknown, now);
-                self.follow(round, steps, now);
+                let steps = running.round.replied(node, NodeReply::Unknown, now);
+                self.execute_steps(round, steps, now);
             }
         }
     }
 
     /// Fails a paused request if late replies to its last round show that no retry can succeed.
-    pub(super) fn end_if_hopeless(&mut self, round: RoundId) {
+    pub(super) fn end_if_rejected(&mut self, round: RoundId) {
         if let Some(running) = self.rounds.get(&round)
             && let Some(outcome @ Outcome::NoQuorum(_)) = running.outcome
-            && running.is_hopeless()
+            && running.is_rejected()
             && let Some(pending) = self.requests.get(&running.number)
             && let Stage::Pausing(until) = pending.stage
             && pending.round == round
@@ -192,9 +194,9 @@ impl Coordinator {
 }
 
 /// The longest pause after a round that has found the lock held everywhere. It grows with the time that the round took.
-fn longest_rest(running: &Running, now: SteadyMicros) -> Duration {
+fn max_poll_interval(running: &Running, now: SteadyMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
-    let rest = LONGEST_REST.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
+    let rest = MAX_POLL_INTERVAL.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
     // Poll well before the nodes drop the place, which they do after ten times `keep_ms`.
     let keep_ms = running.waiter.as_ref().map_or(0, |waiter| waiter.keep_ms);
     rest.min(5 * Duration::from_millis(keep_ms))

@@ -2,12 +2,12 @@
 
 use super::job::{Job, Number, Task};
 use crate::link::Sent;
-use crate::requests::{answer_to, rejects_request};
+use crate::requests::{rejects_request, reply_to};
 use lock::time::SteadyMicros;
 use quorum::node::Waiter;
-use quorum::patience::Patience;
 use quorum::reasons::NodeFailure;
-use quorum::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
+use quorum::reply_timeout::ReplyTimeout;
+use quorum::round::{Message, NodeReply, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
 use std::rc::Rc;
 
 /// The reason reported for a node whose reply was malformed, or did not arrive before the ttl ran out.
@@ -28,7 +28,7 @@ pub(super) struct Running {
     /// The place of the request in the queues of the nodes, as long as it waits.
     pub(super) waiter: Option<Rc<Waiter>>,
     pub(super) round: Round,
-    pub(super) patience: Patience,
+    pub(super) reply_timeout: ReplyTimeout,
     pub(super) outcome: Option<Outcome>,
     /// The time of this round's `Due::EndRound` timer.
     pub(super) deadline: Option<SteadyMicros>,
@@ -47,7 +47,7 @@ impl Running {
         (number, job, waiter): (Number, Rc<Job>, Option<Rc<Waiter>>),
         request: Request,
         nodes: Nodes,
-        patience: Patience,
+        reply_timeout: ReplyTimeout,
         now: SteadyMicros,
     ) -> (Self, Vec<Step>) {
         let (round, steps) = Round::new(request, nodes, now);
@@ -56,7 +56,7 @@ impl Running {
             job,
             waiter,
             round,
-            patience,
+            reply_timeout,
             outcome: None,
             deadline: None,
             unanswered: 0,
@@ -68,31 +68,31 @@ impl Running {
     }
 
     /// Records the result of a message. Returns the parsed reply and the round's next steps.
-    pub(super) fn answered(
+    pub(super) fn replied(
         &mut self,
         (node, message): (usize, Message),
         sent: Sent,
         now: SteadyMicros,
-    ) -> (Answer, Vec<Step>) {
+    ) -> (NodeReply, Vec<Step>) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if let Sent::Failed(reason) | Sent::Unknown(reason) = &sent
             && let Some(first) = self.reasons.get_mut(node)
         {
             first.get_or_insert_with(|| reason.clone());
         }
-        let answer = answer_to(&self.job, message, sent);
+        let reply = reply_to(&self.job, message, sent);
         // An `UNVOTE` can time out while the preceding `VOTE` is still awaited, and must not count as the vote's reply.
         if matches!(message, Message::Unvote { .. }) {
-            return (answer, Vec::new());
+            return (reply, Vec::new());
         }
-        (answer, self.round.answered(node, answer, now))
+        (reply, self.round.replied(node, reply, now))
     }
 
     /// How much the outstanding replies matter. They still do after the outcome: a renewal has to learn which nodes
     /// need a copy of the lock, and a waiter where its votes would block that copy.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
-        if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_patient()) {
+        if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {
             Stake::Lease
         } else {
             self.round.stake()
@@ -105,7 +105,7 @@ impl Running {
     }
 
     /// Whether so many nodes reject the request itself, for example its ttl, that no retry can reach a majority.
-    pub(super) fn is_hopeless(&self) -> bool {
+    pub(super) fn is_rejected(&self) -> bool {
         let reasons = self.reasons.iter().flatten();
         2 * reasons.filter(|reason| rejects_request(reason)).count() >= self.reasons.len()
     }

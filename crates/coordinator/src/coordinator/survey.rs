@@ -2,13 +2,13 @@
 
 use super::job::{Done, Finished, Job, Number};
 use super::watch::status_request;
-use super::{Coordinator, Tag, What};
+use super::{Coordinator, Purpose, Tag};
 use crate::link::{Outbound, Sent};
 use crate::requests::{info_command, info_of, status_of};
 use lock::time::SteadyMicros;
 use quorum::health::{Status, faults};
 use quorum::info::{NodeInfo, State, state};
-use quorum::patience::Patience;
+use quorum::reply_timeout::ReplyTimeout;
 use quorum::round::Nodes;
 use redis::Cmd;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(super) struct Survey {
     number: Number,
     start: SteadyMicros,
-    pub(super) patience: Patience,
+    pub(super) reply_timeout: ReplyTimeout,
     /// The `LOCK.INFO` command.
     command: Rc<Cmd>,
     infos: Vec<Option<NodeInfo>>,
@@ -40,15 +40,19 @@ impl Coordinator {
         let survey = Survey {
             number,
             start: now,
-            patience: self.patience(now),
+            reply_timeout: self.reply_timeout(now),
             command: Rc::new(info_command(job)),
             infos: (0..count).map(|_| None).collect(),
             statuses: vec![None; count],
         };
         self.surveys.insert(round, survey);
         for node in 0..count {
-            for what in [What::Info, What::Status(now)] {
-                self.ask_for_survey(Tag { round, node, what });
+            for purpose in [Purpose::Info, Purpose::Status(now)] {
+                self.ask_for_survey(Tag {
+                    round,
+                    node,
+                    purpose,
+                });
             }
         }
     }
@@ -58,13 +62,13 @@ impl Coordinator {
         let Some(survey) = self.surveys.get(&tag.round) else {
             return;
         };
-        self.outgoing.push(match tag.what {
-            What::Info => Outbound {
+        self.outgoing.push(match tag.purpose {
+            Purpose::Info => Outbound {
                 tag,
                 command: Rc::clone(&survey.command),
                 may_repeat: true,
             },
-            what => status_request(tag.round, tag.node, what),
+            purpose => status_request(tag.round, tag.node, purpose),
         });
     }
 
@@ -73,10 +77,10 @@ impl Coordinator {
         let Some(mut survey) = self.surveys.remove(&tag.round) else {
             return;
         };
-        if matches!(tag.what, What::Status(_)) {
+        if matches!(tag.purpose, Purpose::Status(_)) {
             let status = status_of(sent, survey.start, now);
             if !matches!(status, Status::Fails(_)) {
-                survey.patience.answered(tag.node, &self.health, now);
+                survey.reply_timeout.replied(tag.node, &self.health, now);
             }
             if let Some(slot) = survey.statuses.get_mut(tag.node) {
                 *slot = Some(status);

@@ -1,18 +1,18 @@
 //! Manages waiters' places in the nodes' queues, and handles the nodes' notifications that a lock is free.
 
-use super::{Coordinator, Job, Number, RoundId, Tag, What};
+use super::{Coordinator, Job, Number, Purpose, RoundId, Tag};
 use crate::link::Outbound;
 use crate::requests::leave_command;
 use lock::fence::Token;
 use lock::time::SteadyMicros;
+use quorum::latency::LONGEST_WAIT;
 use quorum::node::{Place, Waiter};
-use quorum::pace::LONGEST_WAIT;
 use redis::Cmd;
 use std::rc::Rc;
 
 impl Coordinator {
     /// Handles a node's notification that the lock is free for the waiter with the rank `since`.
-    pub(crate) fn called(&mut self, node: usize, key: &[u8], since: Token, now: SteadyMicros) {
+    pub(crate) fn notified(&mut self, node: usize, key: &[u8], since: Token, now: SteadyMicros) {
         if self.is_retired {
             // The current coordinator subscribes to the same channel, and handles the notification.
             return;
@@ -23,9 +23,9 @@ impl Coordinator {
             return self.send_leave(node, Rc::new(leave_command(key, &place)));
         };
         if let Some(pending) = self.requests.get_mut(&number) {
-            pending.turn.called(node);
+            pending.turn.notified(node);
         }
-        self.go_on(number, now);
+        self.recheck_pause(number, now);
     }
 
     /// Returns a request's place in the queues, and creates it if necessary.
@@ -84,7 +84,7 @@ impl Coordinator {
             tag: Tag {
                 round: RoundId::NONE,
                 node,
-                what: What::Leave,
+                purpose: Purpose::Leave,
             },
             command,
             may_repeat: true,

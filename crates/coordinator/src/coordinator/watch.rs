@@ -1,16 +1,16 @@
 //! Probes each node with `STATUS` once a second, even when idle, to learn whether it votes and to read its clock.
 
-use super::{Coordinator, RoundId, Tag, What};
+use super::{Coordinator, Purpose, RoundId, Tag};
 use crate::link::{Outbound, Report, Sent};
 use crate::requests::{status_command, status_of};
 use lock::time::SteadyMicros;
 use quorum::health::{Contact, Status};
-use quorum::pace::LONGEST_WAIT;
+use quorum::latency::LONGEST_WAIT;
 use std::mem;
 use std::rc::Rc;
 
 /// The interval between probes of a node, in microseconds.
-const EVERY: u64 = 1_000_000;
+const PROBE_INTERVAL: u64 = 1_000_000;
 
 /// The clock offset from the nodes above which a warning is logged, in microseconds.
 const WRONG_CLOCK: u128 = 1_000_000;
@@ -28,7 +28,7 @@ impl Probe {
 }
 
 /// A line for the log.
-pub(crate) enum Note {
+pub(crate) enum LogLine {
     Warning(String),
     Notice(String),
 }
@@ -39,16 +39,16 @@ impl Coordinator {
         for (node, probe) in self.probes.iter_mut().enumerate() {
             if matches!(*probe, Probe::From(from) if from <= now) {
                 *probe = Probe::UnderWay;
-                let what = What::Probe(now);
+                let purpose = Purpose::Probe(now);
                 self.outgoing
-                    .push(status_request(RoundId::NONE, node, what));
+                    .push(status_request(RoundId::NONE, node, purpose));
             }
         }
     }
 
     /// Drains the pending log lines.
-    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
-        mem::take(&mut self.notes)
+    pub(crate) fn take_log_lines(&mut self) -> Vec<LogLine> {
+        mem::take(&mut self.log_lines)
     }
 
     /// Handles a link's report on a `STATUS` from [`watch`](Self::watch) or from a survey.
@@ -72,7 +72,7 @@ impl Coordinator {
                 let status = status(sent);
                 let is_old = status == Status::Answers;
                 let contact = if is_old {
-                    Contact::Answered
+                    Contact::Replied
                 } else {
                     contact_of(sent)
                 };
@@ -88,11 +88,11 @@ impl Coordinator {
             Report::Overdue(_) | Report::Late(..) => {}
             Report::Unsent => self.probe_soon(node),
         }
-        if matches!(tag.what, What::Probe(_))
+        if matches!(tag.purpose, Purpose::Probe(_))
             && matches!(report, Report::Final(_) | Report::Overdue(_))
             && let Some(probe) = self.probes.get_mut(node)
         {
-            let next = Probe::From(SteadyMicros(asked.0.saturating_add(EVERY)));
+            let next = Probe::From(SteadyMicros(asked.0.saturating_add(PROBE_INTERVAL)));
             *probe = if is_doubtful { Probe::DUE } else { next };
         }
         if !self.awaits_clocks() {
@@ -106,18 +106,18 @@ impl Coordinator {
     fn note_status(&mut self, node: usize, status: Status, now: SteadyMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Answers
-            && let Some(pace) = self.health.pace(node)
+            && let Some(latency) = self.health.latency(node)
         {
-            pace.heard(None, now);
+            latency.heard(None, now);
         }
         if !matches!(status, Status::Fails(_)) {
             self.resend(node);
         }
         for change in self.health.heard(node, status) {
-            self.notes.push(if change.is_fault {
-                Note::Warning(change.text)
+            self.log_lines.push(if change.is_fault {
+                LogLine::Warning(change.text)
             } else {
-                Note::Notice(change.text)
+                LogLine::Notice(change.text)
             });
         }
         // Without a majority, keep the last known clock offset.
@@ -157,20 +157,24 @@ impl Coordinator {
         }
         let side = if error > 0 { "ahead of" } else { "behind" };
         let ms = error.unsigned_abs() / 1_000;
-        self.notes.push(if is_wrong {
-            Note::Warning(format!(
+        self.log_lines.push(if is_wrong {
+            LogLine::Warning(format!(
                 "the clock of this server is {ms} ms {side} most nodes, so tokens follow their clocks"
             ))
         } else {
-            Note::Notice("the clock of this server agrees with the nodes again".to_owned())
+            LogLine::Notice("the clock of this server agrees with the nodes again".to_owned())
         });
     }
 }
 
 /// Builds a `STATUS` request.
-pub(super) fn status_request(round: RoundId, node: usize, what: What) -> Outbound<Tag> {
+pub(super) fn status_request(round: RoundId, node: usize, purpose: Purpose) -> Outbound<Tag> {
     Outbound {
-        tag: Tag { round, node, what },
+        tag: Tag {
+            round,
+            node,
+            purpose,
+        },
         command: Rc::new(status_command()),
         may_repeat: true,
     }
@@ -178,7 +182,7 @@ pub(super) fn status_request(round: RoundId, node: usize, what: What) -> Outboun
 
 pub(super) fn contact_of(sent: &Sent) -> Contact {
     match sent {
-        Sent::Answered(_) => Contact::Answered,
+        Sent::Replied(_) => Contact::Replied,
         Sent::Failed(_) => Contact::Failed,
         Sent::Unknown(_) => Contact::Late,
     }

@@ -7,7 +7,7 @@
 use super::super::transport::Transport;
 use super::host::Socket;
 use super::lookup::{Lookup, Route};
-use super::open::{Open, at_the_latest};
+use super::open::{Open, hard_deadline};
 use super::{Link, Report, State};
 use lock::time::SteadyMicros;
 use std::io;
@@ -59,7 +59,7 @@ impl<T: Copy> Link<T> {
                 Ok(socket) => {
                     let addresses: Vec<SocketAddr> = addresses.collect();
                     let is_last = addresses.is_empty();
-                    let until = if is_last { at_the_latest(until) } else { until };
+                    let until = if is_last { hard_deadline(until) } else { until };
                     self.others = (!is_last).then_some(Route { addresses, tls });
                     self.state = State::Connecting(socket, until);
                     return;
@@ -89,7 +89,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Tries the next address after a timeout. No backoff is needed, since the timeout was a pause already.
-    pub(super) fn leave_silent(&mut self, reason: &str, now: SteadyMicros) {
+    pub(super) fn connect_timed_out(&mut self, reason: &str, now: SteadyMicros) {
         self.retry_after = 0;
         self.try_next_address(reason, now);
     }

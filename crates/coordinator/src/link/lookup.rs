@@ -19,7 +19,7 @@ pub(super) struct Route {
 
 /// A lookup running on its own thread.
 pub(super) struct Lookup {
-    bell: UnixStream,
+    done_reader: UnixStream,
     thread: Option<JoinHandle<Result<Route, String>>>,
     host: Rc<dyn Host>,
 }
@@ -30,20 +30,20 @@ impl Lookup {
         files: Option<TlsFiles>,
         host: Rc<dyn Host>,
     ) -> io::Result<Self> {
-        let (bell, ring) = UnixStream::pair()?;
+        let (done_reader, done_writer) = UnixStream::pair()?;
         let thread = std::thread::Builder::new()
             .name("lock-resolver".to_owned())
             .spawn(move || {
                 // This end is closed when the thread ends, which makes the other end readable.
-                let _ring = ring;
+                let _done_writer = done_writer;
                 let tls = files.as_ref().map(Tls::read).transpose()?;
                 let found = (address.host.as_str(), address.port).to_socket_addrs();
                 let addresses = found.map_err(|error| error.to_string())?.collect();
                 Ok(Route { addresses, tls })
             })?;
-        host.watch(bell.as_raw_fd(), false)?;
+        host.watch(done_reader.as_raw_fd(), false)?;
         Ok(Self {
-            bell,
+            done_reader,
             thread: Some(thread),
             host,
         })
@@ -51,7 +51,7 @@ impl Lookup {
 
     /// The descriptor that is ready when the look-up is over.
     pub(super) fn fd(&self) -> RawFd {
-        self.bell.as_raw_fd()
+        self.done_reader.as_raw_fd()
     }
 
     /// Takes the result, if the thread has finished.
@@ -64,7 +64,7 @@ impl Lookup {
 
 impl Drop for Lookup {
     fn drop(&mut self) {
-        self.host.forget(self.bell.as_raw_fd());
+        self.host.forget(self.done_reader.as_raw_fd());
         // Join, because the module must not be unloaded while the thread runs its code. Callers check
         // `Link::can_be_dropped` first, so this does not block the server.
         if let Some(thread) = self.thread.take() {

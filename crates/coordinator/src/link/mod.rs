@@ -43,7 +43,7 @@ const TIMED_OUT: &str = "timed out";
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Sent {
     /// The node sent a reply other than an error.
-    Answered(Value),
+    Replied(Value),
     /// The request had no effect: the node was unreachable, or replied with an error.
     Failed(String),
     /// The node may or may not have executed the request.
@@ -58,7 +58,7 @@ impl Sent {
                 let detail = error.details().unwrap_or_default();
                 Self::Failed(format!("{} {detail}", error.code()))
             }
-            value => Self::Answered(value),
+            value => Self::Replied(value),
         }
     }
 }
@@ -156,7 +156,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Whether the node is connected but cannot notify waiters.
-    pub(super) fn misses_calls(&self) -> bool {
+    pub(super) fn misses_notifications(&self) -> bool {
         matches!(&self.state, State::Open(open) if !open.is_subscribed || open.uses_aliases)
     }
 
@@ -207,7 +207,7 @@ impl<T: Copy> Link<T> {
                 let reason = reason.clone();
                 self.give_up(&request, &reason);
             }
-            _ if !self.overdue.is_empty() => self.set_aside(&request, now),
+            _ if !self.overdue.is_empty() => self.mark_overdue(&request, now),
             _ => self.waiting.push_back(request),
         }
     }
@@ -253,7 +253,7 @@ impl<T: Copy> Link<T> {
     pub(super) fn run_timers(&mut self, now: SteadyMicros) {
         if self.is_connecting() && self.waiting.front().is_some_and(|first| first.due <= now) {
             for request in mem::take(&mut self.waiting) {
-                self.set_aside(&request, now);
+                self.mark_overdue(&request, now);
             }
         }
         while let Some(request) = self.waiting.front()
@@ -273,7 +273,7 @@ impl<T: Copy> Link<T> {
                 self.fail_waiting("DNS lookup timed out", now);
             }
             State::Connecting(_, until) if *until <= now => {
-                self.leave_silent("connection timed out", now);
+                self.connect_timed_out("connection timed out", now);
             }
             State::Open(open) => {
                 open.report_overdue(now, &mut self.reports);
@@ -284,7 +284,7 @@ impl<T: Copy> Link<T> {
                         open.socket.transport.reset_on_close();
                         self.broke(&ErrorKind::TimedOut.into(), now);
                     }
-                    (true, false) => self.leave_silent(TIMED_OUT, now),
+                    (true, false) => self.connect_timed_out(TIMED_OUT, now),
                     (false, _) => {}
                 }
             }
@@ -344,13 +344,13 @@ impl<T: Copy> Link<T> {
                 }
                 continue;
             }
-            if mem::take(&mut open.skips_answer) {
+            if mem::take(&mut open.skips_reply) {
                 continue;
             }
             match open.next_expected() {
                 Some(Expected::Request(request)) => {
                     self.retry_after = 0;
-                    self.answered(request, Sent::of(value));
+                    self.replied(request, Sent::of(value));
                 }
                 Some(Expected::Late(tag, due)) => {
                     self.retry_after = 0;
@@ -366,7 +366,7 @@ impl<T: Copy> Link<T> {
                     }
                 }
                 Some(Expected::Login(_)) => match Sent::of(value) {
-                    Sent::Answered(_) => self.logged_in(now),
+                    Sent::Replied(_) => self.logged_in(now),
                     Sent::Failed(reason) | Sent::Unknown(reason) => {
                         return self.failed(&reason, now);
                     }
@@ -379,7 +379,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Reports the reply to a request, or queues the request again if the node has rejected the name of its command.
-    fn answered(&mut self, mut request: Unanswered<T>, mut sent: Sent) {
+    fn replied(&mut self, mut request: Unanswered<T>, mut sent: Sent) {
         if let (Sent::Failed(error), State::Open(open)) = (&sent, &mut self.state)
             && rejects_name(error)
             && alias_of(&request.request.command).is_some()
@@ -457,13 +457,13 @@ impl<T: Copy> Link<T> {
 
     /// Reports that a request will get no reply.
     fn give_up(&mut self, request: &Unanswered<T>, reason: &str) {
-        let report = Report::Final(request.without_answer(reason));
+        let report = Report::Final(request.without_reply(reason));
         self.reports.push((request.request.tag, report));
     }
 
     /// Reports a request as overdue because connecting is slow. Until that ends, new requests are reported so at once.
-    fn set_aside(&mut self, request: &Unanswered<T>, now: SteadyMicros) {
-        let (tag, sent) = (request.request.tag, request.without_answer(TIMED_OUT));
+    fn mark_overdue(&mut self, request: &Unanswered<T>, now: SteadyMicros) {
+        let (tag, sent) = (request.request.tag, request.without_reply(TIMED_OUT));
         self.overdue.push((tag, now));
         self.reports.push((tag, Report::Overdue(sent)));
     }

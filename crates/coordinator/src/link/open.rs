@@ -6,7 +6,7 @@ use super::host::Socket;
 use super::login::Login;
 use super::{Outbound, Report, Sent, TIMED_OUT};
 use lock::time::SteadyMicros;
-use quorum::pace::LONGEST_WAIT;
+use quorum::latency::LONGEST_WAIT;
 use redis::{Parser, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -19,7 +19,7 @@ const STALLED_AFTER: u64 = 10_000_000;
 const READ_AT_ONCE: usize = 1 << 17;
 
 /// The maximum size of a reply, in bytes. The reply to `LOCK.INFO` is at most a tenth of that.
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// A request that awaits its reply.
 pub(super) struct Unanswered<T> {
@@ -34,7 +34,7 @@ pub(super) struct Unanswered<T> {
 
 impl<T> Unanswered<T> {
     /// The result to report if no reply arrives.
-    pub(super) fn without_answer(&self, reason: &str) -> Sent {
+    pub(super) fn without_reply(&self, reason: &str) -> Sent {
         if self.was_sent {
             Sent::Unknown(reason.to_owned())
         } else {
@@ -73,7 +73,7 @@ pub(super) struct Open<T> {
     /// Whether the node has confirmed `SUBSCRIBE`.
     pub(super) is_subscribed: bool,
     /// Whether to discard the next reply, which belongs to the optional `AUTH`.
-    pub(super) skips_answer: bool,
+    pub(super) skips_reply: bool,
     parser: Parser,
     /// The output buffer. Bytes before `written` have been sent.
     out: Vec<u8>,
@@ -97,7 +97,7 @@ impl<T: Copy> Open<T> {
             socket,
             uses_aliases: false,
             is_subscribed: false,
-            skips_answer: login.tries_user,
+            skips_reply: login.tries_user,
             parser: Parser::new(),
             out: login.commands.clone(),
             written: 0,
@@ -185,7 +185,7 @@ impl<T: Copy> Open<T> {
             }
             (Err(_), Some(error)) if error.kind() == ErrorKind::WouldBlock => {
                 self.unfinished += before - self.left;
-                if self.unfinished > MAX_ANSWER {
+                if self.unfinished > MAX_REPLY_BYTES {
                     return Err(ErrorKind::InvalidData.into());
                 }
                 Ok(None)
@@ -225,7 +225,7 @@ impl<T: Copy> Open<T> {
     /// Whether the node has been silent for so long that the connection is of no use.
     pub(super) fn is_stalled(&self, now: SteadyMicros) -> bool {
         match self.expected.front() {
-            Some(Expected::Login(due)) => at_the_latest(*due) <= now,
+            Some(Expected::Login(due)) => hard_deadline(*due) <= now,
             Some(expected) => expected.due().0.saturating_add(STALLED_AFTER) <= now.0,
             None => false,
         }
@@ -243,7 +243,7 @@ impl<T: Copy> Open<T> {
 
 /// The hard deadline for a connection step that is due at `due`. Rounds accept votes that are this late, so connecting
 /// must tolerate the same delay.
-pub(super) fn at_the_latest(due: SteadyMicros) -> SteadyMicros {
+pub(super) fn hard_deadline(due: SteadyMicros) -> SteadyMicros {
     SteadyMicros(due.0.saturating_add(LONGEST_WAIT))
 }
 
@@ -266,7 +266,7 @@ impl Read for Source<'_> {
             Ok(0) => ErrorKind::UnexpectedEof.into(),
             Ok(count) => {
                 // After a short read, wait for the next readiness event instead of reading again.
-                *self.is_drained = count < len && self.transport.tells_all();
+                *self.is_drained = count < len && self.transport.is_unbuffered();
                 *self.left -= count;
                 return Ok(count);
             }

@@ -2,7 +2,7 @@
 
 use crate::link::{Host, Link, Login, Outbound, Report, Sent};
 use lock::time::SteadyMicros;
-use quorum::pace::LONGEST_WAIT;
+use quorum::latency::LONGEST_WAIT;
 use quorum::settings::{Address, Settings};
 use redis::{Cmd, Value, cmd};
 use std::cell::RefCell;
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// How long a test waits before it fails.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node timeout, in simulated microseconds.
 const TIMEOUT: u64 = 100_000;
@@ -46,7 +46,7 @@ struct Play {
     listener: TcpListener,
     now: SteadyMicros,
     /// The first report of each request.
-    answers: Vec<(u32, Sent)>,
+    replies: Vec<(u32, Sent)>,
     /// The second report of each overdue request.
     late: Vec<(u32, Report)>,
 }
@@ -70,7 +70,7 @@ impl Play {
             host: watched,
             listener,
             now: SteadyMicros(1_000_000),
-            answers: Vec::new(),
+            replies: Vec::new(),
             late: Vec::new(),
         }
     }
@@ -93,7 +93,7 @@ impl Play {
         self.link.flush(self.now);
         for (tag, report) in self.link.take_reports() {
             match report {
-                Report::Final(sent) | Report::Overdue(sent) => self.answers.push((tag, sent)),
+                Report::Final(sent) | Report::Overdue(sent) => self.replies.push((tag, sent)),
                 report => self.late.push((tag, report)),
             }
         }
@@ -106,7 +106,7 @@ impl Play {
     }
 
     fn turn_until<T>(&mut self, what: &str, mut done: impl FnMut(&mut Self) -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             self.turn();
             if let Some(done) = done(self) {
@@ -142,23 +142,23 @@ impl Play {
     fn logged_in(&mut self) -> TcpStream {
         let mut stream = self.accept();
         self.expect(&mut stream, &format!("{HELLO}{SUBSCRIBE}"));
-        let answers = b"%1\r\n$2\r\nid\r\n:5\r\n>3\r\n+subscribe\r\n+c\r\n:1\r\n";
-        stream.write_all(answers).expect("answers");
+        let replies = b"%1\r\n$2\r\nid\r\n:5\r\n>3\r\n+subscribe\r\n+c\r\n:1\r\n";
+        stream.write_all(replies).expect("answers");
         stream
     }
 
     fn wait_for(&mut self, count: usize) -> &[(u32, Sent)] {
         self.turn_until("answers", |play| {
-            (play.answers.len() >= count).then_some(())
+            (play.replies.len() >= count).then_some(())
         });
-        assert_eq!(self.answers.len(), count, "{:?}", self.answers);
-        &self.answers
+        assert_eq!(self.replies.len(), count, "{:?}", self.replies);
+        &self.replies
     }
 
     /// Whether no request has been reported yet.
     fn is_silent(&mut self) -> bool {
         self.turn();
-        self.answers.is_empty()
+        self.replies.is_empty()
     }
 }
 
@@ -167,7 +167,7 @@ fn ping(tag: u32) -> String {
 }
 
 fn int(value: i64) -> Sent {
-    Sent::Answered(Value::Int(value))
+    Sent::Replied(Value::Int(value))
 }
 
 fn failed(reason: &str) -> Sent {
@@ -190,7 +190,7 @@ fn answers_find_their_requests_however_they_are_cut_up() {
         play.turn();
     }
     let list = Value::Array(vec![Value::BulkString(b"a\r\n".to_vec()), Value::Nil]);
-    assert_eq!(play.wait_for(2), [(1, int(11)), (2, Sent::Answered(list))]);
+    assert_eq!(play.wait_for(2), [(1, int(11)), (2, Sent::Replied(list))]);
     play.send(3, true);
     play.expect(&mut node, &ping(3));
     node.write_all(b"-ERR a reason\r\n").expect("an answer");
@@ -278,9 +278,9 @@ fn a_node_whose_answer_does_not_end_is_left() {
     play.turn_until("end", |play| {
         sent += node.write(&[b'x'; 1 << 13]).unwrap_or(0);
         assert!(sent < 100_000_000, "all of it is read");
-        (!play.answers.is_empty()).then_some(())
+        (!play.replies.is_empty()).then_some(())
     });
-    assert!(matches!(play.answers[..], [(1, Sent::Unknown(_))]));
+    assert!(matches!(play.replies[..], [(1, Sent::Unknown(_))]));
 }
 
 #[test]
@@ -297,9 +297,9 @@ fn a_request_that_may_be_repeated_goes_out_again_over_the_next_connection() {
     let mut node = play.logged_in();
     play.expect(&mut node, &ping(3));
     node.write_all(b":3\r\n").expect("an answer");
-    let answers = play.wait_for(3);
-    assert!(matches!(answers[1], (2, Sent::Unknown(_))), "{answers:?}");
-    assert_eq!(answers[2], (3, int(3)));
+    let replies = play.wait_for(3);
+    assert!(matches!(replies[1], (2, Sent::Unknown(_))), "{replies:?}");
+    assert_eq!(replies[2], (3, int(3)));
 }
 
 #[test]
@@ -324,14 +324,14 @@ fn a_node_that_refuses_fails_requests_at_once_or_when_it_refuses_again() {
     let port = play.listener.local_addr().expect("an address");
     play.listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     play.send(1, true);
-    let answers = play.wait_for(1);
+    let replies = play.wait_for(1);
     assert!(
-        matches!(&answers[0], (1, Sent::Failed(reason)) if reason.contains("refused")),
-        "{answers:?}"
+        matches!(&replies[0], (1, Sent::Failed(reason)) if reason.contains("refused")),
+        "{replies:?}"
     );
     // As the backoff grows, each request still fails, whether or not it waits for a reconnect.
     for tag in 2..9 {
-        let before = play.answers.len();
+        let before = play.replies.len();
         play.send(tag, true);
         play.pass(1_000_000);
         play.wait_for(before + 1);
@@ -419,7 +419,7 @@ fn a_slow_login_is_awaited_and_what_became_overdue_is_not_sent_unasked() {
     play.expect(&mut node, &format!("{HELLO}{SUBSCRIBE}"));
     play.pass(TIMEOUT);
     play.send(2, false);
-    assert_eq!(play.answers, [1, 2].map(|tag| (tag, failed("timed out"))));
+    assert_eq!(play.replies, [1, 2].map(|tag| (tag, failed("timed out"))));
     play.pass(LONGEST_WAIT - 1);
     node.write_all(b"%0\r\n-NOPERM no\r\n").expect("answers");
     play.turn_until("login", |play| (!play.late.is_empty()).then_some(()));
@@ -457,7 +457,7 @@ fn answers_to_nothing_and_what_is_no_answer_end_the_connection() {
         play.expect(&mut node, &ping(1));
         node.write_all(garbage).expect("bytes");
         play.turn_until("end", |play| play.link.fd().is_none().then_some(()));
-        assert_eq!(play.answers.len(), 1);
+        assert_eq!(play.replies.len(), 1);
     }
 }
 

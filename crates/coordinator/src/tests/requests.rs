@@ -2,7 +2,7 @@
 
 use crate::coordinator::{Job, Task};
 use crate::link::Sent;
-use crate::requests::{answer_to, command_of};
+use crate::requests::{command_of, reply_to};
 use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::SteadyMillis;
@@ -20,13 +20,13 @@ fn a_copy_has_the_mode_of_its_own_hold_whatever_else_the_renewal_has_found() {
     ] {
         let job = Job::new(b"k", b"o", Task::Renew { ttl, token: None });
         for (attempt, mode) in holds {
-            let answer = vec![
+            let reply = vec![
                 Value::Int(5),
                 Value::Int(attempt),
                 Value::BulkString(mode.into()),
             ];
-            let sent = Sent::Answered(Value::Array(answer));
-            answer_to(&job, Message::Renew { token: None }, sent);
+            let sent = Sent::Replied(Value::Array(reply));
+            reply_to(&job, Message::Renew { token: None }, sent);
         }
         for (attempt, is_shared) in [(1, true), (2, false)] {
             let relock = Message::Relock {

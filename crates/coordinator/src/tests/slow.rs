@@ -120,17 +120,17 @@ impl Play {
             Login(_) => 0,
             Yes(took) | Behind(took) | No(took) | Disk(took) => took,
         };
-        let answer = Sent::Answered(self.answer(tag.node, &words));
+        let reply = Sent::Replied(self.reply(tag.node, &words));
         self.sent[tag.node].push(words);
         if took < self.timeout {
-            self.report(took, tag, Report::Final(answer));
+            self.report(took, tag, Report::Final(reply));
         } else {
             self.report(self.timeout, tag, overdue);
-            self.report(took, tag, Report::Late(answer, took * 1_000));
+            self.report(took, tag, Report::Late(reply, took * 1_000));
         }
     }
 
-    fn answer(&self, node: usize, words: &[String]) -> Value {
+    fn reply(&self, node: usize, words: &[String]) -> Value {
         let text = |text: &str| Value::BulkString(text.into());
         let time = self.clocks().1.0.cast_signed();
         match (words[1].as_str(), self.nodes[node]) {
@@ -185,7 +185,7 @@ impl Play {
             assert!(self.now < start + 20_000, "no answer");
             self.pass(1);
         };
-        self.coordinator.client_told(number);
+        self.coordinator.reply_delivered(number);
         let told = match done.result {
             Finished::Round(
                 Outcome::Acquired { .. } | Outcome::Renewed { .. } | Outcome::Released,

@@ -68,7 +68,7 @@ impl Memory {
         if ended.is_some() {
             self.freed(now);
         } else {
-            self.call_next(found);
+            self.notify_next(found);
         }
         ended
     }

@@ -60,24 +60,25 @@ pub(crate) struct Memory {
 /// Notifying waiters.
 impl Memory {
     /// Notifies the waiters whose turn it is, after a message that left the key unchanged.
-    fn call_next(&mut self, found: &Found<'_>) {
+    fn notify_next(&mut self, found: &Found<'_>) {
         let now = found.now.steady.as_millis();
         let expiry = found.state.next_expiry().map(|deadline| {
             let left = deadline.left(found.now.wall.as_millis());
             SteadyMillis(now.0.saturating_add(left.unsigned_abs() + 1))
         });
-        self.call(Room::of(found.state), expiry, now);
+        self.notify(Room::of(found.state), expiry, now);
     }
 
     /// Notifies the waiters whose turn it is, after a release or a timer. Assumes that the key is free, and checks only
     /// the promises.
     pub(crate) fn freed(&mut self, now: SteadyMillis) {
-        self.call(Room::Everybody, None, now);
+        self.notify(Room::Everybody, None, now);
     }
 
-    fn call(&mut self, room: Room, expiry: Option<SteadyMillis>, now: SteadyMillis) {
+    fn notify(&mut self, room: Room, expiry: Option<SteadyMillis>, now: SteadyMillis) {
         let (promised, until) = self.promises.room(now);
-        self.queue.call(room.max(promised), expiry.max(until), now);
+        self.queue
+            .notify(room.max(promised), expiry.max(until), now);
     }
 
     /// Drops the promises after the key was deleted, and notifies the next waiters.
@@ -116,13 +117,13 @@ pub struct Node {
     ends: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
     /// Locks by the time at which their queue has to be rechecked.
     due: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
-    calls: Vec<Call>,
+    notifications: Vec<Notification>,
     contention: Contention,
 }
 
 /// Tells a coordinator that a lock may be free for one of its clients.
 #[derive(Debug)]
-pub struct Call {
+pub struct Notification {
     pub key: Rc<[u8]>,
     pub place: Place,
 }
@@ -255,13 +256,13 @@ impl Node {
 
     /// Whether notifications are pending.
     pub fn has_calls(&self) -> bool {
-        !self.calls.is_empty()
+        !self.notifications.is_empty()
     }
 
     /// Takes up to `count` pending notifications, oldest first.
-    pub fn take_calls(&mut self, count: usize) -> Vec<Call> {
-        let count = count.min(self.calls.len());
-        self.calls.drain(..count).collect()
+    pub fn take_calls(&mut self, count: usize) -> Vec<Notification> {
+        let count = count.min(self.notifications.len());
+        self.notifications.drain(..count).collect()
     }
 
     /// Drops the expired promises of up to `count` locks. Call it periodically. Returns true if more may be left.
@@ -289,11 +290,11 @@ impl Node {
         let extent = memory.queue.extent();
         let result = change(&mut memory);
         self.contention.update(&key, extent, memory.queue.extent());
-        let calls = memory.take_calls().into_iter().map(|place| Call {
+        let notifications = memory.take_calls().into_iter().map(|place| Notification {
             key: Rc::clone(&key),
             place,
         });
-        self.calls.extend(calls);
+        self.notifications.extend(notifications);
         let after = (memory.promises.until(), memory.queue.due());
         reschedule(&mut self.ends, &key, before.0, after.0);
         reschedule(&mut self.due, &key, before.1, after.1);

@@ -28,7 +28,12 @@ enum Promised {
 
 impl Promises {
     /// Whether a promise to another attempt prevents a grant to this one.
-    pub(super) fn keep_out(&self, attempt: Attempt, is_shared: bool, now: SteadyMillis) -> bool {
+    pub(super) fn conflicts_with(
+        &self,
+        attempt: Attempt,
+        is_shared: bool,
+        now: SteadyMillis,
+    ) -> bool {
         match &self.0 {
             Promised::Nothing => false,
             Promised::Exclusive(holder, until) => *holder != attempt && *until >= now,

@@ -56,7 +56,7 @@ pub(super) struct Extent {
 }
 
 /// A waiter that sends no vote is dropped after this multiple of its `keep_ms`.
-const UNHEARD: u64 = 10;
+const IDLE_TIMEOUT_FACTOR: u64 = 10;
 
 /// A queue entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -67,22 +67,22 @@ struct Waiting {
     /// When the waiter last joined or refreshed its place.
     asked: SteadyMillis,
     /// When the waiter was told that the lock is free.
-    called: Option<SteadyMillis>,
+    notified: Option<SteadyMillis>,
 }
 
 impl Waiting {
     /// When this waiter times out if it is first in the queue.
     fn until(&self) -> SteadyMillis {
-        let (from, ms) = match self.called {
-            Some(called) => (called, self.keep_ms),
-            None => (self.asked, self.keep_ms.saturating_mul(UNHEARD)),
+        let (from, ms) = match self.notified {
+            Some(notified) => (notified, self.keep_ms),
+            None => (self.asked, self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR)),
         };
         SteadyMillis(from.0.saturating_add(ms))
     }
 
     /// When this waiter times out anywhere in the queue, unless it refreshes its place.
     fn remembered_until(&self) -> SteadyMillis {
-        let ms = self.keep_ms.saturating_mul(UNHEARD);
+        let ms = self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR);
         SteadyMillis(self.asked.0.saturating_add(ms)).max(self.until())
     }
 }
@@ -116,7 +116,7 @@ pub(super) struct Queue {
     /// When the lock expires unless it is renewed.
     free_at: Option<SteadyMillis>,
     /// The places to notify.
-    calls: Vec<Place>,
+    notifications: Vec<Place>,
 }
 
 impl Queue {
@@ -148,7 +148,7 @@ impl Queue {
             is_shared,
             keep_ms: waiter.keep_ms,
             asked: now,
-            called: knows.then_some(now),
+            notified: knows.then_some(now),
         };
         let end = waiting.remembered_until();
         if let Some(before) = self.places.insert(place.clone(), waiting) {
@@ -170,7 +170,7 @@ impl Queue {
     }
 
     /// Notifies the waiters whose turn it is, once each. `end` is the expiry of the lock, if it is held.
-    pub(super) fn call(&mut self, room: Room, end: Option<SteadyMillis>, now: SteadyMillis) {
+    pub(super) fn notify(&mut self, room: Room, end: Option<SteadyMillis>, now: SteadyMillis) {
         self.drop_silent(now);
         self.drop_forgotten(now);
         self.free_at = end.filter(|_| room != Room::Everybody && !self.places.is_empty());
@@ -183,13 +183,13 @@ impl Queue {
             if !has_turn {
                 break;
             }
-            if waiting.called.is_none() {
+            if waiting.notified.is_none() {
                 self.ends
                     .remove(&(waiting.remembered_until(), place.clone()));
-                waiting.called = Some(now);
+                waiting.notified = Some(now);
                 self.ends
                     .insert((waiting.remembered_until(), place.clone()));
-                self.calls.push(place.clone());
+                self.notifications.push(place.clone());
             }
             if !waiting.is_shared {
                 break;
@@ -222,7 +222,7 @@ impl Queue {
         }
     }
 
-    /// When a timer has to run [`call`](Self::call).
+    /// When a timer has to run [`notify`](Self::notify).
     pub(super) fn due(&self) -> Option<SteadyMillis> {
         let (_, first) = self.places.first_key_value()?;
         let (earliest_end, _) = self.ends.first()?;
@@ -250,6 +250,6 @@ impl Queue {
 
     /// Drains the places to notify.
     pub(super) fn take_calls(&mut self) -> Vec<Place> {
-        std::mem::take(&mut self.calls)
+        std::mem::take(&mut self.notifications)
     }
 }

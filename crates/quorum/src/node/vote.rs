@@ -177,7 +177,7 @@ impl Memory {
             self.queue
                 .join(waiter, ballot.owner, ballot.is_shared, false, now);
         }
-        self.call_next(found);
+        self.notify_next(found);
     }
 
     /// Replaces the token `from` of this attempt's hold by `to`, which may be lower.
@@ -251,7 +251,7 @@ impl Memory {
         !found.is_queued
             && !self
                 .promises
-                .keep_out(ballot.attempt, ballot.is_shared, now)
+                .conflicts_with(ballot.attempt, ballot.is_shared, now)
             && match found.state {
                 LockState::Free => true,
                 LockState::Exclusive(_) => false,

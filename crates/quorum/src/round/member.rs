@@ -1,6 +1,6 @@
 //! One node in a round.
 
-use super::message::{Answer, Message, Step};
+use super::message::{Message, NodeReply, Step};
 use crate::attempt::Attempt;
 use lock::fence::Token;
 
@@ -12,27 +12,27 @@ pub(crate) enum Member {
     /// The node granted a different token, and has been sent `SETTLE`.
     Settling,
     /// The node's latest reply.
-    Said(Answer),
+    Replied(NodeReply),
 }
 
 impl Member {
     /// The token that the node granted, unless a `SETTLE` is pending.
     pub(super) fn granted(&self) -> Option<Token> {
         match self {
-            Self::Said(Answer::Granted(token)) => Some(*token),
+            Self::Replied(NodeReply::Granted(token)) => Some(*token),
             _ => None,
         }
     }
 
     /// Whether the node has granted the lock, or has yet to reply.
     pub(super) fn may_grant(&self) -> bool {
-        !matches!(self, Self::Said(_)) || self.granted().is_some()
+        !matches!(self, Self::Replied(_)) || self.granted().is_some()
     }
 
     /// The hold that the node renewed.
     pub(super) fn renewed(&self) -> Option<(Token, Attempt)> {
         match self {
-            Self::Said(Answer::Renewed { token, attempt }) => Some((*token, *attempt)),
+            Self::Replied(NodeReply::Renewed { token, attempt }) => Some((*token, *attempt)),
             _ => None,
         }
     }
@@ -40,7 +40,7 @@ impl Member {
     /// The attempt whose hold the node released.
     pub(super) fn released(&self) -> Option<Attempt> {
         match self {
-            Self::Said(Answer::Released(attempt)) => Some(*attempt),
+            Self::Replied(NodeReply::Released(attempt)) => Some(*attempt),
             _ => None,
         }
     }
@@ -48,7 +48,7 @@ impl Member {
     /// The `UNVOTE` for this node after a majority has released `attempt`. `None` if the node released it too, or has
     /// yet to reply.
     pub(super) fn after_release(&self, node: usize, attempt: Attempt) -> Option<Step> {
-        let is_left = matches!(self, Self::Said(_)) && self.released() != Some(attempt);
+        let is_left = matches!(self, Self::Replied(_)) && self.released() != Some(attempt);
         let message = Message::Unvote { attempt };
         is_left.then_some(Step::Send { node, message })
     }
@@ -70,12 +70,12 @@ impl Member {
             })
         };
         let message = match *self {
-            Self::Said(Answer::Granted(from)) => settle(from),
-            Self::Said(Answer::Renewed {
+            Self::Replied(NodeReply::Granted(from)) => settle(from),
+            Self::Replied(NodeReply::Renewed {
                 token: from,
                 attempt: renewed,
             }) if renewed == attempt => settle(from),
-            Self::Said(Answer::NoLock { at }) => Some(Message::Relock {
+            Self::Replied(NodeReply::NoLock { at }) => Some(Message::Relock {
                 token,
                 attempt,
                 at,

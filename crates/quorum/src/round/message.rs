@@ -44,16 +44,16 @@ impl Request {
         }
     }
 
-    /// Replaces a reply of the wrong kind for this request with [`Answer::Failed`].
-    pub(super) fn fitting(&self, answer: Answer) -> Answer {
-        let fits = match answer {
-            Answer::Granted(_) | Answer::Refused => matches!(self, Self::Acquire { .. }),
-            Answer::Renewed { .. } => matches!(self, Self::Renew { .. }),
-            Answer::Released(_) => matches!(self, Self::Release { .. }),
-            Answer::NotYours | Answer::NoLock { .. } => !matches!(self, Self::Acquire { .. }),
-            Answer::Failed | Answer::Unknown => true,
+    /// Replaces a reply of the wrong kind for this request with [`NodeReply::Failed`].
+    pub(super) fn fitting(&self, reply: NodeReply) -> NodeReply {
+        let fits = match reply {
+            NodeReply::Granted(_) | NodeReply::Refused => matches!(self, Self::Acquire { .. }),
+            NodeReply::Renewed { .. } => matches!(self, Self::Renew { .. }),
+            NodeReply::Released(_) => matches!(self, Self::Release { .. }),
+            NodeReply::NotYours | NodeReply::NoLock { .. } => !matches!(self, Self::Acquire { .. }),
+            NodeReply::Failed | NodeReply::Unknown => true,
         };
-        if fits { answer } else { Answer::Failed }
+        if fits { reply } else { NodeReply::Failed }
     }
 }
 
@@ -87,7 +87,7 @@ pub enum Message {
 
 /// A node's reply. A reply of the wrong kind for its message counts as [`Failed`](Self::Failed).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum NodeReply {
     /// The attempt holds the lock on this node, with this token.
     Granted(Token),
     /// Another owner holds the lock or is ahead in the queue, or the hold to settle is gone.
@@ -109,7 +109,7 @@ pub enum Answer {
     Unknown,
 }
 
-impl Answer {
+impl NodeReply {
     /// Whether this reply required a write on the node.
     pub fn is_stored(self) -> bool {
         matches!(
@@ -126,9 +126,9 @@ pub struct Counts {
     pub agreed: usize,
     /// Nodes that replied but did not agree.
     pub refused: usize,
-    /// Nodes that gave [`Answer::Failed`].
+    /// Nodes that gave [`NodeReply::Failed`].
     pub failed: usize,
-    /// Nodes that gave [`Answer::Unknown`], or had not replied when the validity ran out.
+    /// Nodes that gave [`NodeReply::Unknown`], or had not replied when the validity ran out.
     pub unknown: usize,
     /// Nodes whose replies are still outstanding.
     pub unheard: usize,
@@ -186,5 +186,5 @@ pub enum Step {
     /// Send a message to the node of this index.
     Send { node: usize, message: Message },
     /// Reply to the client. Occurs once per round, unless the client disconnects first.
-    Answer(Outcome),
+    Reply(Outcome),
 }

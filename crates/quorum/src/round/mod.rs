@@ -22,7 +22,7 @@
 //!
 //! `Vote` and `Relock` for an ended attempt are `Refused`.
 //!
-//! A node that may have lost its data replies [`Failed`](Answer::Failed) to `Vote`, `Settle` and `Relock` until the
+//! A node that may have lost its data replies [`Failed`](NodeReply::Failed) to `Vote`, `Settle` and `Relock` until the
 //! longest allowed `ttl` has passed. It then uses its clock as its highest token.
 //!
 //! **Restarting a lease never shortens it.** Any node may have executed a round that failed, while the client still
@@ -53,7 +53,7 @@ mod nodes;
 mod validity;
 
 pub(crate) use member::Member;
-pub use message::{Answer, Counts, Message, Outcome, Request, Step};
+pub use message::{Counts, Message, NodeReply, Outcome, Request, Step};
 pub use nodes::{MAX_NODES, NodeSet, Nodes};
 pub use validity::validity;
 
@@ -117,23 +117,23 @@ impl Round {
         (round, steps)
     }
 
-    /// Records a node's reply, or its timeout as [`Answer::Unknown`].
+    /// Records a node's reply, or its timeout as [`NodeReply::Unknown`].
     ///
     /// Only the first reply to a message counts. Replies to follow-up messages that need none are ignored.
-    pub fn answered(&mut self, node: usize, answer: Answer, now: SteadyMicros) -> Vec<Step> {
+    pub fn replied(&mut self, node: usize, reply: NodeReply, now: SteadyMicros) -> Vec<Step> {
         let Some(member) = self.members.get_mut(node) else {
             return Vec::new();
         };
-        let answer = match *member {
-            Member::Said(_) => return Vec::new(),
-            Member::Asked => self.request.fitting(answer),
-            Member::Settling => match (answer, self.stage) {
-                (Answer::Granted(token), Stage::Settling(settled)) if token == settled => answer,
-                (Answer::Refused | Answer::Unknown, _) => answer,
-                _ => Answer::Failed,
+        let reply = match *member {
+            Member::Replied(_) => return Vec::new(),
+            Member::Asked => self.request.fitting(reply),
+            Member::Settling => match (reply, self.stage) {
+                (NodeReply::Granted(token), Stage::Settling(settled)) if token == settled => reply,
+                (NodeReply::Refused | NodeReply::Unknown, _) => reply,
+                _ => NodeReply::Failed,
             },
         };
-        *member = Member::Said(answer);
+        *member = Member::Replied(reply);
         match self.stage {
             Stage::Open | Stage::Settling(_) => self.advance(now),
             Stage::Held(token, attempt) => self.repair_late(node, token, attempt, now),
@@ -199,7 +199,10 @@ impl Round {
     /// Whether a node failed, or did not answer in time.
     pub fn has_failed(&self, node: usize) -> bool {
         let member = self.members.get(node);
-        matches!(member, Some(Member::Said(Answer::Failed | Answer::Unknown)))
+        matches!(
+            member,
+            Some(Member::Replied(NodeReply::Failed | NodeReply::Unknown))
+        )
     }
 
     /// Whether the outcome still depends on outstanding replies.
@@ -241,8 +244,8 @@ impl Round {
         let valid = self.request.ttl().map(|ttl| validity(ttl, elapsed));
         if valid == Some(None) {
             for member in &mut self.members {
-                if !matches!(member, Member::Said(_)) {
-                    *member = Member::Said(Answer::Unknown);
+                if !matches!(member, Member::Replied(_)) {
+                    *member = Member::Replied(NodeReply::Unknown);
                 }
             }
         }
@@ -276,7 +279,7 @@ impl Round {
         let mut steps = Vec::new();
         if self.count(|member| member.granted() == Some(token)) >= majority {
             self.stage = Stage::Held(token, attempt);
-            steps.push(Step::Answer(Outcome::Acquired { token, validity }));
+            steps.push(Step::Reply(Outcome::Acquired { token, validity }));
         } else if self.count(Member::may_grant) < majority {
             return self.fail_if_clear(attempt);
         }
@@ -299,8 +302,8 @@ impl Round {
     fn fail_if_clear(&mut self, attempt: Attempt) -> Vec<Step> {
         let majority = self.nodes.majority();
         let counts = self.counts(self.count(|member| member.granted().is_some()));
-        let answered = counts.agreed + counts.refused;
-        let is_clear = answered >= majority || answered + counts.unheard < majority;
+        let replied = counts.agreed + counts.refused;
+        let is_clear = replied >= majority || replied + counts.unheard < majority;
         if self.count(Member::may_grant) < majority && is_clear {
             self.fail(attempt)
         } else {
@@ -316,7 +319,7 @@ impl Round {
         let majority = self.nodes.majority();
         let is_too_late = counts.agreed >= majority && !self.is_withdrawn;
         let is_refused = !is_too_late && counts.agreed + counts.refused >= majority;
-        steps.push(Step::Answer(if is_refused {
+        steps.push(Step::Reply(if is_refused {
             Outcome::NotAcquired
         } else {
             Outcome::NoQuorum(counts)
@@ -333,10 +336,10 @@ impl Round {
         };
         let Some(validity) = valid else {
             self.stage = Stage::Over;
-            return vec![Step::Answer(Outcome::NoQuorum(self.counts(agreed)))];
+            return vec![Step::Reply(Outcome::NoQuorum(self.counts(agreed)))];
         };
         self.stage = Stage::Held(token, attempt);
-        let mut steps = vec![Step::Answer(Outcome::Renewed { token, validity })];
+        let mut steps = vec![Step::Reply(Outcome::Renewed { token, validity })];
         steps.extend(
             self.members
                 .iter()
@@ -355,7 +358,7 @@ impl Round {
         self.stage = Stage::Ended(attempt);
         let members = self.members.iter().enumerate();
         let ends = members.filter_map(|(node, member)| member.after_release(node, attempt));
-        [Step::Answer(Outcome::Released)]
+        [Step::Reply(Outcome::Released)]
             .into_iter()
             .chain(ends)
             .collect()
@@ -363,13 +366,13 @@ impl Round {
 
     /// Ends a renewal or release that lacks a majority, unless outstanding replies can still change the outcome.
     fn end_without_majority(&mut self, agreed: usize) -> Vec<Step> {
-        let is_others = self.members.contains(&Member::Said(Answer::NotYours));
+        let is_others = self.members.contains(&Member::Replied(NodeReply::NotYours));
         let counts = self.counts(agreed);
         let Some(outcome) = counts.without_majority(self.nodes, is_others) else {
             return Vec::new();
         };
         self.stage = Stage::Over;
-        vec![Step::Answer(outcome)]
+        vec![Step::Reply(outcome)]
     }
 
     /// Repairs a node that replied after the outcome, but only within the validity. Later, another owner may have had
@@ -391,9 +394,9 @@ impl Round {
 
     /// Tallies the replies, given the number of nodes that agreed.
     fn counts(&self, agreed: usize) -> Counts {
-        let failed = self.count(|member| *member == Member::Said(Answer::Failed));
-        let unknown = self.count(|member| *member == Member::Said(Answer::Unknown));
-        let unheard = self.count(|member| !matches!(member, Member::Said(_)));
+        let failed = self.count(|member| *member == Member::Replied(NodeReply::Failed));
+        let unknown = self.count(|member| *member == Member::Replied(NodeReply::Unknown));
+        let unheard = self.count(|member| !matches!(member, Member::Replied(_)));
         let others = agreed + failed + unknown + unheard;
         Counts {
             agreed,

@@ -7,9 +7,9 @@
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
 use crate::health::{Contact, Health};
-use crate::pace::LONGEST_WAIT;
-use crate::patience::Patience;
-use crate::round::{Answer, Message, NodeSet, Outcome, Request, Round, Step};
+use crate::latency::LONGEST_WAIT;
+use crate::reply_timeout::ReplyTimeout;
+use crate::round::{Message, NodeReply, NodeSet, Outcome, Request, Round, Step};
 use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::SteadyMicros;
@@ -33,12 +33,12 @@ struct Mail {
     message: Message,
     sent: u32,
     arrives: u32,
-    answer: Option<(Answer, u32)>,
+    reply: Option<(NodeReply, u32)>,
 }
 
 struct Running {
     round: Round,
-    patience: Patience,
+    reply_timeout: ReplyTimeout,
     overdue: NodeSet,
 }
 
@@ -101,7 +101,7 @@ impl World {
             self.now += TICK;
             for node in &mut self.nodes {
                 if node.until().is_some_and(|until| until < self.now) {
-                    node.lapse(self.now);
+                    node.expire(self.now);
                 }
             }
             for client in 0..CLIENTS {
@@ -143,11 +143,11 @@ impl World {
         let (round, steps) = Round::new(request, state.health.nodes(), micros(now));
         state.rounds.push(Running {
             round,
-            patience: Patience::new(&state.health, micros(TIMEOUT).0, micros(now)),
+            reply_timeout: ReplyTimeout::new(&state.health, micros(TIMEOUT).0, micros(now)),
             overdue: NodeSet::default(),
         });
         let round = state.rounds.len() - 1;
-        self.follow(client, round, steps)
+        self.execute_steps(client, round, steps)
     }
 
     /// Delivers the due messages and replies between a client and a node, and reports timeouts.
@@ -163,47 +163,53 @@ impl World {
             is_shared: false,
             waiter: None,
         };
-        let unanswered = mails.iter_mut().filter(|mail| mail.answer.is_none());
+        let unanswered = mails.iter_mut().filter(|mail| mail.reply.is_none());
         for mail in unanswered.take_while(|mail| mail.arrives <= now) {
-            let answer = self.nodes[node].handle(mail.message, sender, now, self.fault);
-            mail.answer = Some((answer, now + delays[1]));
+            let reply = self.nodes[node].handle(mail.message, sender, now, self.fault);
+            mail.reply = Some((reply, now + delays[1]));
         }
         for mail in mails.iter().filter(|mail| mail.sent + TIMEOUT == now) {
             state.rounds[mail.round].overdue.insert(node);
             state.health.contacted(node, Contact::Late);
-            state.health.pace(node).expect("a node").missed(micros(now));
+            state
+                .health
+                .latency(node)
+                .expect("a node")
+                .missed(micros(now));
         }
         while let state = &mut self.clients[client]
             && let Some(&Mail {
                 round,
                 sent,
-                answer: Some((answer, back)),
+                reply: Some((reply, back)),
                 ..
             }) = state.links[node].0.front()
             && back <= now
         {
             state.links[node].0.pop_front();
             let took = (now >= sent + TIMEOUT).then(|| micros(now - sent).0);
-            let pace = state.health.pace(node).expect("a node");
-            pace.heard(took, micros(now));
+            let latency = state.health.latency(node).expect("a node");
+            latency.heard(took, micros(now));
             if let Some(took) = took {
-                pace.voted_late(took, micros(now));
+                latency.voted_late(took, micros(now));
             } else {
-                pace.stored_in_time();
-                state.health.contacted(node, Contact::Answered);
+                latency.stored_in_time();
+                state.health.contacted(node, Contact::Replied);
             }
             let running = &mut state.rounds[round];
             running.overdue.remove(node);
-            running.patience.answered(node, &state.health, micros(now));
-            let steps = running.round.answered(node, answer, micros(now));
+            running
+                .reply_timeout
+                .replied(node, &state.health, micros(now));
+            let steps = running.round.replied(node, reply, micros(now));
             let is_grant = |step: &Step| {
                 matches!(
                     step,
-                    Step::Answer(Outcome::Acquired { .. } | Outcome::Renewed { .. })
+                    Step::Reply(Outcome::Acquired { .. } | Outcome::Renewed { .. })
                 )
             };
             self.late_grants += usize::from(took.is_some() && steps.iter().any(is_grant));
-            self.follow(client, round, steps)?;
+            self.execute_steps(client, round, steps)?;
         }
         Ok(())
     }
@@ -220,20 +226,20 @@ impl World {
         for node in 0..self.nodes.len() {
             let stake = running.round.stake();
             if running.overdue.contains(node)
-                && running.patience.until(node, stake, &state.health, now) <= now
+                && running.reply_timeout.until(node, stake, &state.health, now) <= now
             {
                 running.overdue.remove(node);
-                steps.extend(running.round.answered(node, Answer::Unknown, now));
+                steps.extend(running.round.replied(node, NodeReply::Unknown, now));
             }
         }
         let longest = LONGEST_WAIT + micros(TIMEOUT).0;
         if running.round.is_undecided() && now.0 >= running.round.start.0 + longest {
             return Err("a round that takes too long");
         }
-        self.follow(client, round, steps)
+        self.execute_steps(client, round, steps)
     }
 
-    fn follow(
+    fn execute_steps(
         &mut self,
         client: usize,
         round: usize,
@@ -241,7 +247,7 @@ impl World {
     ) -> Result<(), &'static str> {
         for step in steps {
             match step {
-                Step::Answer(outcome) => self.tell(client, outcome)?,
+                Step::Reply(outcome) => self.tell(client, outcome)?,
                 Step::Send { node, message } => {
                     let (mails, delays) = &mut self.clients[client].links[node];
                     let (sent, arrives) = (self.now, self.now + delays[0]);
@@ -250,7 +256,7 @@ impl World {
                         message,
                         sent,
                         arrives,
-                        answer: None,
+                        reply: None,
                     });
                 }
             }

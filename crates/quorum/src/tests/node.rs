@@ -3,7 +3,7 @@
 use super::key::Key;
 use crate::attempt::Attempt;
 use crate::node::{Ballot, Extended, Found, Holder, Memory, PartEnded, Voted, Waiter, Window};
-use crate::round::{Answer, Message};
+use crate::round::{Message, NodeReply};
 use lock::fence::{Fence, Token};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
@@ -120,7 +120,7 @@ impl Node {
     }
 
     /// Lets all leases expire.
-    pub(super) fn lapse(&mut self, now: u32) {
+    pub(super) fn expire(&mut self, now: u32) {
         self.key = Key::None;
         self.memory.taken_away(SteadyMillis(now.into()));
     }
@@ -136,7 +136,7 @@ impl Node {
         sender: Sender<'_>,
         now: u32,
         fault: Option<Fault>,
-    ) -> Answer {
+    ) -> NodeReply {
         let name = [sender.owner];
         let owner = Owner::new(&name).expect("a name");
         let ttl = Ttl::from_millis(sender.ttl.max(1).into()).expect("short");
@@ -166,7 +166,7 @@ impl Node {
             Message::Vote { .. } | Message::Settle { .. } | Message::Relock { .. }
                 if self.restarting_until.is_some() =>
             {
-                return Answer::Failed;
+                return NodeReply::Failed;
             }
             Message::Vote { token, .. } => {
                 memory.vote(&found, &ballot, token, sender.waiter, has_ended, &mut fence)
@@ -196,9 +196,9 @@ impl Node {
                 return match memory.unvote(&found, owner, attempt, sender.waiter) {
                     Some((_, remainder)) => {
                         self.key.end(sender.owner, &remainder);
-                        Answer::Released(attempt)
+                        NodeReply::Released(attempt)
                     }
-                    None => Answer::NotYours,
+                    None => NodeReply::NotYours,
                 };
             }
             Message::Renew { token } => {
@@ -207,10 +207,10 @@ impl Node {
                         let now = UnixMillis(AHEAD + i64::from(now));
                         let new = Some(ttl.deadline(now)).filter(|_| is(Fault::Shortens));
                         self.key.move_deadline(sender.owner, new.or(deadline));
-                        Answer::Renewed { token, attempt }
+                        NodeReply::Renewed { token, attempt }
                     }
-                    Extended::NotYours => Answer::NotYours,
-                    Extended::NoLock(at) => Answer::NoLock { at },
+                    Extended::NotYours => NodeReply::NotYours,
+                    Extended::NoLock(at) => NodeReply::NoLock { at },
                 };
             }
             Message::Release { token } => {
@@ -218,10 +218,10 @@ impl Node {
                     PartEnded::By(_, attempt, remainder) => {
                         self.ended |= bit(attempt);
                         self.key.end(sender.owner, &remainder);
-                        Answer::Released(attempt)
+                        NodeReply::Released(attempt)
                     }
-                    PartEnded::NotYours => Answer::NotYours,
-                    PartEnded::NoLock => Answer::NoLock {
+                    PartEnded::NotYours => NodeReply::NotYours,
+                    PartEnded::NoLock => NodeReply::NoLock {
                         at: found.now.steady.as_millis(),
                     },
                 };
@@ -229,13 +229,13 @@ impl Node {
         };
         let is_seen = !is(Fault::SeesOnlyOwn) || matches!(message, Message::Vote { .. });
         let Some(token) = self.write(sender.owner, &ballot, voted) else {
-            return Answer::Refused;
+            return NodeReply::Refused;
         };
         if is_seen {
             let next = fence.mint_from(LOCK, Token::MIN, found.now.wall);
             self.highest = next.expect("far from the end").get() - 1;
         }
-        Answer::Granted(token)
+        NodeReply::Granted(token)
     }
 
     /// Carries out a decision on the key. Returns the token of the owner's hold.

@@ -3,7 +3,7 @@
 use super::node::{Node, Sender};
 use crate::attempt::Attempt;
 use crate::round::{
-    Answer, Counts, MAX_NODES, Message, Nodes, Outcome, Request, Round, Step, validity,
+    Counts, MAX_NODES, Message, NodeReply, Nodes, Outcome, Request, Round, Step, validity,
 };
 use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
@@ -15,22 +15,22 @@ const ATTEMPT: Attempt = Attempt(1);
 const TTL: i64 = 1_000;
 /// The validity of a lock with [`TTL`] if no time has passed.
 const LONGEST: u64 = 1_000 - 10 - 2;
-const NO_LOCK: Answer = Answer::NoLock {
+const NO_LOCK: NodeReply = NodeReply::NoLock {
     at: SteadyMillis(77),
 };
-const RELEASED: Answer = Answer::Released(ATTEMPT);
-const ACQUIRE_ANSWERS: [Answer; 3] = [Answer::Refused, Answer::Failed, Answer::Unknown];
+const RELEASED: NodeReply = NodeReply::Released(ATTEMPT);
+const ACQUIRE_ANSWERS: [NodeReply; 3] = [NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown];
 
 fn token(value: u64) -> Token {
     Token::new(value).expect("in range")
 }
 
-fn granted(value: u64) -> Answer {
-    Answer::Granted(token(value))
+fn granted(value: u64) -> NodeReply {
+    NodeReply::Granted(token(value))
 }
 
-fn renewed(value: u64) -> Answer {
-    Answer::Renewed {
+fn renewed(value: u64) -> NodeReply {
+    NodeReply::Renewed {
         token: token(value),
         attempt: ATTEMPT,
     }
@@ -66,14 +66,14 @@ fn begin(request: Request, nodes: usize) -> Round {
 }
 
 /// Feeds one reply per node to the round, in order and without delay, and returns the resulting steps.
-fn all_answer(round: &mut Round, answers: &[Answer]) -> Vec<Step> {
-    let steps = |(node, answer): (usize, &Answer)| round.answered(node, *answer, at(0));
-    answers.iter().enumerate().flat_map(steps).collect()
+fn all_answer(round: &mut Round, replies: &[NodeReply]) -> Vec<Step> {
+    let steps = |(node, reply): (usize, &NodeReply)| round.replied(node, *reply, at(0));
+    replies.iter().enumerate().flat_map(steps).collect()
 }
 
 fn outcomes(steps: &[Step]) -> Vec<Outcome> {
     let outcome = |step: &Step| match step {
-        Step::Answer(outcome) => Some(*outcome),
+        Step::Reply(outcome) => Some(*outcome),
         Step::Send { .. } => None,
     };
     steps.iter().filter_map(outcome).collect()
@@ -82,7 +82,7 @@ fn outcomes(steps: &[Step]) -> Vec<Outcome> {
 fn sent_to(steps: &[Step]) -> Vec<usize> {
     let node = |step: &Step| match step {
         Step::Send { node, .. } => Some(*node),
-        Step::Answer(_) => None,
+        Step::Reply(_) => None,
     };
     steps.iter().filter_map(node).collect()
 }
@@ -112,8 +112,8 @@ fn acquired(value: u64, validity: u64) -> Outcome {
 fn a_withdrawn_round_grants_nothing() {
     for others in [
         [granted(5); 2],
-        [Answer::Refused, granted(6)],
-        [Answer::Refused; 2],
+        [NodeReply::Refused, granted(6)],
+        [NodeReply::Refused; 2],
     ] {
         let mut round = begin(acquire(), 3);
         assert_eq!(round.withdraw([0].into_iter().collect()), unvotes(1));
@@ -151,12 +151,12 @@ fn validity_is_what_is_left_of_the_lease_by_any_clock() {
 #[test]
 fn a_majority_of_one_token_has_the_lock() {
     let mut round = begin(acquire(), 3);
-    assert_eq!(round.answered(2, granted(5), at(3)), []);
+    assert_eq!(round.replied(2, granted(5), at(3)), []);
     assert!(!round.is_done());
-    let steps = round.answered(0, granted(5), at(7));
-    assert_eq!(steps, [Step::Answer(acquired(5, LONGEST - 7))]);
+    let steps = round.replied(0, granted(5), at(7));
+    assert_eq!(steps, [Step::Reply(acquired(5, LONGEST - 7))]);
     assert!(!round.is_done());
-    assert_eq!(round.answered(1, granted(5), at(8)), []);
+    assert_eq!(round.replied(1, granted(5), at(8)), []);
     assert!(round.is_done());
 }
 
@@ -166,22 +166,22 @@ fn half_of_the_nodes_is_no_majority() {
     let mut round = begin(acquire(), 4);
     let steps = all_answer(&mut round, &[granted(5), granted(5)]);
     assert_eq!(steps, []);
-    assert_eq!(round.answered(2, Answer::Unknown, at(1)), []);
-    let steps = round.answered(3, Answer::Unknown, at(2));
+    assert_eq!(round.replied(2, NodeReply::Unknown, at(1)), []);
+    let steps = round.replied(3, NodeReply::Unknown, at(2));
     assert_eq!(steps[..4], unvotes(4));
     let counts = Counts {
         agreed: 2,
         unknown: 2,
         ..Counts::default()
     };
-    assert_eq!(steps[4..], [Step::Answer(Outcome::NoQuorum(counts))]);
+    assert_eq!(steps[4..], [Step::Reply(Outcome::NoQuorum(counts))]);
 }
 
 #[test]
 fn one_node_is_a_quorum() {
     let mut round = begin(acquire(), 1);
-    let steps = round.answered(0, granted(9), at(1));
-    assert_eq!(steps, [Step::Answer(acquired(9, LONGEST - 1))]);
+    let steps = round.replied(0, granted(9), at(1));
+    assert_eq!(steps, [Step::Reply(acquired(9, LONGEST - 1))]);
     assert!(round.is_done());
 }
 
@@ -189,32 +189,37 @@ fn one_node_is_a_quorum() {
 fn the_highest_token_is_written_back_before_the_client_is_told() {
     let mut round = begin(acquire(), 5);
     assert_eq!(all_answer(&mut round, &[granted(5), granted(9)]), []);
-    let steps = round.answered(2, granted(7), at(1));
+    let steps = round.replied(2, granted(7), at(1));
     assert_eq!(steps, [settle(0, 5, 9), settle(2, 7, 9)]);
     // A node that replies later gets a `SETTLE` too, even if its token is higher.
-    assert_eq!(round.answered(3, granted(11), at(2)), [settle(3, 11, 9)]);
-    assert_eq!(round.answered(3, granted(9), at(3)), []);
-    let steps = round.answered(2, granted(9), at(4));
-    assert_eq!(steps, [Step::Answer(acquired(9, LONGEST - 4))]);
-    assert_eq!(round.answered(0, Answer::Unknown, at(5)), []);
+    assert_eq!(round.replied(3, granted(11), at(2)), [settle(3, 11, 9)]);
+    assert_eq!(round.replied(3, granted(9), at(3)), []);
+    let steps = round.replied(2, granted(9), at(4));
+    assert_eq!(steps, [Step::Reply(acquired(9, LONGEST - 4))]);
+    assert_eq!(round.replied(0, NodeReply::Unknown, at(5)), []);
     assert!(!round.is_done());
-    assert_eq!(round.answered(4, granted(6), at(6)), [settle(4, 6, 9)]);
+    assert_eq!(round.replied(4, granted(6), at(6)), [settle(4, 6, 9)]);
     assert!(round.is_done());
-    assert_eq!(round.answered(4, granted(9), at(7)), []);
+    assert_eq!(round.replied(4, granted(9), at(7)), []);
 }
 
 #[test]
 fn a_node_that_does_not_store_the_token_is_no_member() {
-    for answer in [Answer::Refused, Answer::Failed, Answer::Unknown, granted(6)] {
+    for reply in [
+        NodeReply::Refused,
+        NodeReply::Failed,
+        NodeReply::Unknown,
+        granted(6),
+    ] {
         let mut round = begin(acquire(), 3);
         let steps = all_answer(&mut round, &[granted(5), granted(9)]);
         assert_eq!(steps, [settle(0, 5, 9)]);
-        assert_eq!(round.answered(0, answer, at(1)), []);
+        assert_eq!(round.replied(0, reply, at(1)), []);
         // The third node can still complete the majority.
         let mut other = round.clone();
-        let steps = other.answered(2, granted(9), at(2));
-        assert_eq!(steps, [Step::Answer(acquired(9, LONGEST - 2))]);
-        let steps = round.answered(2, Answer::Refused, at(2));
+        let steps = other.replied(2, granted(9), at(2));
+        assert_eq!(steps, [Step::Reply(acquired(9, LONGEST - 2))]);
+        let steps = round.replied(2, NodeReply::Refused, at(2));
         assert_eq!(steps[..3], unvotes(3));
         assert_eq!(outcomes(&steps), [Outcome::NotAcquired]);
         assert!(round.is_done());
@@ -223,10 +228,10 @@ fn a_node_that_does_not_store_the_token_is_no_member() {
 
 #[test]
 fn who_did_not_grant_is_left_alone_after_a_success() {
-    for answer in ACQUIRE_ANSWERS {
+    for reply in ACQUIRE_ANSWERS {
         let mut round = begin(acquire(), 3);
         all_answer(&mut round, &[granted(5), granted(5)]);
-        assert_eq!(round.answered(2, answer, at(1)), []);
+        assert_eq!(round.replied(2, reply, at(1)), []);
         assert!(round.is_done());
     }
 }
@@ -235,7 +240,7 @@ fn who_did_not_grant_is_left_alone_after_a_success() {
 fn a_late_node_is_told_only_while_the_majority_surely_has_the_lock() {
     let mut round = begin(acquire(), 3);
     all_answer(&mut round, &[granted(5), granted(5)]);
-    assert_eq!(round.answered(2, granted(6), at(LONGEST)), []);
+    assert_eq!(round.replied(2, granted(6), at(LONGEST)), []);
     assert!(round.is_done());
 }
 
@@ -243,9 +248,9 @@ fn a_late_node_is_told_only_while_the_majority_surely_has_the_lock() {
 #[test]
 fn a_slow_majority_uses_up_the_validity() {
     let mut round = begin(acquire(), 3);
-    assert_eq!(round.answered(0, granted(5), at(1)), []);
+    assert_eq!(round.replied(0, granted(5), at(1)), []);
     let mut late = round.clone();
-    let steps = late.answered(1, granted(5), at(LONGEST));
+    let steps = late.replied(1, granted(5), at(LONGEST));
     assert_eq!(steps[..3], unvotes(3));
     let counts = Counts {
         agreed: 2,
@@ -255,8 +260,8 @@ fn a_slow_majority_uses_up_the_validity() {
     assert_eq!(outcomes(&steps), [Outcome::NoQuorum(counts)]);
     assert!(late.is_done());
 
-    let steps = round.answered(1, granted(5), at(LONGEST - 1));
-    assert_eq!(steps, [Step::Answer(acquired(5, 1))]);
+    let steps = round.replied(1, granted(5), at(LONGEST - 1));
+    assert_eq!(steps, [Step::Reply(acquired(5, 1))]);
 }
 
 #[test]
@@ -292,8 +297,8 @@ fn a_write_back_that_takes_too_long_is_a_failure() {
 
 #[test]
 fn a_round_fails_as_soon_as_it_is_clear_why() {
-    let (no, bad, lost) = (Answer::Refused, Answer::Failed, Answer::Unknown);
-    for (answers, outcome) in [
+    let (no, bad, lost) = (NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown);
+    for (replies, outcome) in [
         // A majority has refused, or has failed.
         (&[no, no, no][..], Some(Outcome::NotAcquired)),
         (&[no, no, granted(5), no], Some(Outcome::NotAcquired)),
@@ -310,31 +315,31 @@ fn a_round_fails_as_soon_as_it_is_clear_why() {
         (&[no, no, lost, granted(5)], Some(Outcome::NotAcquired)),
     ] {
         let mut round = begin(acquire(), 5);
-        let (last, before) = answers.split_last().expect("some");
-        assert_eq!(all_answer(&mut round, before), [], "{answers:?}");
-        let steps = round.answered(before.len(), *last, at(1));
-        assert_eq!(steps[..5], unvotes(5), "{answers:?}");
+        let (last, before) = replies.split_last().expect("some");
+        assert_eq!(all_answer(&mut round, before), [], "{replies:?}");
+        let steps = round.replied(before.len(), *last, at(1));
+        assert_eq!(steps[..5], unvotes(5), "{replies:?}");
         let [told] = outcomes(&steps)[..] else {
             panic!("{steps:?}");
         };
         match outcome {
-            Some(outcome) => assert_eq!(told, outcome, "{answers:?}"),
-            None => assert!(matches!(told, Outcome::NoQuorum(_)), "{answers:?}"),
+            Some(outcome) => assert_eq!(told, outcome, "{replies:?}"),
+            None => assert!(matches!(told, Outcome::NoQuorum(_)), "{replies:?}"),
         }
         assert!(round.is_done());
-        for node in answers.len()..5 {
-            assert_eq!(round.answered(node, granted(5), at(2)), []);
+        for node in replies.len()..5 {
+            assert_eq!(round.replied(node, granted(5), at(2)), []);
         }
     }
 }
 
 #[test]
 fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
-    let outcome = |answers: &[Answer]| {
-        let mut round = begin(acquire(), answers.len());
-        outcomes(&all_answer(&mut round, answers))[0]
+    let outcome = |replies: &[NodeReply]| {
+        let mut round = begin(acquire(), replies.len());
+        outcomes(&all_answer(&mut round, replies))[0]
     };
-    let (no, bad, lost) = (Answer::Refused, Answer::Failed, Answer::Unknown);
+    let (no, bad, lost) = (NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown);
     assert_eq!(outcome(&[no, no, granted(5)]), Outcome::NotAcquired);
     assert_eq!(outcome(&[no, granted(5), bad]), Outcome::NotAcquired);
     let counts = Counts {
@@ -359,43 +364,43 @@ fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
         unheard: 1,
         ..Counts::default()
     };
-    let answers = [granted(5), bad, lost, granted(5)];
-    assert_eq!(outcome(&answers), Outcome::NoQuorum(counts));
+    let replies = [granted(5), bad, lost, granted(5)];
+    assert_eq!(outcome(&replies), Outcome::NoQuorum(counts));
 }
 
 #[test]
 fn an_answer_to_something_else_is_a_failure() {
-    for answer in [renewed(5), RELEASED, Answer::NotYours, NO_LOCK] {
+    for reply in [renewed(5), RELEASED, NodeReply::NotYours, NO_LOCK] {
         let mut round = begin(acquire(), 1);
-        let steps = round.answered(0, answer, at(0));
+        let steps = round.replied(0, reply, at(0));
         assert!(matches!(outcomes(&steps)[..], [Outcome::NoQuorum(counts)] if counts.failed == 1));
     }
     let mut round = begin(renew(), 1);
     assert!(matches!(
-        outcomes(&round.answered(0, granted(5), at(0)))[..],
+        outcomes(&round.replied(0, granted(5), at(0)))[..],
         [Outcome::NoQuorum(_)]
     ));
     let mut round = begin(acquire(), 1);
-    assert_eq!(round.answered(1, granted(5), at(0)), []);
-    assert_eq!(round.answered(usize::MAX, granted(5), at(0)), []);
+    assert_eq!(round.replied(1, granted(5), at(0)), []);
+    assert_eq!(round.replied(usize::MAX, granted(5), at(0)), []);
 }
 
 #[test]
 fn a_renewal_needs_a_majority_in_time() {
     let mut round = begin(renew(), 3);
-    assert_eq!(round.answered(0, renewed(5), at(1)), []);
+    assert_eq!(round.replied(0, renewed(5), at(1)), []);
     let mut late = round.clone();
     let told = Outcome::Renewed {
         token: token(5),
         validity: LONGEST - 2,
     };
-    assert_eq!(round.answered(1, renewed(5), at(2)), [Step::Answer(told)]);
-    assert_eq!(round.answered(2, Answer::NotYours, at(2)), []);
+    assert_eq!(round.replied(1, renewed(5), at(2)), [Step::Reply(told)]);
+    assert_eq!(round.replied(2, NodeReply::NotYours, at(2)), []);
     assert!(round.is_done());
 
-    let steps = late.answered(1, renewed(5), at(LONGEST));
+    let steps = late.replied(1, renewed(5), at(LONGEST));
     assert!(
-        matches!(steps[..], [Step::Answer(Outcome::NoQuorum(counts))] if counts.agreed == 2),
+        matches!(steps[..], [Step::Reply(Outcome::NoQuorum(counts))] if counts.agreed == 2),
         "{steps:?}"
     );
     assert!(late.is_done());
@@ -403,7 +408,7 @@ fn a_renewal_needs_a_majority_in_time() {
 
 #[test]
 fn a_renewal_counts_those_that_agree_on_the_hold() {
-    let other = Answer::Renewed {
+    let other = NodeReply::Renewed {
         token: token(5),
         attempt: Attempt(2),
     };
@@ -411,12 +416,12 @@ fn a_renewal_counts_those_that_agree_on_the_hold() {
         let mut round = begin(renew(), 3);
         assert_eq!(all_answer(&mut round, &[renewed(5), second]), []);
         let mut none = round.clone();
-        let steps = none.answered(2, NO_LOCK, at(0));
-        assert_eq!(steps, [Step::Answer(Outcome::NoLock)]);
-        let steps = round.answered(2, renewed(5), at(0));
+        let steps = none.replied(2, NO_LOCK, at(0));
+        assert_eq!(steps, [Step::Reply(Outcome::NoLock)]);
+        let steps = round.replied(2, renewed(5), at(0));
         assert!(matches!(
             steps[0],
-            Step::Answer(Outcome::Renewed { token: told, .. }) if told == token(5)
+            Step::Reply(Outcome::Renewed { token: told, .. }) if told == token(5)
         ));
         // A hold of another attempt is not touched.
         let settles = if second == other {
@@ -443,28 +448,28 @@ fn a_renewal_locks_those_again_that_lost_it() {
         )
     };
     let mut round = begin(renew(), 5);
-    let answers = [NO_LOCK, renewed(5), renewed(5)];
-    assert_eq!(all_answer(&mut round, &answers), []);
-    let steps = round.answered(3, renewed(5), at(4));
+    let replies = [NO_LOCK, renewed(5), renewed(5)];
+    assert_eq!(all_answer(&mut round, &replies), []);
+    let steps = round.replied(3, renewed(5), at(4));
     assert_eq!(steps[1..], [relock(0, LONGEST - 4)]);
     let mut late = round.clone();
-    let steps = round.answered(4, NO_LOCK, at(6));
+    let steps = round.replied(4, NO_LOCK, at(6));
     assert_eq!(steps, [relock(4, LONGEST - 6)]);
-    assert_eq!(late.answered(4, NO_LOCK, at(LONGEST)), []);
+    assert_eq!(late.replied(4, NO_LOCK, at(LONGEST)), []);
     assert!(round.is_done());
 }
 
 #[test]
 fn a_renewal_says_why_it_failed() {
-    let outcome = |answers: &[Answer]| {
-        let mut round = begin(renew(), answers.len());
-        let steps = all_answer(&mut round, answers);
-        let [Step::Answer(outcome)] = steps[..] else {
+    let outcome = |replies: &[NodeReply]| {
+        let mut round = begin(renew(), replies.len());
+        let steps = all_answer(&mut round, replies);
+        let [Step::Reply(outcome)] = steps[..] else {
             panic!("{steps:?}");
         };
         outcome
     };
-    let (not_yours, bad, lost) = (Answer::NotYours, Answer::Failed, Answer::Unknown);
+    let (not_yours, bad, lost) = (NodeReply::NotYours, NodeReply::Failed, NodeReply::Unknown);
     assert_eq!(outcome(&[NO_LOCK, NO_LOCK, bad]), Outcome::NoLock);
     assert_eq!(outcome(&[NO_LOCK, not_yours, bad]), Outcome::NotYours);
     assert_eq!(
@@ -473,39 +478,39 @@ fn a_renewal_says_why_it_failed() {
     );
     assert_eq!(outcome(&[lost, not_yours, NO_LOCK]), Outcome::NotYours);
     assert_eq!(outcome(&[renewed(5), NO_LOCK, NO_LOCK]), Outcome::NoLock);
-    for answers in [
+    for replies in [
         [renewed(5), NO_LOCK, lost],
         [renewed(5), not_yours, bad],
         [renewed(5), lost, bad],
         [NO_LOCK, lost, bad],
     ] {
         assert!(
-            matches!(outcome(&answers), Outcome::NoQuorum(_)),
-            "{answers:?}"
+            matches!(outcome(&replies), Outcome::NoQuorum(_)),
+            "{replies:?}"
         );
     }
     // A third answer can change the outcome.
     let mut round = begin(renew(), 3);
     assert_eq!(all_answer(&mut round, &[NO_LOCK, lost]), []);
     assert_eq!(
-        outcomes(&round.answered(2, not_yours, at(0))),
+        outcomes(&round.replied(2, not_yours, at(0))),
         [Outcome::NotYours]
     );
 }
 
 #[test]
 fn a_release_is_what_a_majority_says() {
-    let outcome = |answers: &[Answer]| {
-        let mut round = begin(Request::Release { token: None }, answers.len());
+    let outcome = |replies: &[NodeReply]| {
+        let mut round = begin(Request::Release { token: None }, replies.len());
         assert_eq!(round.deadline(), None);
-        let steps = all_answer(&mut round, answers);
+        let steps = all_answer(&mut round, replies);
         assert!(round.is_done());
         let [outcome] = outcomes(&steps)[..] else {
             panic!("{steps:?}");
         };
         outcome
     };
-    let (yes, not_yours, lost) = (RELEASED, Answer::NotYours, Answer::Unknown);
+    let (yes, not_yours, lost) = (RELEASED, NodeReply::NotYours, NodeReply::Unknown);
     assert_eq!(outcome(&[yes, yes, lost]), Outcome::Released);
     assert_eq!(outcome(&[NO_LOCK, yes, yes]), Outcome::Released);
     assert_eq!(outcome(&[NO_LOCK, NO_LOCK, yes]), Outcome::NoLock);
@@ -523,34 +528,34 @@ fn a_release_is_what_a_majority_says() {
 #[test]
 fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     let unvote = |node, attempt| send(node, Message::Unvote { attempt });
-    let released = Step::Answer(Outcome::Released);
+    let released = Step::Reply(Outcome::Released);
     for other in [
-        Answer::NotYours,
+        NodeReply::NotYours,
         NO_LOCK,
-        Answer::Failed,
-        Answer::Unknown,
-        Answer::Released(Attempt(2)),
+        NodeReply::Failed,
+        NodeReply::Unknown,
+        NodeReply::Released(Attempt(2)),
     ] {
         // The dissenting node gets an `UNVOTE` whether it replies before or after the outcome.
         let mut round = begin(Request::Release { token: None }, 3);
         assert_eq!(all_answer(&mut round, &[RELEASED, other]), []);
-        let steps = round.answered(2, RELEASED, at(0));
+        let steps = round.replied(2, RELEASED, at(0));
         assert_eq!(steps, [released, unvote(1, ATTEMPT)]);
         assert!(round.is_done());
         let mut round = begin(Request::Release { token: None }, 3);
         assert_eq!(all_answer(&mut round, &[RELEASED, RELEASED]), [released]);
         assert!(!round.is_done());
-        assert_eq!(round.answered(2, other, at(1)), [unvote(2, ATTEMPT)]);
+        assert_eq!(round.replied(2, other, at(1)), [unvote(2, ATTEMPT)]);
         assert!(round.is_done());
     }
     // If all nodes have ended the hold, there is nothing to send.
     let mut round = begin(Request::Release { token: None }, 3);
-    let answers = [RELEASED, RELEASED, RELEASED];
-    assert_eq!(all_answer(&mut round, &answers), [released]);
+    let replies = [RELEASED, RELEASED, RELEASED];
+    assert_eq!(all_answer(&mut round, &replies), [released]);
     // A minority may have ended another hold of the same owner.
     let mut round = begin(Request::Release { token: None }, 3);
-    let other = Answer::Released(Attempt(2));
-    let told = Step::Answer(Outcome::NoLock);
+    let other = NodeReply::Released(Attempt(2));
+    let told = Step::Reply(Outcome::NoLock);
     assert_eq!(all_answer(&mut round, &[RELEASED, other, NO_LOCK]), [told]);
     assert!(round.is_done());
 }
@@ -559,38 +564,43 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
 /// only the number of nodes that were heard does.
 #[test]
 fn every_order_of_all_answers() {
-    let answers = [granted(5), Answer::Refused, Answer::Failed, Answer::Unknown];
+    let replies = [
+        granted(5),
+        NodeReply::Refused,
+        NodeReply::Failed,
+        NodeReply::Unknown,
+    ];
     for nodes in [3, 4] {
         let majority = nodes / 2 + 1;
         for combination in 0..4usize.pow(u32::try_from(nodes).expect("small")) {
             let said: Vec<_> = (0..nodes)
                 .map(|node| {
-                    answers[combination / 4usize.pow(u32::try_from(node).expect("small")) % 4]
+                    replies[combination / 4usize.pow(u32::try_from(node).expect("small")) % 4]
                 })
                 .collect();
-            let answered = said
+            let replied = said
                 .iter()
-                .filter(|it| matches!(it, Answer::Granted(_) | Answer::Refused))
+                .filter(|it| matches!(it, NodeReply::Granted(_) | NodeReply::Refused))
                 .count();
-            let is_granted = said.iter().filter(|it| **it == answers[0]).count() >= majority;
+            let is_granted = said.iter().filter(|it| **it == replies[0]).count() >= majority;
             for order in orders(nodes) {
                 let mut round = begin(acquire(), nodes);
                 let mut steps = Vec::new();
                 for node in order {
-                    let more = round.answered(node, said[node], at(1));
+                    let more = round.replied(node, said[node], at(1));
                     assert!(more.is_empty() || steps.is_empty());
                     steps.extend(more);
-                    assert_eq!(round.answered(node, granted(8), at(1)), []);
+                    assert_eq!(round.replied(node, granted(8), at(1)), []);
                 }
                 assert!(round.is_done());
                 if is_granted {
-                    assert_eq!(steps, [Step::Answer(acquired(5, LONGEST - 1))]);
+                    assert_eq!(steps, [Step::Reply(acquired(5, LONGEST - 1))]);
                 } else {
                     assert_eq!(steps[..nodes], unvotes(nodes));
                     let [outcome] = outcomes(&steps)[..] else {
                         panic!("{steps:?}");
                     };
-                    assert_eq!(outcome == Outcome::NotAcquired, answered >= majority);
+                    assert_eq!(outcome == Outcome::NotAcquired, replied >= majority);
                 }
             }
         }
@@ -691,18 +701,18 @@ impl Network {
             }
             network.nodes.push(node);
         }
-        network.follow(steps);
+        network.execute_steps(steps);
         network
     }
 
-    fn follow(&mut self, steps: Vec<Step>) {
+    fn execute_steps(&mut self, steps: Vec<Step>) {
         for step in steps {
             match step {
                 Step::Send { node, message } => {
                     self.queues[node].push_back(message);
                     self.sent.push(message);
                 }
-                Step::Answer(outcome) => self.outcomes.push(outcome),
+                Step::Reply(outcome) => self.outcomes.push(outcome),
             }
         }
     }
@@ -727,19 +737,19 @@ impl Network {
             waiter: None,
         };
         let mut handle = || self.nodes[index].handle(message, sender, now, None);
-        let answer = match self.plans[index].fate {
+        let reply = match self.plans[index].fate {
             Fate::Normal => handle(),
-            Fate::Broken => Answer::Failed,
-            Fate::Lost => Answer::Unknown,
+            Fate::Broken => NodeReply::Failed,
+            Fate::Lost => NodeReply::Unknown,
             Fate::Mute => {
                 handle();
-                Answer::Unknown
+                NodeReply::Unknown
             }
         };
         let was_done = self.round.is_done();
-        let steps = self.round.answered(index, answer, at(self.now));
+        let steps = self.round.replied(index, reply, at(self.now));
         assert!(!was_done || steps.is_empty(), "{steps:?} after the end");
-        self.follow(steps);
+        self.execute_steps(steps);
         true
     }
 
@@ -811,7 +821,7 @@ proptest! {
         let told = network.outcomes.len();
         let steps = network.round.client_gone();
         prop_assert_eq!(&steps, &if has_failed { vec![] } else { unvotes(count) });
-        network.follow(steps);
+        network.execute_steps(steps);
         prop_assert!(network.round.is_done());
         prop_assert_eq!(network.round.client_gone(), []);
         prop_assert_eq!(network.round.deadline(), None);
@@ -828,26 +838,26 @@ proptest! {
     /// messages to nodes that do not agree.
     #[test]
     fn a_renewal_releases_nothing(
-        answers in prop::collection::vec(
+        replies in prop::collection::vec(
             prop_oneof![
                 3 => (5..7u64).prop_map(renewed),
-                1 => Just(Answer::NotYours),
+                1 => Just(NodeReply::NotYours),
                 1 => Just(NO_LOCK),
-                1 => Just(Answer::Failed),
-                1 => Just(Answer::Unknown),
+                1 => Just(NodeReply::Failed),
+                1 => Just(NodeReply::Unknown),
             ],
             1..=MAX_NODES,
         ),
         order in any::<prop::sample::Index>(),
         slow in 0..400u64,
     ) {
-        let count = answers.len();
+        let count = replies.len();
         let mut round = begin(renew(), count);
         let mut steps = Vec::new();
         for turn in 0..count {
             let node = (turn + order.index(count)) % count;
             let now = at(turn as u64 * slow);
-            steps.extend(round.answered(node, answers[node], now));
+            steps.extend(round.replied(node, replies[node], now));
             if turn % 3 == 0 {
                 prop_assert_eq!(round.client_gone(), []);
             }
@@ -856,23 +866,23 @@ proptest! {
         let [outcome] = outcomes(&steps)[..] else {
             return Err(TestCaseError::fail(format!("{steps:?}")));
         };
-        let agreed = |value| answers.iter().filter(|it| **it == renewed(value)).count();
+        let agreed = |value| replies.iter().filter(|it| **it == renewed(value)).count();
         let best = agreed(5).max(agreed(6));
         if let Outcome::Renewed { token, .. } = outcome {
             prop_assert!(agreed(token.get()) > count / 2);
             for step in steps {
                 match step {
                     Step::Send { node, message: Message::Relock { .. } } => {
-                        prop_assert_eq!(answers[node], NO_LOCK);
+                        prop_assert_eq!(replies[node], NO_LOCK);
                     }
                     Step::Send { node, message: Message::Settle { from, .. } } => {
-                        prop_assert_eq!(answers[node], renewed(from.get()));
+                        prop_assert_eq!(replies[node], renewed(from.get()));
                         prop_assert!(from != token);
                     }
                     Step::Send { message, .. } => {
                         return Err(TestCaseError::fail(format!("{message:?}")));
                     }
-                    Step::Answer(_) => {}
+                    Step::Reply(_) => {}
                 }
             }
         } else {
@@ -880,7 +890,7 @@ proptest! {
             // A late answer does not mean that nobody holds the lock.
             prop_assert!(best <= count / 2 || matches!(outcome, Outcome::NoQuorum(_)));
             if matches!(outcome, Outcome::NotYours) {
-                prop_assert!(answers.contains(&Answer::NotYours));
+                prop_assert!(replies.contains(&NodeReply::NotYours));
             }
         }
     }

@@ -15,7 +15,7 @@
 
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
-use crate::round::{Answer, Member, Message, Nodes, Outcome, Request, Round, Stage, Step};
+use crate::round::{Member, Message, NodeReply, Nodes, Outcome, Request, Round, Stage, Step};
 use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::SteadyMicros;
@@ -120,7 +120,7 @@ struct Mail {
 struct Link {
     mails: Vec<Mail>,
     /// The reply in flight.
-    answer: Option<Answer>,
+    reply: Option<NodeReply>,
 }
 
 /// A round of a client.
@@ -175,9 +175,9 @@ enum Event {
         round: usize,
         link: usize,
         mail: usize,
-        lapsed: bool,
+        expired: bool,
     },
-    Answer {
+    NodeReply {
         client: usize,
         round: usize,
         link: usize,
@@ -341,36 +341,36 @@ impl World {
                             continue;
                         }
                         let node = &self.nodes[setup.reach[client][link]];
-                        let lapsed = false;
+                        let expired = false;
                         may(Event::Arrive {
                             client,
                             round,
                             link,
                             mail,
-                            lapsed,
+                            expired,
                         })?;
                         if node
                             .until()
                             .is_some_and(|until| self.millis() + TICK >= until)
                         {
-                            let lapsed = true;
+                            let expired = true;
                             may(Event::Arrive {
                                 client,
                                 round,
                                 link,
                                 mail,
-                                lapsed,
+                                expired,
                             })?;
                         }
                     }
-                    if mails.answer.is_some() {
-                        may(Event::Answer {
+                    if mails.reply.is_some() {
+                        may(Event::NodeReply {
                             client,
                             round,
                             link,
                         })?;
                     }
-                    if setup.times_out && is_open && !matches!(member, Member::Said(_)) {
+                    if setup.times_out && is_open && !matches!(member, Member::Replied(_)) {
                         may(Event::TimeOut {
                             client,
                             round,
@@ -393,25 +393,25 @@ impl World {
                 round,
                 link,
                 mail,
-                lapsed,
+                expired,
             } => {
-                if lapsed {
+                if expired {
                     let millis = self.millis();
-                    self.nodes[setup.reach[client][link]].lapse(millis);
+                    self.nodes[setup.reach[client][link]].expire(millis);
                 }
                 self.arrive(setup, client, round, link, mail)
             }
-            Event::Answer {
+            Event::NodeReply {
                 client,
                 round,
                 link,
             } => {
                 let running = self.running(client, round);
-                let Some(answer) = running.links[link].answer.take() else {
+                let Some(reply) = running.links[link].reply.take() else {
                     return Ok(());
                 };
-                let steps = running.round.answered(link, answer, now);
-                self.follow(setup, client, round, steps)
+                let steps = running.round.replied(link, reply, now);
+                self.execute_steps(setup, client, round, steps)
             }
             Event::TimeOut {
                 client,
@@ -419,15 +419,15 @@ impl World {
                 link,
             } => {
                 let running = self.running(client, round);
-                running.links[link].answer = None;
-                let steps = running.round.answered(link, Answer::Unknown, now);
-                self.follow(setup, client, round, steps)
+                running.links[link].reply = None;
+                let steps = running.round.replied(link, NodeReply::Unknown, now);
+                self.execute_steps(setup, client, round, steps)
             }
             Event::Gone { client, round } => {
                 let running = self.running(client, round);
                 running.told = true;
                 let steps = running.round.client_gone();
-                self.follow(setup, client, round, steps)
+                self.execute_steps(setup, client, round, steps)
             }
             Event::Jump { node } => {
                 self.jumps -= 1;
@@ -467,7 +467,7 @@ impl World {
                 let deadline = self.clients[client].rounds[round].round.deadline();
                 if deadline.is_some_and(|deadline| deadline <= now) {
                     let steps = self.running(client, round).round.time_passed(now);
-                    self.follow(setup, client, round, steps)?;
+                    self.execute_steps(setup, client, round, steps)?;
                 }
             }
         }
@@ -527,7 +527,7 @@ impl World {
             // Nobody waits for the end of a release.
             told: matches!(request, Request::Release { .. }),
         }));
-        self.follow(setup, client, number, steps)
+        self.execute_steps(setup, client, number, steps)
     }
 
     fn arrive(
@@ -551,20 +551,20 @@ impl World {
             waiter: None,
         };
         let node = &mut self.nodes[setup.reach[client][link]];
-        let answer = node.handle(*message, sender, millis, setup.fault);
+        let reply = node.handle(*message, sender, millis, setup.fault);
         let is_awaited = match running.round.members[link] {
             Member::Asked => mail == 0,
             Member::Settling => matches!(running.round.stage, Stage::Settling(_)) && mail == 1,
-            Member::Said(_) => false,
+            Member::Replied(_) => false,
         };
         if !is_awaited || running.round.stage == Stage::Over {
             return Ok(());
         }
-        running.links[link].answer = Some(answer);
+        running.links[link].reply = Some(reply);
         if setup.prompt {
             return self.happen(
                 setup,
-                Event::Answer {
+                Event::NodeReply {
                     client,
                     round,
                     link,
@@ -574,7 +574,7 @@ impl World {
         Ok(())
     }
 
-    fn follow(
+    fn execute_steps(
         &mut self,
         setup: &Setup,
         client: usize,
@@ -584,7 +584,7 @@ impl World {
         for step in steps {
             let request = self.clients[client].rounds[round].round.request;
             match step {
-                Step::Answer(outcome) => self.tell(setup, client, round, outcome)?,
+                Step::Reply(outcome) => self.tell(setup, client, round, outcome)?,
                 Step::Send {
                     message: Message::Unvote { .. },
                     ..
@@ -596,8 +596,8 @@ impl World {
                 } if setup.fault == Some(Fault::SettlesNothing) => {
                     let now = self.steady();
                     let running = self.running(client, round);
-                    let steps = running.round.answered(node, Answer::Granted(to), now);
-                    self.follow(setup, client, round, steps)?;
+                    let steps = running.round.replied(node, NodeReply::Granted(to), now);
+                    self.execute_steps(setup, client, round, steps)?;
                 }
                 Step::Send { node, message } => {
                     self.running(client, round).links[node].mails.push(Mail {
@@ -610,7 +610,7 @@ impl World {
         // Answers to a round that is over do not matter.
         if self.clients[client].rounds[round].round.is_done() {
             for link in &mut self.running(client, round).links {
-                link.answer = None;
+                link.reply = None;
             }
         }
         Ok(())
@@ -669,7 +669,7 @@ impl World {
                 || state.token.is_none() && !state.rounds.is_empty();
             is_through
                 && state.rounds.iter().all(|running| {
-                    let has_answers = running.links.iter().any(|link| link.answer.is_some());
+                    let has_answers = running.links.iter().any(|link| link.reply.is_some());
                     running.round.is_done() && running.told && !has_answers
                 })
         };
@@ -705,7 +705,7 @@ impl World {
             return true;
         }
         let is_awaited =
-            !running.round.is_done() && !matches!(running.round.members[link], Member::Said(_));
+            !running.round.is_done() && !matches!(running.round.members[link], Member::Replied(_));
         let grants = |message| matches!(message, Message::Vote { .. } | Message::Relock { .. });
         let may_be_granted = || {
             let rounds = self.clients[client].rounds.iter();
@@ -812,11 +812,11 @@ impl World {
             match running.round.members[index] {
                 Member::Asked => hash.put(1),
                 Member::Settling => hash.put(2),
-                Member::Said(answer) => hash.answer(answer),
+                Member::Replied(reply) => hash.reply(reply),
             }
-            match link.answer {
+            match link.reply {
                 None => hash.put(3),
-                Some(answer) => hash.answer(answer),
+                Some(reply) => hash.reply(reply),
             }
         }
         for mail in &link.mails {
@@ -885,29 +885,29 @@ impl Digest {
         self.0 = mixed ^ (mixed >> 32);
     }
 
-    fn answer(&mut self, answer: Answer) {
-        match answer {
-            Answer::Granted(token) => {
+    fn reply(&mut self, reply: NodeReply) {
+        match reply {
+            NodeReply::Granted(token) => {
                 self.put(10);
                 self.put(token.get());
             }
-            Answer::Renewed { token, attempt } => {
+            NodeReply::Renewed { token, attempt } => {
                 self.put(11);
                 self.put(token.get());
                 self.put(attempt.0);
             }
-            Answer::NoLock { at } => {
+            NodeReply::NoLock { at } => {
                 self.put(12);
                 self.put(at.0);
             }
-            Answer::Refused => self.put(13),
-            Answer::Released(attempt) => {
+            NodeReply::Refused => self.put(13),
+            NodeReply::Released(attempt) => {
                 self.put(14);
                 self.put(attempt.0);
             }
-            Answer::NotYours => self.put(15),
-            Answer::Failed => self.put(16),
-            Answer::Unknown => self.put(17),
+            NodeReply::NotYours => self.put(15),
+            NodeReply::Failed => self.put(16),
+            NodeReply::Unknown => self.put(17),
         }
     }
 }

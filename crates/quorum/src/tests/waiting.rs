@@ -17,7 +17,7 @@ use super::node::{Node, Sender};
 use super::search::{Digest, Hashed};
 use crate::attempt::Attempt;
 use crate::node::{Memory, Place, Waiter};
-use crate::round::{Answer, Message, NodeSet, Nodes, Outcome, Request, Round, Step};
+use crate::round::{Message, NodeReply, NodeSet, Nodes, Outcome, Request, Round, Step};
 use crate::tie::{Next, Tie};
 use crate::turn::Turn;
 use lock::fence::Token;
@@ -72,8 +72,8 @@ enum Mail {
 /// What a node sends back.
 #[derive(Clone, Copy, Debug, Hash)]
 enum Back {
-    Answer(usize, Message, Answer),
-    Call,
+    Reply(usize, Message, NodeReply),
+    Notification,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -296,9 +296,9 @@ impl World {
                 // Deliver the reply at once, unless a notification is queued ahead of it.
                 let from = &mut self.clients[number].from[node];
                 if from.len() == 1
-                    && let Some(answer) = from.pop_front_if(|back| matches!(back, Back::Answer(..)))
+                    && let Some(reply) = from.pop_front_if(|back| matches!(back, Back::Reply(..)))
                 {
-                    return self.returned(setup, number, node, answer);
+                    return self.returned(setup, number, node, reply);
                 }
                 Ok(())
             }
@@ -335,13 +335,13 @@ impl World {
                 for index in 0..self.nodes.len() {
                     let node = &mut self.nodes[index];
                     if node.until().is_some_and(|until| until < self.now) {
-                        node.lapse(self.now);
+                        node.expire(self.now);
                     }
                     let now = SteadyMillis(self.now.into());
                     if node.memory.due().is_some_and(|due| due <= now) {
                         node.memory.freed(now);
                     }
-                    self.call(setup, index);
+                    self.notify(setup, index);
                 }
                 Ok(())
             }
@@ -381,10 +381,10 @@ impl World {
         let client = &mut self.clients[number];
         client.rounds.push(Rc::new(round));
         let index = client.rounds.len() - 1;
-        self.follow(setup, number, index, steps)
+        self.execute_steps(setup, number, index, steps)
     }
 
-    fn follow(
+    fn execute_steps(
         &mut self,
         setup: &Setup,
         number: usize,
@@ -392,7 +392,7 @@ impl World {
         steps: Vec<Step>,
     ) -> Result<(), &'static str> {
         for step in &steps {
-            if let Step::Answer(outcome) = step {
+            if let Step::Reply(outcome) = step {
                 self.told(setup, number, index, *outcome)?;
             }
         }
@@ -461,7 +461,7 @@ impl World {
         let node = &mut self.nodes[index];
         match mail {
             Mail::Round(round, message, _) if index < setup.down => {
-                let failed = Back::Answer(round, message, Answer::Failed);
+                let failed = Back::Reply(round, message, NodeReply::Failed);
                 self.clients[number].from[index].push_back(failed);
             }
             Mail::Leave => {
@@ -473,20 +473,20 @@ impl World {
                     waiter: sender.waiter.filter(|_| waits),
                     ..sender
                 };
-                let answer = node.handle(message, sender, self.now, None);
+                let reply = node.handle(message, sender, self.now, None);
                 let from = &mut self.clients[number].from[index];
-                from.push_back(Back::Answer(round, message, answer));
+                from.push_back(Back::Reply(round, message, reply));
             }
         }
-        self.call(setup, index);
+        self.notify(setup, index);
     }
 
     /// Sends a node's pending notifications.
-    fn call(&mut self, setup: &Setup, node: usize) {
+    fn notify(&mut self, setup: &Setup, node: usize) {
         for place in self.nodes[node].memory.take_calls() {
             let client = &mut self.clients[usize::from(place.channel[0])];
             if client.stage != Stage::Dead && setup.fault != Some(Fault::Silence) {
-                client.from[node].push_back(Back::Call);
+                client.from[node].push_back(Back::Notification);
             }
         }
     }
@@ -501,19 +501,19 @@ impl World {
         let now = self.steady();
         let client = &mut self.clients[number];
         match back {
-            Back::Call if !matches!(client.stage, Stage::Asking(_) | Stage::Pausing) => {
+            Back::Notification if !matches!(client.stage, Stage::Asking(_) | Stage::Pausing) => {
                 client.to[node].push_back(Mail::Leave);
             }
-            Back::Call => client.turn.called(node),
-            Back::Answer(index, message, answer) => {
+            Back::Notification => client.turn.notified(node),
+            Back::Reply(index, message, reply) => {
                 if matches!(message, Message::Vote { .. }) {
-                    client.turn.answered(node, answer);
+                    client.turn.replied(node, reply);
                     if index + 1 == client.rounds.len() {
-                        client.tie.answered(node, answer);
+                        client.tie.replied(node, reply);
                     }
                 }
-                let steps = Rc::make_mut(&mut client.rounds[index]).answered(node, answer, now);
-                self.follow(setup, number, index, steps)?;
+                let steps = Rc::make_mut(&mut client.rounds[index]).replied(node, reply, now);
+                self.execute_steps(setup, number, index, steps)?;
             }
         }
         let client = &self.clients[number];
@@ -576,7 +576,7 @@ impl World {
         nodes.sort_unstable();
         nodes.hash(&mut digest);
         for client in &self.clients {
-            (client.stage, client.turn.is_called, client.rounds.len()).hash(&mut digest);
+            (client.stage, client.turn.is_notified, client.rounds.len()).hash(&mut digest);
             for round in &client.rounds {
                 round.stage.hash(&mut digest);
             }

@@ -163,7 +163,7 @@ fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Ver
 #[test]
 fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
-    world.loses_calls = true;
+    world.loses_notifications = true;
     world.stop(2);
     world.join(Client::writer("leader"));
     world.pass(100)?;

@@ -9,7 +9,7 @@ use lock::record::Owner;
 use lock::time::{Now, SteadyMillis};
 use quorum::attempt::Attempt;
 use quorum::node::{
-    Ballot, Call, Extended, Found, Holder, Node, PartEnded, Place, Voted, Waiter, Window,
+    Ballot, Extended, Found, Holder, Node, Notification, PartEnded, Place, Voted, Waiter, Window,
 };
 use redis::Value;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,8 +25,8 @@ pub(super) struct Command {
 
 pub(super) enum Output {
     /// A reply to the coordinator with this index.
-    Answer(usize, Value),
-    Call(Call),
+    Reply(usize, Value),
+    Notification(Notification),
 }
 
 #[derive(Default)]
@@ -81,19 +81,19 @@ impl Server {
             self.node.run_timers(now, usize::MAX);
             let mut has_written = false;
             for (coordinator, words) in self.read(ms) {
-                let answer = if words[1] == "STATUS" {
+                let reply = if words[1] == "STATUS" {
                     Value::Array(vec![integer(now.wall.0), text(&id.to_string())])
                 } else {
                     let before = self.keys.get(&words[2]).cloned().unwrap_or_default();
-                    let (answer, after) = self.execute(&words, before.clone(), now);
+                    let (reply, after) = self.execute(&words, before.clone(), now);
                     has_written |= after != before;
                     self.keys.insert(words[2].clone(), after);
-                    answer
+                    reply
                 };
-                self.outputs.push(Output::Answer(coordinator, answer));
-                self.publish_calls();
+                self.outputs.push(Output::Reply(coordinator, reply));
+                self.publish_notifications();
             }
-            self.publish_calls();
+            self.publish_notifications();
             if self.outputs.is_empty() {
                 break;
             }
@@ -102,9 +102,10 @@ impl Server {
         outputs
     }
 
-    fn publish_calls(&mut self) {
-        let calls = self.node.take_calls(usize::MAX);
-        self.outputs.extend(calls.into_iter().map(Output::Call));
+    fn publish_notifications(&mut self) {
+        let notifications = self.node.take_calls(usize::MAX);
+        self.outputs
+            .extend(notifications.into_iter().map(Output::Notification));
     }
 
     /// Reads the commands for one iteration, each with the index of its coordinator.
@@ -173,7 +174,7 @@ impl Server {
             Voted::Refused | Voted::NoTokenLeft => Value::Nil,
         };
         let (node, fence) = (&mut self.node, &mut self.fence);
-        let answer = match name {
+        let reply = match name {
             "VOTE" => {
                 self.votes += 1;
                 write(node.vote(&found, &ballot(), token(5), waiter.as_ref(), fence))
@@ -217,7 +218,7 @@ impl Server {
                 PartEnded::NoLock => Value::Int(-1),
             },
         };
-        (answer, key)
+        (reply, key)
     }
 }
 

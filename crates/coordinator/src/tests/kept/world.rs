@@ -2,7 +2,7 @@
 //! milliseconds.
 
 use super::server::{Command, Output, Server};
-use crate::coordinator::{Coordinator, Finished, Job, Note, Number, Tag, Task};
+use crate::coordinator::{Coordinator, Finished, Job, LogLine, Number, Tag, Task};
 use crate::link::{Report, Sent};
 use lock::engine::Timeout;
 use lock::fence::Token;
@@ -57,7 +57,7 @@ struct Link {
 
 impl Link {
     /// Matches a reply to the oldest outstanding message, and builds the link's report.
-    fn answered(&mut self, sent: Sent, now: u64) -> Option<(Tag, Report)> {
+    fn replied(&mut self, sent: Sent, now: u64) -> Option<(Tag, Report)> {
         match self.overdue.pop_front() {
             Some((tag, since)) => Some((tag, Report::Late(sent, (now - since) * 1_000))),
             None => Some((self.in_time.pop_front()?.0, Report::Final(sent))),
@@ -84,7 +84,7 @@ fn new_coordinator(
     let addresses: Vec<Address> = (0..nodes).map(address).collect();
     let mut coordinator = Coordinator::new(&settings, &addresses, former).expect("nodes");
     coordinator.seed(seed);
-    coordinator.hears_calls = true;
+    coordinator.gets_notifications = true;
     (coordinator, (0..nodes).map(|_| Link::default()).collect())
 }
 
@@ -92,7 +92,7 @@ pub(super) struct World {
     pub(super) servers: Vec<Server>,
     /// After a change, call [`reconfigure_coordinators`](Self::reconfigure_coordinators).
     pub(super) node_timeout: u64,
-    pub(super) loses_calls: bool,
+    pub(super) loses_notifications: bool,
     pub(super) releases_with_token: bool,
     pub(super) error_while_down: &'static str,
     coordinators: Vec<(Coordinator, Vec<Link>)>,
@@ -113,7 +113,7 @@ impl World {
         Self {
             servers: (0..nodes).map(|_| Server::default()).collect(),
             node_timeout: TIMEOUT,
-            loses_calls: false,
+            loses_notifications: false,
             releases_with_token: true,
             error_while_down: "refused",
             coordinators: (0..COORDINATORS).map(coordinator).collect(),
@@ -145,8 +145,8 @@ impl World {
     pub(super) fn count_log_lines(&mut self, part: &str) -> usize {
         self.coordinators
             .iter_mut()
-            .flat_map(|(coordinator, _)| coordinator.take_notes())
-            .filter(|(Note::Notice(line) | Note::Warning(line))| line.contains(part))
+            .flat_map(|(coordinator, _)| coordinator.take_log_lines())
+            .filter(|(LogLine::Notice(line) | LogLine::Warning(line))| line.contains(part))
             .count()
     }
 
@@ -222,7 +222,7 @@ impl World {
         self.servers[node].disconnect();
         let (now, steady) = (self.now, self.clocks().steady);
         for (coordinator, links) in &mut self.coordinators {
-            while let Some((tag, report)) = links[node].answered(Sent::Unknown("reset".into()), now)
+            while let Some((tag, report)) = links[node].replied(Sent::Unknown("reset".into()), now)
             {
                 coordinator.reported(tag, report, steady);
             }
@@ -301,17 +301,22 @@ impl World {
         let now = self.clocks();
         for output in self.servers[node].run(node, now) {
             match output {
-                Output::Answer(index, value) => {
+                Output::Reply(index, value) => {
                     let (coordinator, links) = &mut self.coordinators[index];
-                    let answered = links[node].answered(Sent::Answered(value), self.now);
-                    let (tag, report) = answered.expect("a message");
+                    let replied = links[node].replied(Sent::Replied(value), self.now);
+                    let (tag, report) = replied.expect("a message");
                     coordinator.reported(tag, report, now.steady);
                 }
-                Output::Call(_) if self.loses_calls => {}
-                Output::Call(call) => {
+                Output::Notification(_) if self.loses_notifications => {}
+                Output::Notification(notification) => {
                     for (coordinator, _) in &mut self.coordinators {
-                        if coordinator.channel().ends_with(&call.place.channel) {
-                            coordinator.called(node, &call.key, call.place.since, now.steady);
+                        if coordinator.channel().ends_with(&notification.place.channel) {
+                            coordinator.notified(
+                                node,
+                                &notification.key,
+                                notification.place.since,
+                                now.steady,
+                            );
                         }
                     }
                 }
@@ -360,7 +365,7 @@ impl World {
 
     fn tell_clients(&mut self, index: usize) -> Verdict {
         for done in self.coordinators[index].0.take_done() {
-            self.coordinators[index].0.client_told(done.number);
+            self.coordinators[index].0.reply_delivered(done.number);
             let (Some(client), Finished::Round(outcome, _)) =
                 (self.requests.remove(&done.number), done.result)
             else {

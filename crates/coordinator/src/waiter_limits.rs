@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 /// Counts the clients that wait with `BLOCK`.
 #[derive(Default)]
-pub(crate) struct Places {
+pub(crate) struct WaiterLimits {
     /// The value of `quorum.max-waiters`.
     pub(crate) max: u64,
     /// The value of `quorum.max-waiters-per-user`.
@@ -18,7 +18,7 @@ pub(crate) struct Places {
     by_user: HashMap<Rc<[u8]>, usize>,
 }
 
-impl Places {
+impl WaiterLimits {
     /// Fails if another waiter of `user` would exceed a limit.
     pub(crate) fn check(&self, user: &[u8]) -> Result<(), Error> {
         let of_user = self.by_user.get(user).copied().unwrap_or_default();

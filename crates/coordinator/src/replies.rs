@@ -13,7 +13,7 @@ use quorum::round::{Nodes, Outcome};
 use std::time::Duration;
 
 /// Converts the result of a request into its reply.
-pub(crate) fn answer_to(message: &Message) -> Result<Reply, Error> {
+pub(crate) fn reply_to(message: &Message) -> Result<Reply, Error> {
     let done = &message.done;
     let (outcome, failures) = match &done.result {
         Finished::Round(outcome, failures) => (outcome, failures),

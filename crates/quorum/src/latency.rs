@@ -13,7 +13,7 @@ const REMEMBERED_FOR: u64 = 60_000_000;
 
 /// One node's recent latency. Times are in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pace {
+pub struct Latency {
     /// The time of the node's last reply, or of its first timeout if it has never replied.
     heard: Option<SteadyMicros>,
     /// Whether the last reply took longer than [`LONGEST_WAIT`].
@@ -29,7 +29,7 @@ struct SlowVote {
     in_time_since: u8,
 }
 
-impl Pace {
+impl Latency {
     /// Records any reply. `took` is its latency, if it was late.
     pub fn heard(&mut self, took: Option<u64>, now: SteadyMicros) {
         self.heard = Some(now);

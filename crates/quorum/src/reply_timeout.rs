@@ -5,39 +5,39 @@
 //! minority delays rounds with split votes.
 
 use crate::health::Health;
-use crate::pace::LONGEST_WAIT;
+use crate::latency::LONGEST_WAIT;
 use crate::round::{NodeSet, Stake};
 use lock::time::SteadyMicros;
 
 /// The state from which one round's reply deadlines are computed.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct ReplyTimeout {
     start: SteadyMicros,
     /// The node timeout, in microseconds.
     timeout: u64,
     /// The nodes that were late before the round began.
     late: NodeSet,
-    answered: NodeSet,
+    replied: NodeSet,
     /// When a majority had replied.
     majority_at: Option<SteadyMicros>,
 }
 
-impl Patience {
+impl ReplyTimeout {
     /// Creates the state for a round that starts now.
     pub fn new(health: &Health, timeout: u64, now: SteadyMicros) -> Self {
         Self {
             start: now,
             timeout,
             late: health.late(now),
-            answered: NodeSet::default(),
+            replied: NodeSet::default(),
             majority_at: None,
         }
     }
 
     /// Records that a node has agreed or refused. Errors do not count.
-    pub fn answered(&mut self, node: usize, health: &Health, now: SteadyMicros) {
-        self.answered.insert(node);
-        if self.answered.count() >= health.nodes().majority() {
+    pub fn replied(&mut self, node: usize, health: &Health, now: SteadyMicros) {
+        self.replied.insert(node);
+        if self.replied.count() >= health.nodes().majority() {
             self.majority_at.get_or_insert(now);
         }
     }
