@@ -15,7 +15,7 @@ const REMEMBERED: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Losses {
     pub(crate) count: u64,
-    /// The requests under way whose clients believe that they hold the lock.
+    /// The requests in progress whose clients believe that they hold the lock.
     of_holders: HashSet<Number>,
     /// Hashes of recently released grants, in two generations, the newer first.
     released: [HashSet<u64>; 2],

@@ -120,7 +120,7 @@ impl Health {
         self.known.iter().filter(votes).count()
     }
 
-    /// Whether every node has answered or failed at least once.
+    /// Whether every node has replied or failed at least once.
     pub fn knows_all(&self) -> bool {
         self.known.iter().all(|known| known.status.is_some())
     }
@@ -152,7 +152,7 @@ impl Health {
             && !self.is_majority_without(self.down(now))
     }
 
-    /// Whether a node has been silent for as long as a round waits, or took longer than that for its last answer.
+    /// Whether a node has been silent for as long as a round waits, or took longer than that for its last reply.
     pub fn is_out_of_reach(&self, node: usize, now: SteadyMicros) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.latency.is_out_of_reach(now))
@@ -200,7 +200,7 @@ impl Health {
 
     /// Whether a round can still find a majority if it leaves these nodes out.
     pub fn can_spare(&self, nodes: NodeSet, now: SteadyMicros) -> bool {
-        // A node that does not vote yet still answers other messages.
+        // A node that does not vote yet still replies to other messages.
         let gone = self.those(|known| {
             known.is_gone(now) || (known.is_faulty && known.contact == Contact::Replied)
         });

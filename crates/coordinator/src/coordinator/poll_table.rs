@@ -10,7 +10,7 @@ const AT_ONCE: usize = 32;
 
 /// The polls that are in flight to slow nodes, or postponed.
 pub(super) struct Polls {
-    /// For each node, the polls that it was sent while it was slow, and has not answered.
+    /// For each node, the polls that it was sent while it was slow, and has not replied to.
     pub(super) unanswered: Vec<HashSet<RoundId>>,
     /// The requests whose polls are postponed, each with its last round. The first has waited longest.
     pub(super) postponed: VecDeque<(Number, RoundId)>,

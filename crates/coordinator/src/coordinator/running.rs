@@ -35,7 +35,7 @@ pub(super) struct Running {
     pub(super) unanswered: usize,
     /// The nodes that this poll skips, because they have too many polls in flight.
     pub(super) left_out: NodeSet,
-    /// The first error of each node, or why it did not answer.
+    /// The first error of each node, or why it did not reply.
     reasons: Vec<Option<String>>,
     /// Set once a client disconnect can no longer require undoing this round.
     pub(super) is_settled: bool,

@@ -313,7 +313,7 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
     assert_eq!(play.ask(one_round()), ("no", 30));
 }
 
-/// The node that lacks the lock has nothing to store, and answers at once.
+/// The node that lacks the lock has nothing to store, and replies at once.
 #[test]
 fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);

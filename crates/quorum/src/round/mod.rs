@@ -196,7 +196,7 @@ impl Round {
         member.is_some_and(|member| member.granted().is_some())
     }
 
-    /// Whether a node failed, or did not answer in time.
+    /// Whether a node failed, or did not reply in time.
     pub fn has_failed(&self, node: usize) -> bool {
         let member = self.members.get(node);
         matches!(

@@ -304,7 +304,7 @@ fn a_round_fails_as_soon_as_it_is_clear_why() {
         (&[no, no, granted(5), no], Some(Outcome::NotAcquired)),
         (&[bad, lost, no, bad], None),
         (&[bad, lost, lost], None),
-        // Three nodes cannot grant the lock. The others decide whether a majority answers.
+        // Three nodes cannot grant the lock. The others decide whether a majority replies.
         (
             &[no, bad, lost, granted(5), granted(5)],
             Some(Outcome::NotAcquired),
@@ -349,7 +349,7 @@ fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
         ..Counts::default()
     };
     assert_eq!(outcome(&[bad, granted(5), lost]), Outcome::NoQuorum(counts));
-    // Two of four nodes are enough to prevent a majority, but they are not a majority that answered.
+    // Two of four nodes are enough to prevent a majority, but they are not a majority that replied.
     let counts = Counts {
         refused: 2,
         failed: 1,
@@ -489,7 +489,7 @@ fn a_renewal_says_why_it_failed() {
             "{replies:?}"
         );
     }
-    // A third answer can change the outcome.
+    // A third reply can change the outcome.
     let mut round = begin(renew(), 3);
     assert_eq!(all_answer(&mut round, &[NO_LOCK, lost]), []);
     assert_eq!(
@@ -560,7 +560,7 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     assert!(round.is_done());
 }
 
-/// Tries every answer that three and four nodes can give, in every order. The decision does not depend on the order,
+/// Tries every reply that three and four nodes can give, in every order. The decision does not depend on the order,
 /// only the number of nodes that were heard does.
 #[test]
 fn every_order_of_all_answers() {
@@ -769,7 +769,7 @@ impl Network {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
-    /// Whatever the nodes do and in whichever order they answer, the client is told once, it only has the lock if a
+    /// Whatever the nodes do and in whichever order they reply, the client is told once, it only has the lock if a
     /// majority stores its token, and a failed attempt leaves nothing behind.
     #[test]
     fn an_acquire_is_all_or_nothing(
@@ -794,7 +794,7 @@ proptest! {
         let unvoted = network.sent.iter().filter(|it| matches!(it, Message::Unvote { .. })).count();
         if let Outcome::Acquired { token, .. } = network.outcomes[0] {
             prop_assert_eq!(unvoted, 0);
-            // Nodes that answered after the client was told have the same token, unless they answered too late.
+            // Nodes that replied after the client was told have the same token, unless they replied too late.
             for (node, held) in network.holders() {
                 let is_told = matches!(plans[node].fate, Fate::Normal) && network.now < LONGEST;
                 prop_assert!(held == token || !is_told);
@@ -887,7 +887,7 @@ proptest! {
             }
         } else {
             prop_assert_eq!(steps.len(), 1);
-            // A late answer does not mean that nobody holds the lock.
+            // A late reply does not mean that nobody holds the lock.
             prop_assert!(best <= count / 2 || matches!(outcome, Outcome::NoQuorum(_)));
             if matches!(outcome, Outcome::NotYours) {
                 prop_assert!(replies.contains(&NodeReply::NotYours));

@@ -607,7 +607,7 @@ impl World {
                 }
             }
         }
-        // Answers to a round that is over do not matter.
+        // Replies to a round that is over do not matter.
         if self.clients[client].rounds[round].round.is_done() {
             for link in &mut self.running(client, round).links {
                 link.reply = None;
@@ -723,7 +723,7 @@ impl World {
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
-    /// The number of messages under way.
+    /// The number of messages in flight.
     fn on_their_way(&self) -> usize {
         let mut count = 0;
         for (client, state) in self.clients.iter().enumerate() {

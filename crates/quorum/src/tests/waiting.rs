@@ -79,7 +79,7 @@ enum Back {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Idle,
-    /// This round is under way.
+    /// This round is in progress.
     Asking(usize),
     Pausing,
     Holding(Token),

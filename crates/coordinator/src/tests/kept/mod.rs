@@ -1,6 +1,6 @@
 //! Holders keep their locks: a simulation of whole coordinators and nodes, with readers, writers and waiters.
 //!
-//! While a majority answers in time and restarts keep to the runbook, no lock that is renewed may be lost.
+//! While a majority replies in time and restarts keep to the runbook, no lock that is renewed may be lost.
 //!
 //! * `outage.rs`: free locks are granted after a node returns.
 //! * `server.rs`: a node with its event loop and its disk.

@@ -48,7 +48,7 @@ impl Client {
     }
 }
 
-/// The messages to a node that it has not answered, with the times at which they were sent.
+/// The messages to a node that it has not replied to, with the times at which they were sent.
 #[derive(Default)]
 struct Link {
     overdue: VecDeque<(Tag, u64)>,
@@ -97,7 +97,7 @@ pub(super) struct World {
     pub(super) error_while_down: &'static str,
     coordinators: Vec<(Coordinator, Vec<Link>)>,
     clients: Vec<Client>,
-    /// The client of each request that is under way.
+    /// The client of each request that is in progress.
     requests: BTreeMap<Number, usize>,
     last_request: u64,
     /// Scheduled renewals, as time and client index.
