@@ -29,11 +29,22 @@ class Member:
         command += ["--listen-peer-urls", peers[host], "--initial-advertise-peer-urls", peers[host]]
         command += ["--initial-cluster", ",".join(map("=".join, peers.items()))]
         home.mkdir()
-        self.process = Process([*self._on_host, *command], home)
+        self._command = command
+        self._home = home
+        self.start_again()
+
+    def start_again(self):
+        self.process = Process([*self._on_host, *self._command], self._home)
+
+    def _get(self, path):
+        command = [*self._on_host, "curl", "--silent", "--noproxy", "*", self._url + path]
+        return subprocess.run(command, capture_output=True).stdout
 
     def is_leader(self):
-        command = [*self._on_host, "curl", "--silent", "--noproxy", "*", f"{self._url}/metrics"]
-        return b"\netcd_server_is_leader 1" in subprocess.run(command, capture_output=True).stdout
+        return b"\netcd_server_is_leader 1" in self._get("/metrics")
+
+    def is_healthy(self):
+        return b'"health":"true"' in self._get("/health")
 
     def crash(self):
         self.process.stop()
@@ -52,6 +63,10 @@ class Etcd:
 
     def leader(self):
         return next((member for member in self.servers if member.is_leader()), None)
+
+    def wait_until_healthy(self):
+        for member in self.servers:
+            wait_until(f"{member.host} is healthy", member.is_healthy, interval=0.2)
 
     def connection(self, site):
         return "etcd", starting_at(site, self.servers), self.servers[site].ip

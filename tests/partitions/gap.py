@@ -1,6 +1,6 @@
 """One cell of the table of gaps.py, inside a sandbox. Its last line is two numbers of seconds.
 
-usage: gap.py FOLDER LAYOUT killed|cut
+usage: gap.py FOLDER LAYOUT killed|cut [after-restart]
 """
 
 import functools
@@ -16,6 +16,9 @@ from replicated import Monitored, Sharded
 from quorum import Quorum, ThreeHosts
 
 TTL_MS = 5000
+# After a restart, the packages' default: a short lease would expire before the second fault.
+LONG_TTL_MS = 30_000
+DOWN_S = 8
 WARM_UP_S = 2
 # A server that was lost can go on granting for a while, and stop only then.
 LEAST_WATCH_S = 6
@@ -37,12 +40,24 @@ def longest_gap(holds, start):
     return max(later - earlier for earlier, later in itertools.pairwise(times) if later > start)
 
 
-def main(folder, name, fault):
+def restart_follower(layout):
+    leader = layout.leader()
+    follower = next(server for server in layout.servers if server is not leader)
+    follower.crash()
+    time.sleep(DOWN_S)
+    follower.start_again()
+    layout.wait_until_healthy()
+
+
+def main(folder, name, fault, after_restart=None):
+    ttl_ms, probe = (LONG_TTL_MS, "key_probe.py") if after_restart else (TTL_MS, "probe.py")
     # On a disk, since etcd and the nodes wait for theirs.
-    layout = LAYOUTS[name][1](Path(folder), TTL_MS)
-    load = Load(layout, "probe.py")
+    layout = LAYOUTS[name][1](Path(folder), ttl_ms)
+    load = Load(layout, probe)
     everybody = [{"host": host} for host in layout.clients]
     load.wait_for("each client is granted a lock", everybody)
+    if after_restart:
+        restart_follower(layout)
     time.sleep(WARM_UP_S)
     server, start = layout.leader(), time.monotonic()
     if fault == "killed":

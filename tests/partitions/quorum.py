@@ -167,6 +167,12 @@ class ThreeHosts:
     def leader(self):
         return self.servers[0]
 
+    def wait_until_healthy(self):
+        def all_vote():
+            return all(it.info("quorum")["quorum_voting_nodes"] == "3" for it in self.servers)
+
+        wait_until("all nodes vote", all_vote, interval=0.1)
+
     def connection(self, site):
         return "quorum", starting_at(site, self.servers), self.servers[site].ip
 

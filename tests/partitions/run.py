@@ -5,6 +5,7 @@ Without --seeds, it runs the short histories. REDIS_LOCK_SERVER chooses the serv
 """
 
 import argparse
+import random
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,9 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 import checker
 import sandbox
 from history import LAYOUTS
+from outage import FAULTS
 
 # Under Sentinel there is one for a cut that moves, and one for restarts.
 SHORT = [("sentinel", 0), ("sentinel", 1), ("cluster", 1), ("quorum3", 0), ("quorum5", 2)]
+SHORT += [("hosts", 0)]
+ALL_LAYOUTS = [*LAYOUTS, "hosts"]
 
 
 def seeds(text):
@@ -27,9 +31,20 @@ def seeds(text):
     return sorted(numbers)
 
 
+def outage_of(seed, length):
+    """The arguments of outage.py. Six seeds in a row have each fault with and without a crash."""
+    fault = list(FAULTS)[seed % 3]
+    # A coordinator closes a silent connection after 10 s.
+    seconds = 14 if length == "short" else random.Random(seed).randint(8, 30)
+    return fault, seconds, "alone" if seed % 2 else "crash", length
+
+
 def run_history(layout, seed, length):
     started, name = time.monotonic(), f"{layout}-{seed}-{length}"
-    status, folder = sandbox.run("history.py", name, layout, seed, length)
+    if layout == "hosts":
+        status, folder = sandbox.run("outage.py", name, *outage_of(seed, length))
+    else:
+        status, folder = sandbox.run("history.py", name, layout, seed, length)
     story = (folder / "story").read_text()
     verdict = story.rstrip().rpartition("\n")[2]
     report = f"{'FAILED' if status else 'ok':7}{name:19}{time.monotonic() - started:4.0f} s"
@@ -40,7 +55,7 @@ def run_history(layout, seed, length):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--layouts", nargs="+", choices=LAYOUTS, default=LAYOUTS)
+    parser.add_argument("--layouts", nargs="+", choices=ALL_LAYOUTS, default=ALL_LAYOUTS)
     parser.add_argument("--seeds", type=seeds, help="a long history for each, as in 1-25 or 3,7")
     parser.add_argument("--jobs", type=int, default=8, help="histories side by side (default: 8)")
     options = parser.parse_args()

@@ -13,11 +13,11 @@ from testkit import ReplyError
 class Stage:
     """A layout under load. Every choice comes from `random`, whatever the servers do."""
 
-    def __init__(self, layout, random):
+    def __init__(self, layout, random, script="application.py"):
         self.layout = layout
         self.network = layout.network
         self.random = random
-        self.load = Load(layout, "application.py")
+        self.load = Load(layout, script)
         self.start = time.monotonic()
 
     def tell(self, text):
@@ -64,7 +64,7 @@ class Stage:
     def _show_waiters(self, keys):
         self.load.signal(signal.SIGUSR2)
         for server, key in itertools.product(self.layout.servers, keys):
-            with contextlib.suppress(ReplyError):
+            with contextlib.suppress(ReplyError, ConnectionError):
                 print(server, key, server.lock(key), server.call("LOCK.QUEUE", key))
 
     def serve_all_waiters(self, workers, timeout):
