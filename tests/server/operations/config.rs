@@ -68,7 +68,7 @@ fn editing_command() -> String {
         .lines()
         .find(|line| line.starts_with("sudo sed "))
         .unwrap();
-    let (command, file) = line.rsplit_once(' ').unwrap();
+    let (command, file) = line.trim_end_matches(" &&").rsplit_once(' ').unwrap();
     assert!(
         Path::new(file).extension().is_some_and(|end| end == "conf"),
         "{line}"
