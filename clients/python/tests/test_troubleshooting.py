@@ -46,7 +46,7 @@ def paused(server, client):
 def short_lease(server, _client):
     proxy = Proxy(server, delay=0.02)
     try:
-        with redis.Redis(**proxy.address()) as distant:
+        with redis.Redis(port=proxy.port) as distant:
             Lock(distant, "k", ttl=0.01, wait=0).acquire()
     finally:
         proxy.stop()
