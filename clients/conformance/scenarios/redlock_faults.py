@@ -184,23 +184,21 @@ def only_the_blocked_connection_is_silent(trial):
 @scenario()
 def late_grant_of_an_abandoned_wait_is_released(trial):
     """The runner plays a coordinator that returns from a cut, and grants the wait that it kept."""
-    quorum = Quorum(trial)
-    proxy = quorum.entries[0] = trial.proxy(quorum.first)
-    driver = warm_driver(trial, quorum)
+    quorum, proxy, driver = behind_a_proxy(trial)
     quorum.occupy("k")
     sent = proxy.record()
     request = driver.acquire("k")
     wait_until("it waits", lambda: b"BLOCK" in sent)
     owner = re.findall(rb"\S+:[0-9a-f]{32}", bytes(sent))[-1].decode()
     proxy.cut()
-    wait_until("the release is repeated", lambda: calls(quorum.second, "LOCK.QRELEASE") > 6)
+    wait_until("the release is repeated", lambda: calls(quorum.first, "LOCK.QRELEASE") > 6)
     quorum.vacate("k")
     pass_on([request])
 
     assert quorum.first.call("LOCK.QACQUIRE", "k", owner, FOR_EVER_MS, "BLOCK", 0)
     lock = hold(driver, "k")
-    before = calls(quorum.second, "LOCK.QRELEASE")
-    wait_until("more releases follow", lambda: calls(quorum.second, "LOCK.QRELEASE") > before + 1)
+    before = calls(quorum.first, "LOCK.QRELEASE")
+    wait_until("more releases follow", lambda: calls(quorum.first, "LOCK.QRELEASE") > before + 1)
     assert lock.release(), "a repeated release has ended a later hold"
     driver.send("exit")
     assert driver.process.wait(REPEATED_RELEASES_S / 2) == 0
