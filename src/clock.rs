@@ -1,7 +1,7 @@
 //! Reads the server's clocks into the engine's time types.
 
-use lock::time::{Now, SteadyMicros, UnixMicros};
-use module_api::{monotonic_clock, wall_clock as wall_micros};
+use lock::time::{MonotonicMicros, Now, UnixMicros};
+use module_api::{monotonic_clock as monotonic_micros, wall_clock as wall_micros};
 
 /// The current wall clock time. Leases and tokens use it, since they outlive the process.
 pub(crate) fn wall_clock() -> UnixMicros {
@@ -9,14 +9,14 @@ pub(crate) fn wall_clock() -> UnixMicros {
 }
 
 /// The present moment on the monotonic clock.
-pub(crate) fn steady_clock() -> SteadyMicros {
-    SteadyMicros(monotonic_clock())
+pub(crate) fn monotonic_clock() -> MonotonicMicros {
+    MonotonicMicros(monotonic_micros())
 }
 
 /// The present moment on both clocks.
 pub(crate) fn clocks() -> Now {
     Now {
         wall: wall_clock(),
-        steady: steady_clock(),
+        monotonic: monotonic_clock(),
     }
 }

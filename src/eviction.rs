@@ -1,7 +1,7 @@
 //! Warnings about eviction, which can delete a held lock and so let a second client acquire it.
 
-use super::clock::steady_clock;
-use lock::time::SteadyMillis;
+use super::clock::monotonic_clock;
+use lock::time::MonotonicMillis;
 use module_api::Context;
 use std::mem;
 
@@ -9,7 +9,7 @@ use std::mem;
 #[derive(Default)]
 pub(crate) struct Eviction {
     is_possible: bool,
-    last_logged: Option<SteadyMillis>,
+    last_logged: Option<MonotonicMillis>,
 }
 
 /// The minimum interval between warnings about evicted locks.
@@ -34,8 +34,8 @@ impl Eviction {
 
     /// Logs the number of evicted locks, at most once per `LOG_EVERY_MS`.
     pub(crate) fn log(&mut self, ctx: Context<'_>, evicted: u64) {
-        let now = steady_clock().as_millis();
-        let is_recent = |last: SteadyMillis| now.0.saturating_sub(last.0) < LOG_EVERY_MS;
+        let now = monotonic_clock().as_millis();
+        let is_recent = |last: MonotonicMillis| now.0.saturating_sub(last.0) < LOG_EVERY_MS;
         if self.last_logged.is_some_and(is_recent) {
             return;
         }

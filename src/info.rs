@@ -49,7 +49,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"request_memory", engine.replays.bytes() as u64),
         (
             c"request_window_ms",
-            engine.replays.window_ms(clocks().steady.as_millis()),
+            engine.replays.window_ms(clocks().monotonic.as_millis()),
         ),
         (c"undelivered_grants", stats.undelivered),
         (c"wait_ms_p50", stats.waits.percentile(50.0)),
@@ -101,7 +101,7 @@ pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let now = clocks();
     let is_exempt = |key: &[u8]| monitor.long_held.matches(key);
     let own = locks.engine.waits.oldest(is_exempt);
-    let own_ms = own.map(|since| now.steady.as_millis().0.saturating_sub(since.0));
+    let own_ms = own.map(|since| now.monotonic.as_millis().0.saturating_sub(since.0));
     let of_quorum = locks.node.oldest(is_exempt);
     let quorum_ms = of_quorum.map(|since| since.age(now.wall.as_millis()).unsigned_abs());
     let oldest_ms = own_ms.max(quorum_ms).unwrap_or(0);

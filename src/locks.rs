@@ -38,7 +38,7 @@ pub(crate) struct Locks {
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
-    pub(crate) listening: Subscriptions,
+    pub(crate) subscriptions: Subscriptions,
     /// Whether the timer should stop unneeded subscriptions, which cannot be done from an event handler.
     pub(crate) has_idle_subscriptions: bool,
     pub(crate) eviction: Eviction,

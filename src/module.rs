@@ -1,6 +1,6 @@
 //! The module's callbacks for loading, the timer, server events and blocked clients.
 
-use super::clock::{clocks, steady_clock};
+use super::clock::{clocks, monotonic_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
 use super::doctor::replicated::missing_commands;
@@ -17,7 +17,7 @@ use ::quorum::node::CHANNEL;
 use lock::delivery::Answer;
 use lock::engine::SLICE;
 use lock::name::{Lock, LockName};
-use lock::time::{Now, SteadyMillis};
+use lock::time::{MonotonicMillis, Now};
 use lock::watchdog::ClientId;
 use module_api::{
     Context, Entry, Event, Handle, Incoming, KeyChange, KeyView, Module, Reply, Setting, Str,
@@ -41,7 +41,7 @@ impl Module for Locks {
     type Message = Message;
 
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
-        self.listening.begin::<Self>(ctx)?;
+        self.subscriptions.begin::<Self>(ctx)?;
         deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
         self.loaded_at = clocks();
         self.settings_changed(ctx);
@@ -59,22 +59,22 @@ impl Module for Locks {
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
         self.store_token_ceiling(ctx);
         let needs = self.needs();
-        self.listening.start::<Self>(ctx, needs);
+        self.subscriptions.start::<Self>(ctx, needs);
         while let Some((db, key)) = ctx.next_expired() {
             let key = key.into();
             self.engine.waits.schedule_recheck(LockName { db, key });
         }
-        let calls = self.node.next_due().map(SteadyMillis::as_micros);
-        let marker = self.marker_due().map(SteadyMillis::as_micros);
+        let calls = self.node.next_due().map(MonotonicMillis::as_micros);
+        let marker = self.marker_due().map(MonotonicMillis::as_micros);
         let wakeup = self.engine.next_wakeup().and_at(calls).and_at(marker);
         let wakeup = wakeup.and_at(self.engine.announcements.next_due());
         Wakeup {
             at_once: wakeup.at_once
                 || self.has_idle_subscriptions
                 || self.has_expired_promises
-                || self.node.has_calls(),
+                || self.node.has_notifications(),
             wall: wakeup.expiry.map(|at| at.0),
-            monotonic: wakeup.steady.map(|at| at.0),
+            monotonic: wakeup.monotonic.map(|at| at.0),
         }
     }
 
@@ -86,11 +86,11 @@ impl Module for Locks {
         if self.has_expired_promises {
             self.forget_expired_promises(now);
         }
-        self.publish_calls(ctx);
+        self.publish_notifications(ctx);
         self.remove_markers(ctx);
         let is_done = self.run_engine(ctx, now);
         let needs = self.needs();
-        self.listening.stop_idle::<Self>(ctx, needs);
+        self.subscriptions.stop_idle::<Self>(ctx, needs);
         is_done
     }
 
@@ -120,7 +120,7 @@ impl Module for Locks {
             Event::ClientGone(id) => {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
                 let orphans = &mut self.engine.waits.orphans;
-                orphans.connection_closed(ClientId(id), steady_clock().as_millis());
+                orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
             // The server writes the append-only file before it sleeps, and runs timers afterwards.
@@ -186,7 +186,7 @@ impl Module for Locks {
 const TIME_BUDGET_US: u64 = 1_000;
 
 /// The number of coordinator wake-ups published in one batch, chosen to take at most a millisecond.
-const CALLS_AT_ONCE: usize = 1_000;
+const NOTIFICATIONS_AT_ONCE: usize = 1_000;
 
 impl Locks {
     /// Runs the engine's due work in slices, until the time budget is used up. Returns false if the server refuses
@@ -199,7 +199,7 @@ impl Locks {
             self.engine
                 .waits
                 .orphans
-                .writes_paused(now.steady.as_millis());
+                .writes_paused(now.monotonic.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
             // A writable replica can still have waiters from before `lock.max-ttl` was set.
@@ -207,7 +207,7 @@ impl Locks {
         } else {
             Keys::new(ctx)
         };
-        let end = now.steady.0.saturating_add(TIME_BUDGET_US);
+        let end = now.monotonic.0.saturating_add(TIME_BUDGET_US);
         loop {
             let accepts_writes = self.engine.run_timers(&mut keys, now);
             now = clocks();
@@ -216,7 +216,7 @@ impl Locks {
             } else {
                 self.engine.has_due_watches(now)
             };
-            if now.steady.0 >= end || !has_work {
+            if now.monotonic.0 >= end || !has_work {
                 return accepts_writes;
             }
             self.engine.time_out(now);
@@ -225,10 +225,10 @@ impl Locks {
 
     /// Frees the records of expired quorum votes, for up to a millisecond. The timer continues with the rest.
     fn forget_expired_promises(&mut self, now: Now) {
-        let end = now.steady.0.saturating_add(TIME_BUDGET_US);
+        let end = now.monotonic.0.saturating_add(TIME_BUDGET_US);
         loop {
-            self.has_expired_promises = self.node.give_back(now, SLICE);
-            if !self.has_expired_promises || steady_clock().0 >= end {
+            self.has_expired_promises = self.node.reclaim_memory(now, SLICE);
+            if !self.has_expired_promises || monotonic_clock().0 >= end {
                 return;
             }
         }
@@ -236,7 +236,7 @@ impl Locks {
 
     /// Applies the current module and server settings.
     fn settings_changed(&mut self, ctx: Context<'_>) {
-        let now = steady_clock().as_millis();
+        let now = monotonic_clock().as_millis();
         self.engine.max_ttl.set(self.max_ttl_ms, now);
         self.eviction.check(ctx);
         self.note_max_clients(ctx);
@@ -254,9 +254,9 @@ impl Locks {
             self.engine
                 .waits
                 .orphans
-                .writes_paused(now.steady.as_millis());
+                .writes_paused(now.monotonic.as_millis());
         }
-        self.engine.give_back(now);
+        self.engine.reclaim_memory(now);
         self.forget_expired_promises(now);
         self.full.review(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
@@ -267,7 +267,7 @@ impl Locks {
             && !ctx.is_replica();
         self.engine.quiet.heartbeat(can_be_replaced, now);
         self.review_quiet(ctx);
-        self.has_idle_subscriptions = self.listening.has_idle(self.needs());
+        self.has_idle_subscriptions = self.subscriptions.has_idle(self.needs());
     }
 
     /// Handles a key that is being removed or overwritten. Returns whether to reschedule the timer.
@@ -282,7 +282,7 @@ impl Locks {
             self.engine.stats.evicted += 1;
             self.eviction.log(ctx, self.engine.stats.evicted);
         }
-        self.listening.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
+        self.subscriptions.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
     }
 
     /// Schedules a recheck of a changed key that has waiters. Returns whether the timer has new work.
@@ -295,7 +295,7 @@ impl Locks {
             key: key.bytes(),
         };
         if change == Change::Deleted && lock.db == node::DB {
-            self.node.taken_away(lock, clocks());
+            self.node.key_deleted(lock, clocks());
         }
         let waits = &mut self.engine.waits;
         let name = waits.name(lock);
@@ -303,13 +303,13 @@ impl Locks {
             waits.mark(name, change != Change::Other);
             return true;
         }
-        self.node.has_calls()
+        self.node.has_notifications()
     }
 
     /// Publishes wake-ups to coordinators whose waiters may now get their lock. Each message names the queue position
-    /// and the key. The timer sends any beyond `CALLS_AT_ONCE`.
-    pub(crate) fn publish_calls(&mut self, ctx: Context<'_>) {
-        for call in self.node.take_calls(CALLS_AT_ONCE) {
+    /// and the key. The timer sends any beyond `NOTIFICATIONS_AT_ONCE`.
+    pub(crate) fn publish_notifications(&mut self, ctx: Context<'_>) {
+        for call in self.node.take_notifications(NOTIFICATIONS_AT_ONCE) {
             let since = call.place.since.get().to_string();
             let message = [since.as_bytes(), b" ", &call.key].concat();
             let channel = [CHANNEL.as_bytes(), &call.place.channel].concat();

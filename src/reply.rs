@@ -19,8 +19,8 @@ pub(crate) fn token(token: Token) -> Reply {
 }
 
 /// The reply to a grant: the token, or `[token, owner]` if the server generated the owner.
-pub(crate) fn grant(grant: Token, made_owner: Option<Owner<'_>>) -> Reply {
-    match made_owner {
+pub(crate) fn grant(grant: Token, generated_owner: Option<Owner<'_>>) -> Reply {
+    match generated_owner {
         None => token(grant),
         Some(owner) => Reply::Array(vec![token(grant), Reply::Bulk(owner.bytes().to_vec())]),
     }

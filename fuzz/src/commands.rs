@@ -109,8 +109,8 @@ fn read(syntax: &[Part], words: &[&[u8]]) -> Result<(), Error> {
                 let word = arguments::required(&mut args)?;
                 let owner = OwnerArg::parse(word)?;
                 assert!((1..=MAX_OWNER_LEN).contains(&word.len()));
-                assert_eq!(owner.is_made(), word == b"*");
-                assert!(owner.is_made() || owner.owner()?.bytes() == word);
+                assert_eq!(owner.is_generated(), word == b"*");
+                assert!(owner.is_generated() || owner.owner()?.bytes() == word);
             }
             Part::Ttl => {
                 let word = arguments::required(&mut args)?;

@@ -3,7 +3,9 @@
 use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_HOLDS, Owner, Record, RequestId};
-use lock::rules::{Asker, Hold, Layout, LockState, Released, Remainder, Renewed, release, renew};
+use lock::rules::{
+    Hold, Layout, LockState, Released, Remainder, Renewed, Requester, release, renew,
+};
 use lock::share;
 use lock::{lease::Ttl, time::UnixMicros};
 
@@ -78,7 +80,7 @@ fn used(hold: &Hold<'_>) {
     let ttl = Ttl::from_millis(10).expect("in range");
     let renewed = renew(&state, owner, token, ttl, UnixMicros(1_000_000));
     assert_eq!(renewed, Renewed::Until(token, Deadline(1_010)));
-    let _ = state.own(Asker::of(owner).owner);
+    let _ = state.own(Requester::of(owner).owner);
 }
 
 /// A member of a set names at most one thing, and is what is written for that.

@@ -1,7 +1,7 @@
 //! `LOCK.QUEUE key [COUNT count]`
 
 use super::node::queue_lines;
-use crate::clock::steady_clock;
+use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::waiter::Waiter as BlockedClient;
@@ -9,7 +9,7 @@ use arguments::{DEFAULT_COUNT, Options, Word, required};
 use lock::name::Lock;
 use lock::queue::{WaitState, Waiter};
 use lock::rules::Mode;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Lists a lock's waiters in queue order.
@@ -37,7 +37,7 @@ impl Command<Locks> for Queue {
         };
         let options = Options::parse(&mut args, &[Word::Count])?;
 
-        let now = steady_clock().as_millis();
+        let now = monotonic_clock().as_millis();
         let own = module.engine.waits.queue_of(lock);
         let own = own.map(|waiter| describe(waiter, now));
         // Local waiters come first, because a node does not vote while it has any.
@@ -48,7 +48,7 @@ impl Command<Locks> for Queue {
 }
 
 /// Builds the reply entry for one waiter.
-fn describe(waiter: &Waiter<BlockedClient>, now: SteadyMillis) -> Reply {
+fn describe(waiter: &Waiter<BlockedClient>, now: MonotonicMillis) -> Reply {
     let owner = waiter.owner.as_owner().bytes().to_vec();
     let waited = now.0.saturating_sub(waiter.since.0);
     let (mode, limit) = match waiter.mode {

@@ -1,11 +1,11 @@
 //! `LOCK.WATCHED [COUNT count]`
 
-use crate::clock::steady_clock;
+use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{DEFAULT_COUNT, Options, Word};
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use lock::watchdog::{ClientId, Watch};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 
@@ -27,7 +27,7 @@ impl Command<Locks> for Watched {
     fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         let options = Options::parse(&mut args, &[Word::Count])?;
 
-        let now = steady_clock().as_millis();
+        let now = monotonic_clock().as_millis();
         Ok(Reply::Array(
             module
                 .engine
@@ -41,7 +41,7 @@ impl Command<Locks> for Watched {
 }
 
 /// Builds the reply entry for one watch.
-fn describe(key: &[u8], client: ClientId, watch: &Watch, now: SteadyMillis) -> Reply {
+fn describe(key: &[u8], client: ClientId, watch: &Watch, now: MonotonicMillis) -> Reply {
     let owner = watch.owner.as_owner().bytes().to_vec();
     Reply::fields([
         ("key", Reply::Bulk(key.to_vec())),

@@ -110,7 +110,7 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
         uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
         blocked: locks.engine.waits.blocked_len() as u64,
         max_blocked: locks.engine.limits.blocked,
-        has_event_db_bug: locks.listening.has_event_db_bug,
+        has_event_db_bug: locks.subscriptions.has_event_db_bug,
         clock_step_ms: step(locks.loaded_at, clocks()),
     }
 }
@@ -132,20 +132,24 @@ fn server_settings(ctx: Context<'_>) -> Option<Settings> {
 /// How many milliseconds the wall clock has jumped, measured against the monotonic clock.
 fn step(before: Now, now: Now) -> i64 {
     let wall = now.wall.0.wrapping_sub(before.wall.0).cast_signed();
-    let steady = now.steady.0.wrapping_sub(before.steady.0).cast_signed();
-    wall.saturating_sub(steady) / 1_000
+    let monotonic = now
+        .monotonic
+        .0
+        .wrapping_sub(before.monotonic.0)
+        .cast_signed();
+    wall.saturating_sub(monotonic) / 1_000
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lock::time::{SteadyMicros, UnixMicros};
+    use lock::time::{MonotonicMicros, UnixMicros};
 
     #[test]
     fn a_step_is_what_the_wall_clock_went_more_than_the_other() {
-        let at = |wall: u64, steady: u64| Now {
+        let at = |wall: u64, monotonic: u64| Now {
             wall: UnixMicros(wall * 1_000),
-            steady: SteadyMicros(steady * 1_000),
+            monotonic: MonotonicMicros(monotonic * 1_000),
         };
         assert_eq!(step(at(5_000, 10), at(5_100, 110)), 0);
         assert_eq!(step(at(5_000, 10), at(7_100, 110)), 2_000);

@@ -7,7 +7,7 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_OWNER_LEN, Owner, Record, RequestId};
 use lock::refusal::Refusal;
-use lock::rules::{Asker, Hold, Layout, LockState, Put, Write};
+use lock::rules::{Hold, Layout, LockState, Put, Requester, Write};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey};
 
@@ -44,12 +44,12 @@ pub(super) fn deadline(key: &KeyView<'_>) -> Option<Deadline> {
 /// Reads a lock's state, or fails with `WRONGTYPE`. With `drops`, also removes a batch of expired shares.
 pub(super) fn state<'k>(
     key: &'k mut Key<'_>,
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     now: UnixMillis,
     drops: bool,
 ) -> Result<LockState<'k>, Refusal> {
     match key.kind() {
-        Some(Kind::SortedSet) => share_set::state(key, asker, now, drops),
+        Some(Kind::SortedSet) => share_set::state(key, requester, now, drops),
         kind => exclusive(key, kind),
     }
 }

@@ -17,7 +17,7 @@ use lock::lease::Deadline;
 use lock::name::Lock;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{Asker, LockState, Put, Write};
+use lock::rules::{LockState, Put, Requester, Write};
 use lock::time::UnixMillis;
 use lock::watchdog::ClientId;
 use module_api::{Context, Key, Kind, Name, OwnedStr, Str};
@@ -161,12 +161,12 @@ impl Keyspace for Keys<'_> {
     fn state(
         &mut self,
         lock: Lock<'_>,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal> {
         let drops = self.cleanups_left > 0;
         self.cleanups_left = self.cleanups_left.saturating_sub(1);
-        key::state(self.key(lock), asker, now, drops)
+        key::state(self.key(lock), requester, now, drops)
     }
 
     fn can_read_other_keys(&self) -> bool {

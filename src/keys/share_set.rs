@@ -8,7 +8,7 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{Asker, LockState, Share, Shares};
+use lock::rules::{LockState, Requester, Share, Shares};
 use lock::share::{self, MARK, MAX_DEADLINE, Member};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
@@ -63,7 +63,7 @@ const DROPPED_AT_ONCE: usize = 32;
 /// Reads a shared lock's state for one requester. With `drops`, also removes a batch of expired shares.
 pub(super) fn state<'k>(
     set: &'k mut Key<'_>,
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     now: UnixMillis,
     drops: bool,
 ) -> Result<LockState<'k>, Refusal> {
@@ -76,15 +76,15 @@ pub(super) fn state<'k>(
     let Some(next_expiry) = next_expiry else {
         return Ok(LockState::Free);
     };
-    let count = asker.counts.then(|| count_sharing(set, now));
-    let owner = asker.owner;
+    let count = requester.counts.then(|| count_sharing(set, now));
+    let owner = requester.owner;
     let own = share_deadline(set, owner, now).map(|deadline| {
         let score = set.score(&share::token(owner));
         Share {
             token: score.and_then(share::token_of_score),
             deadline,
             is_repeated: score.is_some()
-                && asker
+                && requester
                     .request
                     .is_some_and(|request| set.score(&share::request(request, owner)) == score),
         }

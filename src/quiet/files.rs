@@ -9,7 +9,7 @@ use crate::marker::{Marker, beside_aof};
 use crate::token_ceiling::TokenCeiling;
 use lock::failover::trusts_own_file;
 use lock::quiet::Quiet;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use module_api::Context;
 
 impl Locks {
@@ -70,7 +70,7 @@ impl Locks {
 
     /// When to remove the marker for non-quorum locks: right at the end of the quiet time, so that a restart just after
     /// it needs no pause.
-    pub(crate) fn marker_due(&self) -> Option<SteadyMillis> {
+    pub(crate) fn marker_due(&self) -> Option<MonotonicMillis> {
         let until = self.engine.quiet.until();
         until.filter(|_| self.quiet.locks_marker.is_on_disk())
     }

@@ -19,7 +19,7 @@ mod state;
 
 pub(crate) use state::{QuietTimes, Replicas};
 
-use super::clock::{clocks, steady_clock};
+use super::clock::{clocks, monotonic_clock};
 use super::error::Error;
 use super::locks::Locks;
 use lock::lease::Ttl;
@@ -42,7 +42,7 @@ impl Locks {
 
     /// Starts the quiet times for locks and votes, of which `passed_ms` have already elapsed.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
-        let now = steady_clock().as_millis();
+        let now = monotonic_clock().as_millis();
         let votes = &mut self.quiet.votes;
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest(now);
@@ -79,7 +79,7 @@ impl Locks {
             self.restore_markers(ctx);
         }
         if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
-            self.engine.quiet.resume(steady_clock().as_millis());
+            self.engine.quiet.resume(monotonic_clock().as_millis());
         }
         if self.review_replicas(ctx) {
             ctx.ask_replicas_to_acknowledge();

@@ -4,7 +4,7 @@ use super::settings::timing;
 use crate::clock::clocks;
 use crate::locks::Locks;
 use lock::failover::{NewPrimary, OldPrimary, Position, Proof, Rejection, ReplicationId};
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
 
@@ -15,7 +15,7 @@ const SEND_FOR_MS: u64 = 10_000;
 impl Locks {
     pub(crate) fn on_promotion(&mut self, ctx: Context<'_>) {
         let now = clocks();
-        let longest = self.engine.max_ttl.longest(now.steady.as_millis());
+        let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
         self.quiet.failover.promoted(timing(ctx, longest), now);
         self.quiet.report.promoted();
         self.begin_quiet(ctx, 0);
@@ -72,8 +72,8 @@ impl Locks {
         if let Ok(proof) = self.proof(ctx)
             && ctx.is_in_cluster()
         {
-            let now = clocks().steady.as_millis();
-            let end = SteadyMillis(now.0.saturating_add(SEND_FOR_MS));
+            let now = clocks().monotonic.as_millis();
+            let end = MonotonicMillis(now.0.saturating_add(SEND_FOR_MS));
             if now < *self.quiet.send_proof_until.get_or_insert(end) {
                 ctx.send_to_cluster_primary(proof.to_string().as_bytes());
             }

@@ -17,7 +17,7 @@ impl Locks {
         let seen = self.replication(ctx);
         let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
         let doubt = if let Some(seen) = &seen {
-            let longest = self.engine.max_ttl.longest(now.steady.as_millis());
+            let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
             isolation.review(seen, || timing(ctx, longest), now)
         } else {
             // On a replica, leave the reset to `Failover::demoted`, which must read the state first.

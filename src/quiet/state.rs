@@ -5,7 +5,7 @@ use crate::marker::Marker;
 use crate::token_ceiling::TokenCeiling;
 use lock::failover::Failover;
 use lock::quiet::Quiet;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use module_api::SyncRequests;
 
 /// All quiet time state, except the countdown for ordinary locks, which is in the engine.
@@ -26,7 +26,7 @@ pub(crate) struct QuietTimes {
     pub(super) token_ceiling: TokenCeiling,
     pub(super) failover: Failover,
     pub(super) sync_requests: SyncRequests,
-    pub(super) send_proof_until: Option<SteadyMillis>,
+    pub(super) send_proof_until: Option<MonotonicMillis>,
     /// Whether a cluster message receiver is registered, after which the module cannot be unloaded.
     pub(crate) listens_to_cluster: bool,
     pub(crate) report: Report,

@@ -114,7 +114,7 @@ pub enum OwnerArg<'a> {
     /// An owner that the client chose.
     Given(Owner<'a>),
     /// A random UUID, generated because the client passed `*`.
-    Made([u8; uuid::fmt::Hyphenated::LENGTH]),
+    Generated([u8; uuid::fmt::Hyphenated::LENGTH]),
 }
 
 impl<'a> OwnerArg<'a> {
@@ -125,20 +125,20 @@ impl<'a> OwnerArg<'a> {
         }
         let mut text = [0; uuid::fmt::Hyphenated::LENGTH];
         Uuid::new_v4().hyphenated().encode_lower(&mut text);
-        Ok(Self::Made(text))
+        Ok(Self::Generated(text))
     }
 
     /// Returns the owner to store in the lock.
     pub fn owner(&self) -> Result<Owner<'_>, Error> {
         match self {
             Self::Given(given) => Ok(*given),
-            Self::Made(text) => owner(text),
+            Self::Generated(text) => owner(text),
         }
     }
 
     /// Whether the owner was generated, in which case the reply must include it.
-    pub fn is_made(&self) -> bool {
-        matches!(self, Self::Made(_))
+    pub fn is_generated(&self) -> bool {
+        matches!(self, Self::Generated(_))
     }
 }
 

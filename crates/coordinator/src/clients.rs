@@ -9,7 +9,7 @@ use super::link::Host;
 use super::losses::Losses;
 use super::network::Network;
 use super::waiter_limits::WaiterLimits;
-use lock::time::{SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, UnixMicros};
 use module_api::{Blocked, Context, EventLoop, Handle, Reply, monotonic_clock, wall_clock};
 use quorum::health::Health;
 use quorum::round::Outcome;
@@ -97,8 +97,8 @@ impl Host for EventLoop<Clients> {
 }
 
 /// The monotonic clock.
-fn now() -> SteadyMicros {
-    SteadyMicros(monotonic_clock())
+fn now() -> MonotonicMicros {
+    MonotonicMicros(monotonic_clock())
 }
 
 fn log(ctx: Context<'_>, log_lines: Vec<LogLine>) {
@@ -241,7 +241,7 @@ impl Clients {
     }
 
     /// When to call [`run_timers`](Self::run_timers).
-    pub(crate) fn next_wakeup(&self) -> Option<SteadyMicros> {
+    pub(crate) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         let networks = self.network.iter().chain(&self.former);
         networks.filter_map(Network::next_wakeup).min()
     }

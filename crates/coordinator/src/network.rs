@@ -3,7 +3,7 @@
 use super::coordinator::{Coordinator, Job, LogLine, Number, Pending, Tag};
 use super::link::{Host, Link, Login};
 use super::requests::notification_of;
-use lock::time::{SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, UnixMicros};
 use quorum::settings::{Settings, parse_nodes};
 use std::os::fd::RawFd;
 use std::rc::Rc;
@@ -48,25 +48,25 @@ impl Network {
     }
 
     /// Begins a request.
-    pub(super) fn ask(&mut self, number: Number, job: Job, now: SteadyMicros, wall: UnixMicros) {
+    pub(super) fn ask(&mut self, number: Number, job: Job, now: MonotonicMicros, wall: UnixMicros) {
         self.coordinator.ask(number, job, now, wall);
         self.exchange(now);
     }
 
     /// Takes over a request from a retired network.
-    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
+    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: MonotonicMicros) {
         self.coordinator.adopt(number, moved, now);
         self.exchange(now);
     }
 
     /// Stops starting rounds, after a settings change.
-    pub(super) fn retire(&mut self, now: SteadyMicros) {
+    pub(super) fn retire(&mut self, now: MonotonicMicros) {
         self.coordinator.retire(now);
         self.exchange(now);
     }
 
     /// Runs the periodic health and DNS checks, and returns lines to log. Call it several times a second.
-    pub(super) fn watch(&mut self, now: SteadyMicros, wall: UnixMicros) -> Vec<LogLine> {
+    pub(super) fn watch(&mut self, now: MonotonicMicros, wall: UnixMicros) -> Vec<LogLine> {
         self.coordinator.read_clocks(now, wall);
         self.coordinator.gets_notifications = !self.links.iter().any(Link::misses_notifications);
         for link in self.links.iter_mut().filter(|link| link.is_connecting()) {
@@ -84,13 +84,13 @@ impl Network {
     }
 
     /// Cancels the request of a client that disconnected before its reply.
-    pub(super) fn client_gone(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         self.coordinator.client_gone(number, now);
         self.exchange(now);
     }
 
     /// Reads from a descriptor that is ready. False when it belongs to none of these connections.
-    pub(super) fn ready(&mut self, fd: RawFd, now: SteadyMicros) -> bool {
+    pub(super) fn ready(&mut self, fd: RawFd, now: MonotonicMicros) -> bool {
         let mut links = self.links.iter_mut();
         let Some(link) = links.find(|link| link.owns(fd)) else {
             return false;
@@ -101,7 +101,7 @@ impl Network {
     }
 
     /// Fires the timers that are due.
-    pub(super) fn run_timers(&mut self, now: SteadyMicros, wall: UnixMicros) {
+    pub(super) fn run_timers(&mut self, now: MonotonicMicros, wall: UnixMicros) {
         // Read first: a reply that has arrived must not time out just because this server was busy.
         for link in &mut self.links {
             link.ready(now);
@@ -113,7 +113,7 @@ impl Network {
     }
 
     /// Writes pending messages, without blocking.
-    pub(super) fn flush(&mut self, now: SteadyMicros) {
+    pub(super) fn flush(&mut self, now: MonotonicMicros) {
         for link in &mut self.links {
             link.flush(now);
         }
@@ -121,7 +121,7 @@ impl Network {
     }
 
     /// When to call [`run_timers`](Self::run_timers).
-    pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
+    pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         self.links
             .iter()
             .filter_map(Link::next_wakeup)
@@ -130,7 +130,7 @@ impl Network {
     }
 
     /// Passes reports and notifications to the coordinator, and its messages to the links, until neither has more.
-    fn exchange(&mut self, now: SteadyMicros) {
+    fn exchange(&mut self, now: MonotonicMicros) {
         loop {
             for (node, link) in self.links.iter_mut().enumerate() {
                 for (tag, report) in link.take_reports() {

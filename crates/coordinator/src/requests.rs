@@ -4,7 +4,7 @@ use super::coordinator::Job;
 use super::link::Sent;
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::{SteadyMicros, SteadyMillis, UnixMicros};
+use lock::time::{MonotonicMicros, MonotonicMillis, UnixMicros};
 use quorum::attempt::Attempt;
 use quorum::clock::Reading;
 use quorum::health::Status;
@@ -118,7 +118,7 @@ pub(super) fn reply_to(job: &Job, message: Message, sent: Sent) -> NodeReply {
     match (message, value) {
         (Message::Renew { .. }, Value::Array(items)) => match items.as_slice() {
             [Value::Int(-1), Value::Int(at)] => NodeReply::NoLock {
-                at: SteadyMillis(at.unsigned_abs()),
+                at: MonotonicMillis(at.unsigned_abs()),
             },
             [token, attempt, Value::BulkString(mode)] => {
                 let token = number(token).and_then(Token::new);
@@ -134,7 +134,7 @@ pub(super) fn reply_to(job: &Job, message: Message, sent: Sent) -> NodeReply {
         },
         (Message::Renew { .. } | Message::Release { .. }, Value::Int(0)) => NodeReply::NotYours,
         (Message::Release { .. }, Value::Int(-1)) => NodeReply::NoLock {
-            at: SteadyMillis(0),
+            at: MonotonicMillis(0),
         },
         (Message::Release { .. }, attempt) => number(&attempt)
             .map(Attempt)
@@ -173,7 +173,7 @@ pub(super) fn status_command() -> Cmd {
 }
 
 /// Parses the reply to `STATUS`. The times of request and reply bound when the node read its clock.
-pub(super) fn status_of(sent: Sent, asked: SteadyMicros, replied: SteadyMicros) -> Status {
+pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMicros) -> Status {
     let votes = |value: &Value| match value.as_sequence()? {
         [time, Value::BulkString(id), ..] => Some(Status::Votes {
             id: id.clone(),

@@ -9,7 +9,7 @@
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::record::RequestId;
-use crate::time::SteadyMicros;
+use crate::time::MonotonicMicros;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -36,7 +36,7 @@ pub struct Announcements {
     held: VecDeque<(Rc<[u8]>, Message)>,
     /// How many messages at the front of `held` are safe to publish.
     stored: usize,
-    due: Option<SteadyMicros>,
+    due: Option<MonotonicMicros>,
 }
 
 impl Announcements {
@@ -54,7 +54,7 @@ impl Announcements {
     }
 
     /// When the timer should fire to publish the held messages.
-    pub fn next_due(&self) -> Option<SteadyMicros> {
+    pub fn next_due(&self) -> Option<MonotonicMicros> {
         self.due
     }
 
@@ -64,11 +64,11 @@ impl Announcements {
         keys: &mut impl Keyspace,
         channel: &Rc<[u8]>,
         message: Message,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) {
         if keys.has_append_only_file() {
             self.held.push_back((Rc::clone(channel), message));
-            self.due.get_or_insert(SteadyMicros(now.0 + RETRY_US));
+            self.due.get_or_insert(MonotonicMicros(now.0 + RETRY_US));
         } else {
             keys.publish(channel, &message);
         }
@@ -79,14 +79,14 @@ impl Announcements {
         &mut self,
         keys: &mut impl Keyspace,
         count: usize,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) {
         let count = count.min(self.stored);
         self.stored -= count;
         for (channel, message) in self.held.drain(..count) {
             keys.publish(&channel, &message);
         }
-        self.due = (!self.held.is_empty()).then_some(SteadyMicros(now.0 + RETRY_US));
+        self.due = (!self.held.is_empty()).then_some(MonotonicMicros(now.0 + RETRY_US));
     }
 }
 

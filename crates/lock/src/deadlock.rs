@@ -21,7 +21,7 @@ use super::name::LockName;
 use super::queue::sharers::WaitingSharers;
 use super::queue::{Client, Ticket, WaitTable};
 use super::record::{Owner, OwnerBuf};
-use super::rules::{Asker, LockState, Mode};
+use super::rules::{LockState, Mode, Requester};
 use super::time::UnixMillis;
 use super::users::User;
 use std::collections::{HashSet, VecDeque};
@@ -114,8 +114,8 @@ fn may_be_waited_for<C: Client>(
 }
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
-    let asker = Asker::of(owner.as_owner());
-    matches!(keys.state(lock.as_lock(), asker, now), Ok(LockState::Shared(shares)) if shares.own.is_some())
+    let requester = Requester::of(owner.as_owner());
+    matches!(keys.state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own.is_some())
 }
 
 struct Search<'a, C: Client> {
@@ -171,8 +171,8 @@ impl<C: Client> Search<'_, C> {
         {
             return vec![owner.clone()];
         }
-        let asker = Asker::of(self.new_waiter.owner.as_owner());
-        match keys.state(wait.lock.as_lock(), asker, self.new_waiter.now) {
+        let requester = Requester::of(self.new_waiter.owner.as_owner());
+        match keys.state(wait.lock.as_lock(), requester, self.new_waiter.now) {
             Ok(LockState::Exclusive(hold)) => Owner::new(&hold.owner)
                 .map(OwnerBuf::from)
                 .into_iter()
@@ -248,7 +248,7 @@ impl<C: Client> Search<'_, C> {
     /// is the requester, which closes a cycle.
     fn lead_to(&mut self, wait: &Wait, holder: &OwnerBuf, is_behind: bool) -> bool {
         let number = self.steps.len();
-        let is_asker = *holder == *self.new_waiter.owner;
+        let is_requester = *holder == *self.new_waiter.owner;
         self.steps.push(Step {
             owner: wait.owner.clone(),
             lock: wait.lock.clone(),
@@ -256,8 +256,8 @@ impl<C: Client> Search<'_, C> {
             is_behind,
             after: wait.after,
         });
-        if is_asker || !self.seen.insert(holder.clone()) {
-            return is_asker;
+        if is_requester || !self.seen.insert(holder.clone()) {
+            return is_requester;
         }
         let db = wait.lock.db;
         for (lock, place) in self.table.waits_of(holder).take(self.left) {

@@ -5,7 +5,7 @@ use super::lease::Deadline;
 use super::name::Lock;
 use super::record::{Owner, OwnerBuf, RequestId};
 use super::refusal::Refusal;
-use super::rules::{Asker, LockState, Put, Write};
+use super::rules::{LockState, Put, Requester, Write};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 
@@ -40,7 +40,7 @@ pub trait Keyspace {
     fn state(
         &mut self,
         lock: Lock<'_>,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal>;
 

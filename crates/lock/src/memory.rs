@@ -6,7 +6,7 @@ use super::lease::Deadline;
 use super::name::Lock;
 use super::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
-use super::rules::{Asker, Hold, LockState, Put, Share, Shares, Write};
+use super::rules::{Hold, LockState, Put, Requester, Share, Shares, Write};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl Keyspace for Memory {
     fn state(
         &mut self,
         lock: Lock<'_>,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal> {
         if let Some(Value::Shares(rows)) = self.get(lock) {
@@ -89,15 +89,17 @@ impl Keyspace for Memory {
         let Some(next_expiry) = rows.iter().map(|row| row.deadline).min() else {
             return Ok(LockState::Free);
         };
-        let own = rows.iter().find(|row| row.owner.as_owner() == asker.owner);
+        let own = rows
+            .iter()
+            .find(|row| row.owner.as_owner() == requester.owner);
         Ok(LockState::Shared(Shares {
             own: own.map(|row| Share {
                 token: Some(row.token),
                 deadline: row.deadline,
-                is_repeated: asker.request.is_some()
-                    && row.request.as_ref().map(RequestIdBuf::as_request) == asker.request,
+                is_repeated: requester.request.is_some()
+                    && row.request.as_ref().map(RequestIdBuf::as_request) == requester.request,
             }),
-            count: asker.counts.then_some(rows.len()),
+            count: requester.counts.then_some(rows.len()),
             next_expiry,
             highest: rows.iter().map(|row| row.token).max(),
         }))

@@ -7,7 +7,7 @@
 //! for clock drift, and by 2 ms for the precision of leases.
 
 use super::lease::Ttl;
-use super::time::{Now, SteadyMillis, UnixMicros};
+use super::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
 /// A longer gap between heartbeats counts as a stall, as caused by a paused process, a live migration or memory
@@ -25,19 +25,19 @@ pub enum Doubt {
     /// primary may be waiting for the leases to expire.
     Unconfirmed,
     /// The replicas are back, but may have followed another primary, whose leases can last up to `until`.
-    Replaced { until: SteadyMillis },
+    Replaced { until: MonotonicMillis },
 }
 
 /// The state of the quiet time, during which the server grants no locks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
-    until: Option<SteadyMillis>,
+    until: Option<MonotonicMillis>,
     /// The length of a quiet time whose countdown has not started yet, or 0.
     suspended_ms: u64,
     /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
     worked_at: Option<UnixMicros>,
     /// When the pause after the last stall ends.
-    recovering_until: Option<SteadyMillis>,
+    recovering_until: Option<MonotonicMillis>,
     /// Blocks grants until it is set to `None`, even after [`end`](Self::end).
     pub doubt: Option<Doubt>,
 }
@@ -47,8 +47,12 @@ impl Quiet {
     /// Stalls are ignored unless a failover could replace this server.
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
         if self.has_stalled(now) {
-            let end = now.steady.as_millis().0.saturating_add(STALL_RECOVERY_MS);
-            self.recovering_until = Some(SteadyMillis(end));
+            let end = now
+                .monotonic
+                .as_millis()
+                .0
+                .saturating_add(STALL_RECOVERY_MS);
+            self.recovering_until = Some(MonotonicMillis(end));
             self.until = self.until.max(self.recovering_until);
         }
         self.worked_at = is_replaceable.then_some(now.wall);
@@ -56,7 +60,7 @@ impl Quiet {
 
     /// Whether the server stalled recently, so that its view of its replicas may be stale.
     pub fn is_recovering_from_stall(self, now: Now) -> bool {
-        self.has_stalled(now) || Some(now.steady.as_millis()) < self.recovering_until
+        self.has_stalled(now) || Some(now.monotonic.as_millis()) < self.recovering_until
     }
 
     /// Whether the server's replica count cannot be trusted, in which case no lease may be extended.
@@ -70,7 +74,7 @@ impl Quiet {
             return Some(0);
         }
         let woke_at = self.recovering_until?.0.saturating_sub(STALL_RECOVERY_MS);
-        Some(now.steady.as_millis().0.saturating_sub(woke_at))
+        Some(now.monotonic.as_millis().0.saturating_sub(woke_at))
     }
 
     fn has_stalled(self, now: Now) -> bool {
@@ -80,9 +84,9 @@ impl Quiet {
 
     /// Starts a quiet time for leases of up to `ms` milliseconds, of which `passed_ms` have already
     /// passed.
-    pub fn begin(&mut self, ms: u64, passed_ms: u64, now: SteadyMillis) {
+    pub fn begin(&mut self, ms: u64, passed_ms: u64, now: MonotonicMillis) {
         let left = with_drift(ms).saturating_sub(passed_ms);
-        self.until = Some(SteadyMillis(now.0.saturating_add(left)));
+        self.until = Some(MonotonicMillis(now.0.saturating_add(left)));
         self.suspended_ms = 0;
     }
 
@@ -99,9 +103,9 @@ impl Quiet {
     }
 
     /// Starts the countdown of a suspended quiet time.
-    pub fn resume(&mut self, now: SteadyMillis) {
+    pub fn resume(&mut self, now: MonotonicMillis) {
         let end = now.0.saturating_add(mem::take(&mut self.suspended_ms));
-        self.until = self.until.max(Some(SteadyMillis(end)));
+        self.until = self.until.max(Some(MonotonicMillis(end)));
     }
 
     /// The remaining quiet time in milliseconds, or 0 if the server may grant. At least 1 while there is a [`Doubt`].
@@ -110,7 +114,7 @@ impl Quiet {
             None => 0,
             Some(Doubt::Unconfirmed) => 1,
             Some(Doubt::Replaced { until }) => {
-                until.0.saturating_sub(now.steady.as_millis().0).max(1)
+                until.0.saturating_sub(now.monotonic.as_millis().0).max(1)
             }
         };
         self.left_without_doubt(now).max(of_doubt)
@@ -118,8 +122,10 @@ impl Quiet {
 
     /// Like [`left`](Self::left), but ignores any [`Doubt`].
     pub fn left_without_doubt(self, now: Now) -> u64 {
-        let steady = now.steady.as_millis().0;
-        let left = self.until.map_or(0, |until| until.0.saturating_sub(steady));
+        let monotonic = now.monotonic.as_millis().0;
+        let left = self
+            .until
+            .map_or(0, |until| until.0.saturating_sub(monotonic));
         let left = left.max(self.suspended_ms);
         if self.has_stalled(now) {
             left.max(STALL_RECOVERY_MS)
@@ -129,7 +135,7 @@ impl Quiet {
     }
 
     /// When to call [`end`](Self::end). `None` if there is no quiet time, or it is open-ended.
-    pub fn until(self) -> Option<SteadyMillis> {
+    pub fn until(self) -> Option<MonotonicMillis> {
         self.until.filter(|_| !self.is_open_ended())
     }
 
@@ -159,7 +165,7 @@ pub struct MaxTtl {
     /// The current limit, or 0 for no limit.
     ms: u64,
     /// The previous, higher limit, and when the last lease granted under it expires.
-    former: Option<(u64, SteadyMillis)>,
+    former: Option<(u64, MonotonicMillis)>,
 }
 
 impl MaxTtl {
@@ -169,9 +175,9 @@ impl MaxTtl {
     }
 
     /// Changes the setting.
-    pub fn set(&mut self, ms: u64, now: SteadyMillis) {
+    pub fn set(&mut self, ms: u64, now: MonotonicMillis) {
         if ms < self.ms {
-            let end = SteadyMillis(now.0.saturating_add(self.ms));
+            let end = MonotonicMillis(now.0.saturating_add(self.ms));
             let (longest, last) = self.former(now).unwrap_or((0, end));
             self.former = Some((longest.max(self.ms), last.max(end)));
         }
@@ -193,7 +199,7 @@ impl MaxTtl {
     }
 
     /// The longest TTL that a currently held lock can have, in milliseconds, or 0 if there is no limit.
-    pub fn longest(self, now: SteadyMillis) -> u64 {
+    pub fn longest(self, now: MonotonicMillis) -> u64 {
         match self.former(now) {
             Some((ms, _)) if self.ms > 0 => ms.max(self.ms),
             _ => self.ms,
@@ -201,7 +207,7 @@ impl MaxTtl {
     }
 
     /// The previous limit, while a lease granted under it may still be running.
-    fn former(self, now: SteadyMillis) -> Option<(u64, SteadyMillis)> {
+    fn former(self, now: MonotonicMillis) -> Option<(u64, MonotonicMillis)> {
         self.former.filter(|(_, end)| now < *end)
     }
 }
@@ -210,10 +216,10 @@ impl MaxTtl {
 mod tests {
     use super::*;
 
-    fn now(wall_ms: u64, steady_ms: u64) -> Now {
+    fn now(wall_ms: u64, monotonic_ms: u64) -> Now {
         Now {
             wall: UnixMicros(wall_ms * 1_000),
-            steady: SteadyMillis(steady_ms).as_micros(),
+            monotonic: MonotonicMillis(monotonic_ms).as_micros(),
         }
     }
 
@@ -233,7 +239,7 @@ mod tests {
         }
         assert_eq!(quiet.left(later), 0);
         // A stall does not shorten a longer quiet time.
-        quiet.begin(100_000, 0, SteadyMillis(2_000));
+        quiet.begin(100_000, 0, MonotonicMillis(2_000));
         quiet.heartbeat(true, now(20_000, 2_000));
         assert_eq!(quiet.left(now(20_000, 2_000)), 101_002);
         quiet.end();
@@ -246,17 +252,17 @@ mod tests {
         let mut quiet = Quiet::default();
         let at = |ms| now(0, ms);
         assert_eq!(quiet.left(at(0)), 0);
-        quiet.begin(1_000, 0, SteadyMillis(500));
+        quiet.begin(1_000, 0, MonotonicMillis(500));
         assert_eq!(quiet.left(at(500)), 1_012);
         assert_eq!(quiet.left(at(1_511)), 1);
         assert_eq!(quiet.left(at(1_512)), 0);
-        assert_eq!(quiet.until(), Some(SteadyMillis(1_512)));
+        assert_eq!(quiet.until(), Some(MonotonicMillis(1_512)));
         assert!(quiet.end());
         assert!(!quiet.end());
-        quiet.begin(u64::MAX, 0, SteadyMillis(2_000));
+        quiet.begin(u64::MAX, 0, MonotonicMillis(2_000));
         assert!(quiet.left(at(u64::MAX - 1)) > 0);
         for (passed_ms, left) in [(0, 1_012), (1_011, 1), (1_012, 0), (9_000, 0)] {
-            quiet.begin(1_000, passed_ms, SteadyMillis(3_000));
+            quiet.begin(1_000, passed_ms, MonotonicMillis(3_000));
             assert_eq!(quiet.left(at(3_000)), left);
         }
     }
@@ -266,7 +272,7 @@ mod tests {
         let mut quiet = Quiet::default();
         quiet.begin_suspended(1_000);
         assert_eq!((quiet.left(now(0, 90_000)), quiet.until()), (1_012, None));
-        quiet.resume(SteadyMillis(90_000));
+        quiet.resume(MonotonicMillis(90_000));
         assert_eq!(quiet.left(now(0, 91_011)), 1);
         assert_eq!(quiet.left(now(0, 91_012)), 0);
         quiet.begin_suspended(1_000);
@@ -279,7 +285,7 @@ mod tests {
         let mut max = MaxTtl::default();
         let ttl = |ms| Ttl::from_millis(ms).expect("in range");
         assert!(max.allows(ttl(crate::lease::MAX_TTL_MS)));
-        assert_eq!(max.longest(SteadyMillis(0)), 0);
+        assert_eq!(max.longest(MonotonicMillis(0)), 0);
         for (at, ms, longest) in [
             (0, 1_000, 1_000),
             (100, 5_000, 5_000),
@@ -291,8 +297,8 @@ mod tests {
             (5_500, 500, 1_000),
             (6_400, 500, 500),
         ] {
-            max.set(ms, SteadyMillis(at));
-            assert_eq!(max.longest(SteadyMillis(at)), longest, "at {at}");
+            max.set(ms, MonotonicMillis(at));
+            assert_eq!(max.longest(MonotonicMillis(at)), longest, "at {at}");
         }
         assert!(max.allows(ttl(500)) && !max.allows(ttl(501)));
         assert_eq!(

@@ -27,23 +27,23 @@ impl UnixMicros {
 /// A moment on the monotonic clock, in milliseconds since an arbitrary start. Waits are measured by
 /// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct SteadyMillis(pub u64);
+pub struct MonotonicMillis(pub u64);
 
-impl SteadyMillis {
+impl MonotonicMillis {
     /// The beginning of this millisecond.
-    pub fn as_micros(self) -> SteadyMicros {
-        SteadyMicros(self.0.saturating_mul(1_000))
+    pub fn as_micros(self) -> MonotonicMicros {
+        MonotonicMicros(self.0.saturating_mul(1_000))
     }
 }
 
 /// A moment on the monotonic clock, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct SteadyMicros(pub u64);
+pub struct MonotonicMicros(pub u64);
 
-impl SteadyMicros {
+impl MonotonicMicros {
     /// Rounds down to whole milliseconds.
-    pub fn as_millis(self) -> SteadyMillis {
-        SteadyMillis(self.0 / 1_000)
+    pub fn as_millis(self) -> MonotonicMillis {
+        MonotonicMillis(self.0 / 1_000)
     }
 }
 
@@ -52,5 +52,5 @@ impl SteadyMicros {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
     pub wall: UnixMicros,
-    pub steady: SteadyMicros,
+    pub monotonic: MonotonicMicros,
 }

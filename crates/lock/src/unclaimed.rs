@@ -12,7 +12,7 @@ use crate::fence::Token;
 use crate::lease::Deadline;
 use crate::name::Lock;
 use crate::record::{Owner, RequestId};
-use crate::time::SteadyMillis;
+use crate::time::MonotonicMillis;
 use foldhash::quality::RandomState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
@@ -22,7 +22,7 @@ use std::hash::BuildHasher;
 pub struct Rank {
     /// The waiter's ticket number.
     pub(crate) number: u64,
-    pub(crate) since: SteadyMillis,
+    pub(crate) since: MonotonicMillis,
 }
 
 /// A hash of a lock, an owner and a request id. A collision could change the order of a queue, but grants nothing.
@@ -35,7 +35,7 @@ pub(crate) struct Provisional {
     /// The provisional deadline, or `None` if the grant was announced with its full lease.
     pub(crate) lease: Option<Deadline>,
     /// When the keep time ends.
-    pub(crate) until: SteadyMillis,
+    pub(crate) until: MonotonicMillis,
     /// The queue position to resume. Set only if the lease ends before the keep time does.
     pub(crate) capped: Option<(PlaceId, Rank)>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Unclaimed {
     hasher: RandomState,
     grants: BTreeMap<Token, Provisional>,
     ranks: BTreeMap<PlaceId, Token>,
-    ends: BTreeSet<(SteadyMillis, Token)>,
+    ends: BTreeSet<(MonotonicMillis, Token)>,
 }
 
 impl Unclaimed {
@@ -62,7 +62,7 @@ impl Unclaimed {
         )
     }
 
-    pub(crate) fn insert(&mut self, token: Token, grant: Provisional, now: SteadyMillis) {
+    pub(crate) fn insert(&mut self, token: Token, grant: Provisional, now: MonotonicMillis) {
         // Expire up to two entries per insert, so that the table cannot outgrow the periodic clean-up.
         self.expire(now, 2);
         self.remove(token);
@@ -90,7 +90,7 @@ impl Unclaimed {
         &mut self,
         token: Token,
         lease: Option<Deadline>,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) -> bool {
         self.remove(token)
             .is_some_and(|grant| now < grant.until && lease.is_some() && grant.lease == lease)
@@ -102,7 +102,7 @@ impl Unclaimed {
         lock: Lock<'_>,
         owner: Owner<'_>,
         request: RequestId<'_>,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) -> Option<Rank> {
         if self.ranks.is_empty() {
             return None;
@@ -113,7 +113,7 @@ impl Unclaimed {
     }
 
     /// Removes up to `count` entries whose keep time is over.
-    pub(crate) fn expire(&mut self, now: SteadyMillis, count: usize) {
+    pub(crate) fn expire(&mut self, now: MonotonicMillis, count: usize) {
         for _ in 0..count {
             match self.ends.first() {
                 Some(&(until, token)) if until <= now => self.remove(token),

@@ -1,6 +1,6 @@
 //! When the engine's timer must next fire.
 
-use super::time::{SteadyMicros, UnixMicros};
+use super::time::{MonotonicMicros, UnixMicros};
 
 /// The next deadline on each clock. They are absolute, so a change can be detected without reading a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -10,14 +10,14 @@ pub struct Wakeup {
     /// The first expiry of a lease that somebody waits for.
     pub expiry: Option<UnixMicros>,
     /// The earliest deadline on the monotonic clock.
-    pub steady: Option<SteadyMicros>,
+    pub monotonic: Option<MonotonicMicros>,
 }
 
 impl Wakeup {
     /// Adds a monotonic deadline, keeping whichever is earlier.
     #[must_use]
-    pub fn and_at(mut self, steady: Option<SteadyMicros>) -> Self {
-        self.steady = match (self.steady, steady) {
+    pub fn and_at(mut self, monotonic: Option<MonotonicMicros>) -> Self {
+        self.monotonic = match (self.monotonic, monotonic) {
             (Some(first), Some(other)) => Some(first.min(other)),
             (first, other) => first.or(other),
         };

@@ -14,7 +14,7 @@ use super::quiet::MaxTtl;
 use super::record::OwnerBuf;
 use super::refusal::Refusal;
 use super::rules::{LockState, lease};
-use super::time::{SteadyMillis, UnixMillis};
+use super::time::{MonotonicMillis, UnixMillis};
 use super::users::User;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
@@ -36,10 +36,10 @@ pub struct Watch {
     pub token: Token,
     pub ttl: Ttl,
     /// When renewals end.
-    pub until: SteadyMillis,
+    pub until: MonotonicMillis,
     user: Rc<User>,
     /// When the next renewal is due.
-    due: SteadyMillis,
+    due: MonotonicMillis,
     /// Whether the next renewal retries one that the server refused.
     is_retry: bool,
 }
@@ -52,14 +52,14 @@ impl Watch {
             token,
             ttl,
             user,
-            until: SteadyMillis(0),
-            due: SteadyMillis(0),
+            until: MonotonicMillis(0),
+            due: MonotonicMillis(0),
             is_retry: false,
         }
     }
 
     /// Whether the renewal is so late that the delay may have let the lease expire.
-    pub fn is_overdue(&self, now: SteadyMillis) -> bool {
+    pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
         self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
 
@@ -83,8 +83,8 @@ impl Watch {
 pub struct Lost;
 
 /// When the next renewal is due: a third of the TTL after `now`.
-fn next_due(ttl: Ttl, now: SteadyMillis) -> SteadyMillis {
-    SteadyMillis(now.0.saturating_add(period_ms(ttl)))
+fn next_due(ttl: Ttl, now: MonotonicMillis) -> MonotonicMillis {
+    MonotonicMillis(now.0.saturating_add(period_ms(ttl)))
 }
 
 fn period_ms(ttl: Ttl) -> u64 {
@@ -136,7 +136,7 @@ pub struct WatchLimits {
 pub struct WatchTable {
     pub limits: WatchLimits,
     watches: BTreeMap<WatchKey, Watch>,
-    due: BTreeSet<(SteadyMillis, WatchKey)>,
+    due: BTreeSet<(MonotonicMillis, WatchKey)>,
     clients: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
     /// Watches of closed connections that have not been removed yet.
     gone: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
@@ -255,9 +255,9 @@ impl WatchTable {
     }
 
     /// Starts a watch, and replaces one that the connection already has on this hold.
-    pub fn watch(&mut self, lock: LockName, client: ClientId, watch: Watch, now: SteadyMillis) {
+    pub fn watch(&mut self, lock: LockName, client: ClientId, watch: Watch, now: MonotonicMillis) {
         let watch = Watch {
-            until: SteadyMillis(now.0.saturating_add(self.limits.max_hold_ms)),
+            until: MonotonicMillis(now.0.saturating_add(self.limits.max_hold_ms)),
             due: next_due(watch.ttl, now),
             ..watch
         };
@@ -274,18 +274,18 @@ impl WatchTable {
     }
 
     /// Reschedules a hold's watches after its lease changed, so that they renew within a third of `left_ms`.
-    pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: SteadyMillis) {
-        let soon = SteadyMillis(now.0.saturating_add((left_ms / 3).max(1)));
+    pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: MonotonicMillis) {
+        let soon = MonotonicMillis(now.0.saturating_add((left_ms / 3).max(1)));
         self.renew_by(lock, token, soon, false);
     }
 
     /// Schedules a retry within `in_ms`, after the server refused a renewal.
-    pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: SteadyMillis) {
-        let soon = SteadyMillis(now.0.saturating_add(in_ms.max(1)));
+    pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: MonotonicMillis) {
+        let soon = MonotonicMillis(now.0.saturating_add(in_ms.max(1)));
         self.renew_by(lock, token, soon, true);
     }
 
-    fn renew_by(&mut self, lock: Lock<'_>, token: Token, soon: SteadyMillis, is_retry: bool) {
+    fn renew_by(&mut self, lock: Lock<'_>, token: Token, soon: MonotonicMillis, is_retry: bool) {
         for (key, watch) in self.watches.range_mut(all_of(lock, token)) {
             watch.is_retry |= is_retry;
             if soon < watch.due {
@@ -375,14 +375,14 @@ impl WatchTable {
     }
 
     /// When the next renewal is due, or `None` if there are no watches.
-    pub fn next_due(&self) -> Option<SteadyMillis> {
+    pub fn next_due(&self) -> Option<MonotonicMillis> {
         self.due.first().map(|(due, _)| *due)
     }
 
     /// Returns one watch that is due at `now`, and reschedules or removes it. Caps its TTL at the current `max_ttl`.
     pub fn take_due(
         &mut self,
-        now: SteadyMillis,
+        now: MonotonicMillis,
         max_ttl: MaxTtl,
     ) -> Option<(LockName, Watch, Due)> {
         let (due, key) = self.due.first()?;
@@ -513,14 +513,14 @@ mod tests {
     #[test]
     fn a_watch_ends_when_it_is_as_old_as_it_may_be() {
         let mut table = table(25);
-        table.watch(lock(1), ClientId(1), watch(30), SteadyMillis(0));
+        table.watch(lock(1), ClientId(1), watch(30), MonotonicMillis(0));
         let mut at = |now| {
             let due = table
-                .take_due(SteadyMillis(now), MaxTtl::default())
+                .take_due(MonotonicMillis(now), MaxTtl::default())
                 .map(|(_, _, due)| due);
             assert!(
                 table
-                    .take_due(SteadyMillis(now), MaxTtl::default())
+                    .take_due(MonotonicMillis(now), MaxTtl::default())
                     .is_none()
             );
             due
@@ -543,7 +543,7 @@ mod tests {
                 user: Rc::clone(&user),
                 ..watch(30)
             };
-            table.watch(lock(number), ClientId(client), watch, SteadyMillis(0));
+            table.watch(lock(number), ClientId(client), watch, MonotonicMillis(0));
         };
         add(&mut table, 1, 1);
         let others = [lock(8), lock(9)];
@@ -571,7 +571,7 @@ mod tests {
     fn what_a_lost_connection_had_goes_in_steps() {
         let mut table = table(1_000);
         for number in 0..5 {
-            table.watch(lock(number), ClientId(1), watch(30), SteadyMillis(0));
+            table.watch(lock(number), ClientId(1), watch(30), MonotonicMillis(0));
         }
         table.client_gone(ClientId(1), 2);
         assert_eq!((table.len(), table.has_gone()), (3, true));
@@ -587,7 +587,7 @@ mod tests {
                 db,
                 key: key.into(),
             };
-            table.watch(lock, ClientId(client), watch(30), SteadyMillis(0));
+            table.watch(lock, ClientId(client), watch(30), MonotonicMillis(0));
         };
         begin(0, b"b", 1);
         begin(0, b"", 2);
@@ -611,17 +611,17 @@ mod tests {
     #[test]
     fn a_shorter_lease_is_renewed_sooner() {
         let mut table = table(10_000);
-        table.watch(lock(1), ClientId(1), watch(3_000), SteadyMillis(0));
-        table.watch(lock(2), ClientId(1), watch(3_000), SteadyMillis(0));
-        table.note_lease(lock(1).as_lock(), token(), 300, SteadyMillis(50));
-        assert_eq!(table.next_due(), Some(SteadyMillis(150)));
-        table.note_lease(lock(1).as_lock(), token(), 9_000, SteadyMillis(50));
-        assert_eq!(table.next_due(), Some(SteadyMillis(150)));
-        let due = table.take_due(SteadyMillis(150), MaxTtl::default());
+        table.watch(lock(1), ClientId(1), watch(3_000), MonotonicMillis(0));
+        table.watch(lock(2), ClientId(1), watch(3_000), MonotonicMillis(0));
+        table.note_lease(lock(1).as_lock(), token(), 300, MonotonicMillis(50));
+        assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
+        table.note_lease(lock(1).as_lock(), token(), 9_000, MonotonicMillis(50));
+        assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
+        let due = table.take_due(MonotonicMillis(150), MaxTtl::default());
         assert_eq!(due.map(|(found, ..)| found), Some(lock(1)));
         assert!(
             table
-                .take_due(SteadyMillis(150), MaxTtl::default())
+                .take_due(MonotonicMillis(150), MaxTtl::default())
                 .is_none()
         );
     }
@@ -630,7 +630,7 @@ mod tests {
         #[test]
         fn a_renewal_comes_after_at_most_a_third(ttl in 1..100_000i64, now in 0..1_000_000u64) {
             let ttl_ms = Ttl::from_millis(ttl).expect("in range");
-            let due = next_due(ttl_ms, SteadyMillis(now)).0;
+            let due = next_due(ttl_ms, MonotonicMillis(now)).0;
             let third = (ttl.unsigned_abs() / 3).max(1);
             prop_assert_eq!(due, now + third);
         }
@@ -646,7 +646,7 @@ mod tests {
             for (op, number, client, ttl) in ops {
                 match op {
                     0 | 1 => {
-                        let now = SteadyMillis(now);
+                        let now = MonotonicMillis(now);
                         table.watch(lock(number), ClientId(client), watch(ttl), now);
                         list.retain(|entry| (entry.0, entry.1) != (number, client));
                         let ttl_ms = Ttl::from_millis(ttl).expect("in range");
@@ -663,14 +663,14 @@ mod tests {
                     _ => now += ttl.unsigned_abs(),
                 }
                 let mut taken: Vec<u8> = Vec::new();
-                while let Some((lock, ..)) = table.take_due(SteadyMillis(now), MaxTtl::default()) {
+                while let Some((lock, ..)) = table.take_due(MonotonicMillis(now), MaxTtl::default()) {
                     taken.push(lock.key[0]);
                 }
                 let mut expected = Vec::new();
                 for entry in list.iter_mut().filter(|entry| entry.2 <= now) {
                     expected.push(entry.0);
                     let ttl_ms = Ttl::from_millis(entry.3).expect("in range");
-                    entry.2 = next_due(ttl_ms, SteadyMillis(now)).0;
+                    entry.2 = next_due(ttl_ms, MonotonicMillis(now)).0;
                 }
                 taken.sort_unstable();
                 expected.sort_unstable();
@@ -678,7 +678,7 @@ mod tests {
                 prop_assert_eq!(table.len(), list.len());
                 prop_assert_eq!(
                     table.next_due(),
-                    list.iter().map(|entry| SteadyMillis(entry.2)).min()
+                    list.iter().map(|entry| MonotonicMillis(entry.2)).min()
                 );
             }
             for client in 0..4 {

@@ -5,7 +5,7 @@
 
 use crate::round::Nodes;
 use lock::fence::Token;
-use lock::time::{SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, UnixMicros};
 
 /// How far proposals may run ahead of the clock to keep increasing, in microseconds. A larger gap means that the clock
 /// was set back, and proposals follow it. The nodes still ensure that granted tokens increase.
@@ -20,7 +20,7 @@ pub struct Reading {
 
 impl Reading {
     /// The node read `time` at some point between the request and its reply.
-    pub fn new(time: UnixMicros, asked: SteadyMicros, replied: SteadyMicros) -> Self {
+    pub fn new(time: UnixMicros, asked: MonotonicMicros, replied: MonotonicMicros) -> Self {
         Self {
             least: ahead(time, replied),
             most: ahead(time, asked),
@@ -28,7 +28,7 @@ impl Reading {
     }
 }
 
-fn ahead(wall: UnixMicros, now: SteadyMicros) -> i128 {
+fn ahead(wall: UnixMicros, now: MonotonicMicros) -> i128 {
     i128::from(wall.0) - i128::from(now.0)
 }
 
@@ -44,7 +44,7 @@ pub struct Clock {
 
 impl Clock {
     /// Records a reading of the coordinator's own clocks.
-    pub fn read(&mut self, now: SteadyMicros, wall: UnixMicros) {
+    pub fn read(&mut self, now: MonotonicMicros, wall: UnixMicros) {
         self.own = ahead(wall, now);
     }
 
@@ -74,7 +74,7 @@ impl Clock {
     }
 
     /// The corrected time as a token. `None` if it exceeds the largest token.
-    pub fn propose(&mut self, now: SteadyMicros) -> Option<Token> {
+    pub fn propose(&mut self, now: MonotonicMicros) -> Option<Token> {
         let wall = (i128::from(now.0) + self.corrected()).max(1);
         let wall = u64::try_from(wall).ok()?;
         let next = self.proposed.saturating_add(1);
@@ -93,7 +93,7 @@ mod tests {
 
     /// The token proposed at time 100, after probing three nodes at time 80 and getting their replies at 100.
     fn proposal(own: u64, of_nodes: &[u64]) -> u64 {
-        let (asked, now) = (SteadyMicros(80), SteadyMicros(100));
+        let (asked, now) = (MonotonicMicros(80), MonotonicMicros(100));
         let read = |time: &u64| Reading::new(UnixMicros(*time), asked, now);
         let mut clock = Clock::default();
         clock.read(now, UnixMicros(own));
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn proposals_rise_but_follow_a_clock_that_is_put_right() {
-        let now = SteadyMicros(5);
+        let now = MonotonicMicros(5);
         let mut clock = Clock::default();
         let proposals = [NOW, NOW, NOW - 9, NOW + HOUR, NOW + 9].map(|wall| {
             clock.read(now, UnixMicros(wall));

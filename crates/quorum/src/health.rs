@@ -4,7 +4,7 @@ use crate::clock::Reading;
 use crate::latency::Latency;
 use crate::reasons::printable_reason;
 use crate::round::{NodeSet, Nodes};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 
 /// A node's reply to `STATUS`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ struct Known {
 
 impl Known {
     /// Whether no vote is to be expected, however long a round waits.
-    fn is_gone(&self, now: SteadyMicros) -> bool {
+    fn is_gone(&self, now: MonotonicMicros) -> bool {
         match self.contact {
             Contact::Replied => false,
             Contact::Failed => self.is_faulty,
@@ -73,7 +73,7 @@ impl Known {
     }
 
     /// Whether no vote is to be expected within the node timeout.
-    fn is_behind(&self, now: SteadyMicros) -> bool {
+    fn is_behind(&self, now: MonotonicMicros) -> bool {
         self.contact == Contact::Late || self.is_gone(now)
     }
 }
@@ -135,7 +135,7 @@ impl Health {
     }
 
     /// The nodes whose votes a request need not wait for. Slow ones are among them if the others are a majority.
-    pub fn down(&self, now: SteadyMicros) -> NodeSet {
+    pub fn down(&self, now: MonotonicMicros) -> NodeSet {
         let behind = self.those(|known| known.is_behind(now));
         if self.is_majority_without(behind) {
             behind
@@ -146,14 +146,14 @@ impl Health {
 
     /// Whether the node is unreachable and the others are no majority. A vote would then arrive too late to count, and
     /// block other coordinators' clients until it is undone.
-    pub fn is_vote_futile(&self, node: usize, now: SteadyMicros) -> bool {
+    pub fn is_vote_futile(&self, node: usize, now: MonotonicMicros) -> bool {
         self.is_late(node)
             && self.is_out_of_reach(node, now)
             && !self.is_majority_without(self.down(now))
     }
 
     /// Whether a node has been silent for as long as a round waits, or took longer than that for its last reply.
-    pub fn is_out_of_reach(&self, node: usize, now: SteadyMicros) -> bool {
+    pub fn is_out_of_reach(&self, node: usize, now: MonotonicMicros) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.latency.is_out_of_reach(now))
     }
@@ -164,18 +164,18 @@ impl Health {
     }
 
     /// How many microseconds the last slow vote of a node took, if the node still counts as slow.
-    pub fn slowness(&self, node: usize, now: SteadyMicros) -> Option<u64> {
+    pub fn slowness(&self, node: usize, now: MonotonicMicros) -> Option<u64> {
         self.known.get(node)?.latency.slowness(now)
     }
 
     /// How many nodes count as slow.
-    pub fn slow(&self, now: SteadyMicros) -> usize {
+    pub fn slow(&self, now: MonotonicMicros) -> usize {
         self.those(|known| known.latency.slowness(now).is_some())
             .count()
     }
 
     /// How many microseconds the quickest majority takes for a vote, if every majority has a slow node.
-    pub fn slowness_of_majority(&self, now: SteadyMicros) -> Option<u64> {
+    pub fn slowness_of_majority(&self, now: MonotonicMicros) -> Option<u64> {
         let present = || self.known.iter().filter(|known| !known.is_gone(now));
         let is_quick =
             |known: &&Known| !known.is_behind(now) && known.latency.slowness(now).is_none();
@@ -189,17 +189,17 @@ impl Health {
     }
 
     /// Whether the node is slow, and no majority can be formed from fast nodes.
-    pub(crate) fn is_in_slow_majority(&self, node: usize, now: SteadyMicros) -> bool {
+    pub(crate) fn is_in_slow_majority(&self, node: usize, now: MonotonicMicros) -> bool {
         self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
     }
 
     /// The nodes that are slow, or whose last message timed out.
-    pub fn late(&self, now: SteadyMicros) -> NodeSet {
+    pub fn late(&self, now: MonotonicMicros) -> NodeSet {
         self.those(|known| known.contact == Contact::Late || known.latency.slowness(now).is_some())
     }
 
     /// Whether a round can still find a majority if it leaves these nodes out.
-    pub fn can_spare(&self, nodes: NodeSet, now: SteadyMicros) -> bool {
+    pub fn can_spare(&self, nodes: NodeSet, now: MonotonicMicros) -> bool {
         // A node that does not vote yet still replies to other messages.
         let gone = self.those(|known| {
             known.is_gone(now) || (known.is_faulty && known.contact == Contact::Replied)
@@ -279,7 +279,7 @@ mod tests {
     }
 
     fn votes(id: &str) -> Status {
-        let clock = Reading::new(UnixMicros(9), SteadyMicros(1), SteadyMicros(2));
+        let clock = Reading::new(UnixMicros(9), MonotonicMicros(1), MonotonicMicros(2));
         Status::Votes {
             id: id.into(),
             clock,
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn no_node_can_be_spared_beside_one_that_answers_and_does_not_vote() {
         let mut health = health("a,b,c", None);
-        let (slow, now) = ([1].into_iter().collect(), SteadyMicros(0));
+        let (slow, now) = ([1].into_iter().collect(), MonotonicMicros(0));
         assert!(health.can_spare(slow, now));
         health.heard(2, Status::Fails("NOVOTE".to_owned()));
         // The node rejects `VOTE` but accepts `UNVOTE`, so its last contact can be either.
@@ -343,9 +343,12 @@ mod tests {
             health
                 .latency(node)
                 .expect("a node")
-                .missed(SteadyMicros(0));
+                .missed(MonotonicMicros(0));
         };
-        let (soon, later) = (SteadyMicros(LONGEST_WAIT - 1), SteadyMicros(LONGEST_WAIT));
+        let (soon, later) = (
+            MonotonicMicros(LONGEST_WAIT - 1),
+            MonotonicMicros(LONGEST_WAIT),
+        );
         miss(&mut health, 0);
         assert!(!health.is_vote_futile(0, later));
         miss(&mut health, 1);

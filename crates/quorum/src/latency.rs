@@ -1,6 +1,6 @@
 //! Tracks the latency of one node.
 
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 
 /// The longest time that a round waits for late replies, in microseconds. It is just under the packages' timeout of two
 /// seconds, so that they receive `NOQUORUM` with its cause.
@@ -15,7 +15,7 @@ const REMEMBERED_FOR: u64 = 60_000_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Latency {
     /// The time of the node's last reply, or of its first timeout if it has never replied.
-    heard: Option<SteadyMicros>,
+    heard: Option<MonotonicMicros>,
     /// Whether the last reply took longer than [`LONGEST_WAIT`].
     is_too_slow: bool,
     slow_vote: Option<SlowVote>,
@@ -24,25 +24,25 @@ pub struct Latency {
 /// The last vote that came after the node timeout.
 #[derive(Clone, Copy, Debug)]
 struct SlowVote {
-    at: SteadyMicros,
+    at: MonotonicMicros,
     took: u64,
     in_time_since: u8,
 }
 
 impl Latency {
     /// Records any reply. `took` is its latency, if it was late.
-    pub fn heard(&mut self, took: Option<u64>, now: SteadyMicros) {
+    pub fn heard(&mut self, took: Option<u64>, now: MonotonicMicros) {
         self.heard = Some(now);
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }
 
     /// Records a timeout.
-    pub fn missed(&mut self, now: SteadyMicros) {
+    pub fn missed(&mut self, now: MonotonicMicros) {
         self.heard.get_or_insert(now);
     }
 
     /// Notes a vote that came after the node timeout.
-    pub fn voted_late(&mut self, took: u64, now: SteadyMicros) {
+    pub fn voted_late(&mut self, took: u64, now: MonotonicMicros) {
         self.slow_vote = Some(SlowVote {
             at: now,
             took,
@@ -60,14 +60,14 @@ impl Latency {
     }
 
     /// The latency of the last slow vote, if the node still counts as slow.
-    pub fn slowness(&self, now: SteadyMicros) -> Option<u64> {
+    pub fn slowness(&self, now: MonotonicMicros) -> Option<u64> {
         let vote = self.slow_vote?;
         (now.0.saturating_sub(vote.at.0) < REMEMBERED_FOR).then_some(vote.took)
     }
 
     /// Whether an overdue reply is unlikely to arrive within [`LONGEST_WAIT`].
-    pub(crate) fn is_out_of_reach(&self, now: SteadyMicros) -> bool {
-        let is_silent = |heard: SteadyMicros| now.0.saturating_sub(heard.0) >= LONGEST_WAIT;
+    pub(crate) fn is_out_of_reach(&self, now: MonotonicMicros) -> bool {
+        let is_silent = |heard: MonotonicMicros| now.0.saturating_sub(heard.0) >= LONGEST_WAIT;
         self.is_too_slow || self.heard.is_some_and(is_silent)
     }
 }

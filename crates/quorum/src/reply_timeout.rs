@@ -7,24 +7,24 @@
 use crate::health::Health;
 use crate::latency::LONGEST_WAIT;
 use crate::round::{NodeSet, Stake};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 
 /// The state from which one round's reply deadlines are computed.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplyTimeout {
-    start: SteadyMicros,
+    start: MonotonicMicros,
     /// The node timeout, in microseconds.
     timeout: u64,
     /// The nodes that were late before the round began.
     late: NodeSet,
     replied: NodeSet,
     /// When a majority had replied.
-    majority_at: Option<SteadyMicros>,
+    majority_at: Option<MonotonicMicros>,
 }
 
 impl ReplyTimeout {
     /// Creates the state for a round that starts now.
-    pub fn new(health: &Health, timeout: u64, now: SteadyMicros) -> Self {
+    pub fn new(health: &Health, timeout: u64, now: MonotonicMicros) -> Self {
         Self {
             start: now,
             timeout,
@@ -35,7 +35,7 @@ impl ReplyTimeout {
     }
 
     /// Records that a node has agreed or refused. Errors do not count.
-    pub fn replied(&mut self, node: usize, health: &Health, now: SteadyMicros) {
+    pub fn replied(&mut self, node: usize, health: &Health, now: MonotonicMicros) {
         self.replied.insert(node);
         if self.replied.count() >= health.nodes().majority() {
             self.majority_at.get_or_insert(now);
@@ -48,12 +48,13 @@ impl ReplyTimeout {
         node: usize,
         stake: Stake,
         health: &Health,
-        now: SteadyMicros,
-    ) -> SteadyMicros {
+        now: MonotonicMicros,
+    ) -> MonotonicMicros {
         if health.is_out_of_reach(node, self.start) {
             return self.start;
         }
-        let after = |moment: SteadyMicros, micros| SteadyMicros(moment.0.saturating_add(micros));
+        let after =
+            |moment: MonotonicMicros, micros| MonotonicMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
         // A node that lacks the lock replies without an fsync, so it always beats a slow node that has the lock.
         let is_needed = match stake {

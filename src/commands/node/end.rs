@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
 use lock::record::RequestIdBuf;
-use lock::rules::{Asker, Done};
+use lock::rules::{Done, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Holder, PartEnded};
 
@@ -31,7 +31,9 @@ pub(crate) fn run(
         token: options.token,
         of_share: of_share.as_ref().map(RequestIdBuf::as_request),
     };
-    let decision = part.decide(Asker::of(owner), |node, found, _| node.end(found, &holder))?;
+    let decision = part.decide(Requester::of(owner), |node, found, _| {
+        node.end(found, &holder)
+    })?;
     let missed = match decision {
         PartEnded::By(token, attempt, remainder) => {
             part.release(owner, token, remainder);

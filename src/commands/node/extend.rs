@@ -7,8 +7,8 @@ use crate::quiet::check_quorum_ttl;
 use crate::reply;
 use arguments::{Options, Word, owner, required, ttl};
 use lock::record::RequestIdBuf;
-use lock::rules::{Asker, Done};
-use lock::time::{Now, SteadyMillis};
+use lock::rules::{Done, Requester};
+use lock::time::{MonotonicMillis, Now};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Extended, Holder};
 
@@ -34,7 +34,7 @@ pub(crate) fn run_with(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
-    missing: fn(SteadyMillis, Now, bool) -> Reply,
+    missing: fn(MonotonicMillis, Now, bool) -> Reply,
 ) -> Result<Reply, Error> {
     let key = required(&mut args)?;
     let owner = owner(required(&mut args)?.bytes())?;
@@ -49,7 +49,7 @@ pub(crate) fn run_with(
         token: options.token,
         of_share: of_share.as_ref().map(RequestIdBuf::as_request),
     };
-    let (decision, is_shared) = part.decide(Asker::of(owner), |node, found, _| {
+    let (decision, is_shared) = part.decide(Requester::of(owner), |node, found, _| {
         (node.extend(found, &holder, ttl), found.state.is_shared())
     })?;
     let missed = match decision {

@@ -14,7 +14,7 @@ use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{Asker, LockState, Remainder};
+use lock::rules::{LockState, Remainder, Requester};
 use lock::time::Now;
 use module_api::{Arg, Context, Reply};
 use quorum::node::{Ballot, Found, Node, Place, Voted, Waiter};
@@ -51,11 +51,11 @@ impl<'c, 'm> Part<'c, 'm> {
     /// Reads the lock's state, and calls `decide` with it. Then publishes any resulting wake-ups to coordinators.
     pub(super) fn decide<R>(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         decide: impl FnOnce(&mut Node, &Found<'_>, &mut Fence) -> R,
     ) -> Result<R, Error> {
         let (lock, now) = (self.lock, self.now);
-        let state = self.keys.state(lock, asker, now.wall.as_millis())?;
+        let state = self.keys.state(lock, requester, now.wall.as_millis())?;
         let Locks { engine, node, .. } = &mut *self.module;
         observe(&mut engine.fence, &state, now);
         if let Some(token) = state.highest_token() {
@@ -71,7 +71,7 @@ impl<'c, 'm> Part<'c, 'm> {
         let decision = decide(node, &found, &mut engine.fence);
         let peak = &mut engine.stats.waiters_peak;
         *peak = (*peak).max(engine.waits.len() + node.waiters());
-        self.module.publish_calls(self.ctx);
+        self.module.publish_notifications(self.ctx);
         Ok(decision)
     }
 
@@ -154,10 +154,10 @@ pub(in crate::commands) fn note_released(
 ) {
     if lock.db == DB
         && module.node.remembers(lock)
-        && let Ok(LockState::Free) = keys.state(lock, Asker::of(owner), now.wall.as_millis())
+        && let Ok(LockState::Free) = keys.state(lock, Requester::of(owner), now.wall.as_millis())
     {
-        module.node.taken_away(lock, now);
-        module.publish_calls(ctx);
+        module.node.key_deleted(lock, now);
+        module.publish_notifications(ctx);
     }
 }
 

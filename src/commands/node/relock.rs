@@ -4,7 +4,7 @@ use super::part::{Part, check_grant};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, millis, owner, required, token, ttl, unsigned};
-use lock::time::{Now, SteadyMillis};
+use lock::time::{MonotonicMillis, Now};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::{Ballot, Window};
@@ -12,7 +12,7 @@ use quorum::node::{Ballot, Window};
 /// Restores a lock that this node has lost, but a majority of nodes still holds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
     run_with_window(ctx, args, module, |at, within, _| Window {
-        at: SteadyMillis(at),
+        at: MonotonicMillis(at),
         within,
     })
 }
@@ -40,7 +40,7 @@ pub(crate) fn run_with_window(
 
     let mut part = Part::open(ctx, module, key);
     let window = window(at, within, part.now);
-    let decision = part.decide(ballot.asked().asker(), |node, found, fence| {
+    let decision = part.decide(ballot.asked().requester(), |node, found, fence| {
         node.relock(found, &ballot, token, window, fence)
     })?;
     part.vote(&ballot, decision)

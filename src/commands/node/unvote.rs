@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required, unsigned};
-use lock::rules::{Asker, Done};
+use lock::rules::{Done, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
@@ -22,12 +22,12 @@ pub(crate) fn run(
     let waiter = options.place.map(waiter);
 
     let id = attempt.id();
-    let asker = Asker {
+    let requester = Requester {
         request: id.as_request(),
-        ..Asker::of(owner)
+        ..Requester::of(owner)
     };
     let mut part = Part::open(ctx, module, key);
-    let decision = part.decide(asker, |node, found, _| {
+    let decision = part.decide(requester, |node, found, _| {
         node.unvote(found, owner, attempt, waiter.as_ref())
     })?;
     Ok(match decision {

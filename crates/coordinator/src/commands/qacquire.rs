@@ -46,7 +46,7 @@ impl Command<Clients> for QuorumAcquire {
         let owner = owner_arg.owner()?.bytes();
         let mut job = Job::new(key.bytes(), owner, Task::Acquire { ttl, timeout });
         job.wants_share = is_shared;
-        job.returns_owner = owner_arg.is_made();
+        job.returns_owner = owner_arg.is_generated();
         clients.ask(ctx, job)
     }
 }

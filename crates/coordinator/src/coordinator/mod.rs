@@ -32,7 +32,7 @@ use super::link::{Outbound, Sent};
 use super::requests::{command_of, may_repeat};
 use backlog::Backlog;
 use lock::fence::Token;
-use lock::time::{SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, UnixMicros};
 use poll_table::Polls;
 use quorum::attempt::Attempt;
 use quorum::clock::Clock;
@@ -72,10 +72,10 @@ enum Purpose {
     /// A `STATUS` to a node that was unreachable. The enclosed vote is sent only if the node replies in time.
     BeforeVote(Message),
     /// A periodic `STATUS`, with the time at which it was sent.
-    Probe(SteadyMicros),
+    Probe(MonotonicMicros),
     /// `LOCK.INFO` for a survey, which also sends `Status`.
     Info,
-    Status(SteadyMicros),
+    Status(MonotonicMicros),
     /// Removes a waiter from the node's queue. The reply is ignored.
     Leave,
     /// A message from the node's [`Backlog`].
@@ -120,7 +120,7 @@ pub(super) struct Coordinator {
     overdue: HashMap<RoundId, Overdue>,
     /// The number of late votes since [`take_slow_votes`](Self::take_slow_votes).
     slow_votes: u64,
-    due: BTreeSet<(SteadyMicros, Due)>,
+    due: BTreeSet<(MonotonicMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
     done: Vec<Done>,
     log_lines: Vec<LogLine>,
@@ -129,7 +129,7 @@ pub(super) struct Coordinator {
 /// A request whose reply is not yet known to have reached its client.
 pub(super) struct Pending {
     job: Rc<Job>,
-    start: SteadyMicros,
+    start: MonotonicMicros,
     /// The first token that the request proposed, which is its rank in the queues.
     since: Option<Token>,
     stage: Stage,
@@ -144,7 +144,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    fn new(job: Rc<Job>, start: SteadyMicros, since: Option<Token>) -> Self {
+    fn new(job: Rc<Job>, start: MonotonicMicros, since: Option<Token>) -> Self {
         Self {
             job,
             start,
@@ -164,7 +164,7 @@ enum Stage {
     /// A round is in progress, or the reply is on its way to the client.
     Asking,
     /// The request pauses until this time.
-    Pausing(SteadyMicros),
+    Pausing(MonotonicMicros),
 }
 
 /// The overdue messages that a round or a survey still waits for.
@@ -173,7 +173,7 @@ struct Overdue {
     /// Each message with the result to assume if its reply never comes.
     messages: Vec<(Tag, Sent)>,
     /// The time of this round's [`Due::GiveUp`] timer.
-    timer: Option<SteadyMicros>,
+    timer: Option<MonotonicMicros>,
 }
 
 /// The action of a timer.
@@ -248,7 +248,7 @@ impl Coordinator {
     }
 
     /// Records a reading of this server's monotonic and wall clocks.
-    pub(super) fn read_clocks(&mut self, now: SteadyMicros, wall: UnixMicros) {
+    pub(super) fn read_clocks(&mut self, now: MonotonicMicros, wall: UnixMicros) {
         self.clock.read(now, wall);
     }
 
@@ -281,12 +281,12 @@ impl Coordinator {
     }
 
     /// When to call [`run_timers`](Self::run_timers).
-    pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
+    pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         self.due.first().map(|(at, _)| *at)
     }
 
     /// Begins a request.
-    pub(super) fn ask(&mut self, number: Number, job: Job, now: SteadyMicros, wall: UnixMicros) {
+    pub(super) fn ask(&mut self, number: Number, job: Job, now: MonotonicMicros, wall: UnixMicros) {
         self.read_clocks(now, wall);
         if matches!(job.task, Task::Info) {
             return self.survey(number, &job, now);
@@ -304,7 +304,7 @@ impl Coordinator {
 
     /// Retires this coordinator after a settings change. Requests go to [`take_moved`](Self::take_moved) instead of
     /// starting another round, because a majority of the old nodes need not overlap a majority of the new ones.
-    pub(super) fn retire(&mut self, now: SteadyMicros) {
+    pub(super) fn retire(&mut self, now: MonotonicMicros) {
         self.is_retired = true;
         for number in self.requests.keys().copied().collect::<Vec<_>>() {
             self.recheck_pause(number, now);
@@ -317,7 +317,7 @@ impl Coordinator {
     }
 
     /// Takes over a request from a retired coordinator. The request keeps its rank and its timeout.
-    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: SteadyMicros) {
+    pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: MonotonicMicros) {
         let pending = Pending {
             tie: moved.tie,
             ..Pending::new(moved.job, moved.start, moved.since)
@@ -327,7 +327,7 @@ impl Coordinator {
     }
 
     /// Cancels the request of a client that disconnected before its reply, and releases any grant.
-    pub(super) fn client_gone(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.remove(&number) else {
             return;
         };
@@ -359,7 +359,7 @@ impl Coordinator {
     }
 
     /// Handles the final result of a message. Called once per message.
-    fn replied(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: SteadyMicros) {
+    fn replied(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: MonotonicMicros) {
         match tag.purpose {
             Purpose::Round(message) => {
                 if let Some(reply) = self.round_replied(tag, message, sent, now)
@@ -385,7 +385,7 @@ impl Coordinator {
         tag: Tag,
         message: Message,
         sent: Sent,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> Option<NodeReply> {
         let running = self.rounds.get_mut(&tag.round)?;
         let number = running.number;
@@ -410,7 +410,7 @@ impl Coordinator {
     }
 
     /// Sends a deferred vote if the node replied to `STATUS` in time and the round is still undecided.
-    fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: SteadyMicros) {
+    fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: MonotonicMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
             (Some(running), Sent::Replied(_) | Sent::Failed(_)) => {
@@ -428,7 +428,7 @@ impl Coordinator {
     }
 
     /// Fires the timers that are due.
-    pub(super) fn run_timers(&mut self, now: SteadyMicros, wall: UnixMicros) {
+    pub(super) fn run_timers(&mut self, now: MonotonicMicros, wall: UnixMicros) {
         self.read_clocks(now, wall);
         while let Some((at, due)) = self.due.first().copied()
             && at <= now
@@ -451,14 +451,14 @@ impl Coordinator {
     }
 
     /// Begins a round of a request.
-    fn begin_round(&mut self, number: Number, now: SteadyMicros) {
+    fn begin_round(&mut self, number: Number, now: MonotonicMicros) {
         if let Some((round, steps)) = self.open_round(number, now) {
             self.execute_steps(round, steps, now);
         }
     }
 
     /// Creates a request's next round, and returns its first steps. `None` if this coordinator cannot run one.
-    fn open_round(&mut self, number: Number, now: SteadyMicros) -> Option<(RoundId, Vec<Step>)> {
+    fn open_round(&mut self, number: Number, now: MonotonicMicros) -> Option<(RoundId, Vec<Step>)> {
         if self.is_retired {
             let pending = self.requests.remove(&number);
             self.moved.extend(pending.map(|pending| (number, pending)));
@@ -501,7 +501,7 @@ impl Coordinator {
     }
 
     /// Executes the steps that a round has returned.
-    fn execute_steps(&mut self, round: RoundId, steps: Vec<Step>, now: SteadyMicros) {
+    fn execute_steps(&mut self, round: RoundId, steps: Vec<Step>, now: MonotonicMicros) {
         let outcome = steps.iter().find_map(|step| match step {
             Step::Reply(outcome) => Some(*outcome),
             Step::Send { .. } => None,
@@ -547,7 +547,7 @@ impl Coordinator {
     }
 
     /// Tells the client the outcome of a round, or schedules the next round.
-    fn conclude(&mut self, round: RoundId, outcome: Outcome, now: SteadyMicros) {
+    fn conclude(&mut self, round: RoundId, outcome: Outcome, now: MonotonicMicros) {
         let goes_on = self.pause_after(round, outcome, now);
         let Some(running) = self.rounds.get_mut(&round) else {
             return;
@@ -612,7 +612,7 @@ impl Coordinator {
     }
 
     /// The reply timeout for a round or survey that starts now.
-    fn reply_timeout(&self, now: SteadyMicros) -> ReplyTimeout {
+    fn reply_timeout(&self, now: MonotonicMicros) -> ReplyTimeout {
         ReplyTimeout::new(
             &self.health,
             self.node_timeout_ms.saturating_mul(1_000),

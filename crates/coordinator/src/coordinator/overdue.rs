@@ -3,14 +3,14 @@
 use super::watch::contact_of;
 use super::{Coordinator, Due, Purpose, RoundId, Tag};
 use crate::link::{Report, Sent};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::health::Contact;
 use quorum::reasons::NodeFailure;
 use quorum::round::{Message, Stake, Step};
 
 impl Coordinator {
     /// Handles a link's report on a message from [`take_outgoing`](Self::take_outgoing).
-    pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: SteadyMicros) {
+    pub(crate) fn reported(&mut self, tag: Tag, report: Report, now: MonotonicMicros) {
         self.record_latency(tag, &report, now);
         self.track_cleanup(tag, &report, now);
         self.resume_polls(tag, &report, now);
@@ -39,7 +39,7 @@ impl Coordinator {
     }
 
     /// Gives up the overdue messages of a round that are no longer worth waiting for, and sets the timer for the next.
-    pub(super) fn give_up_overdue(&mut self, round: RoundId, now: SteadyMicros) {
+    pub(super) fn give_up_overdue(&mut self, round: RoundId, now: MonotonicMicros) {
         while let Some(overdue) = self.overdue.get(&round) {
             let ends = overdue.messages.iter();
             let first = ends
@@ -81,7 +81,7 @@ impl Coordinator {
     }
 
     /// Updates the node's health and latency from a report.
-    fn record_latency(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+    fn record_latency(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         let is_of_round = matches!(tag.purpose, Purpose::Round(_) | Purpose::BeforeVote(_));
         match report {
             Report::Final(sent) if is_of_round => self.note_contact(tag.node, contact_of(sent)),
@@ -105,7 +105,7 @@ impl Coordinator {
         }
     }
 
-    fn awaited_until(&self, tag: Tag, now: SteadyMicros) -> SteadyMicros {
+    fn awaited_until(&self, tag: Tag, now: MonotonicMicros) -> MonotonicMicros {
         let of_round = || {
             let running = self.rounds.get(&tag.round)?;
             Some((running.reply_timeout, running.stake()))
@@ -133,7 +133,7 @@ impl Coordinator {
 
     /// Sends a message that was held up by a slow login, but only if its client still waits for the round. Otherwise a
     /// vote could arrive after its `UNVOTE`, or a release without a token after the owner's next vote.
-    fn send_again(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
+    fn send_again(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Purpose::Round(message) = tag.purpose else {
             return self.ask_for_survey(tag);
         };

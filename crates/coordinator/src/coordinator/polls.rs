@@ -10,12 +10,12 @@
 
 use super::{Coordinator, Number, Purpose, RoundId, Stage, Tag};
 use crate::link::Report;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::round::{Message, NodeReply, Step};
 
 impl Coordinator {
     /// Begins a poll of a request. False if it is postponed.
-    pub(super) fn poll(&mut self, number: Number, now: SteadyMicros) -> bool {
+    pub(super) fn poll(&mut self, number: Number, now: MonotonicMicros) -> bool {
         let has_room = self.has_room_for_poll(now);
         let Some(pending) = self.requests.get_mut(&number) else {
             return true;
@@ -35,7 +35,7 @@ impl Coordinator {
     }
 
     /// Frees the slot of a finished poll, and starts the postponed polls that now fit.
-    pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+    pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         if let Purpose::Round(Message::Vote { .. }) | Purpose::BeforeVote(_) = tag.purpose
             && !matches!(report, Report::Overdue(_))
             && let Some(rounds) = self.polls.unanswered.get_mut(tag.node)
@@ -55,13 +55,13 @@ impl Coordinator {
         }
     }
 
-    fn has_room_for_poll(&self, now: SteadyMicros) -> bool {
+    fn has_room_for_poll(&self, now: MonotonicMicros) -> bool {
         let full = self.polls.full();
         full.count() == 0 || self.health.can_spare(full, now)
     }
 
     /// Applies the restrictions for polls to a new round. Returns extra steps to execute after its votes.
-    fn restrict_poll(&mut self, round: RoundId, now: SteadyMicros) -> Vec<Step> {
+    fn restrict_poll(&mut self, round: RoundId, now: MonotonicMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();
         };

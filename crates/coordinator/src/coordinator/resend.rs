@@ -8,7 +8,7 @@ use super::backlog::{Backlog, Cleanup};
 use super::{Coordinator, LogLine, Purpose, RoundId, Running, Tag, Task};
 use crate::link::{Outbound, Report, Sent};
 use crate::requests::{command_of, rejects_request};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::round::{Message, Outcome};
 use std::rc::Rc;
 
@@ -39,7 +39,7 @@ impl Delivery {
 
 impl Coordinator {
     /// Updates a node's backlog from a link's report. Call it before the report can end its round.
-    pub(super) fn track_cleanup(&mut self, tag: Tag, report: &Report, now: SteadyMicros) {
+    pub(super) fn track_cleanup(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         match tag.purpose {
             Purpose::Round(message @ Message::Unvote { .. }) => {
                 self.track_unvote(tag, message, Delivery::of(report), now);
@@ -107,7 +107,13 @@ impl Coordinator {
         self.backlogs.get(node).map(Backlog::requeued)
     }
 
-    fn track_unvote(&mut self, tag: Tag, message: Message, delivery: Delivery, now: SteadyMicros) {
+    fn track_unvote(
+        &mut self,
+        tag: Tag,
+        message: Message,
+        delivery: Delivery,
+        now: MonotonicMicros,
+    ) {
         let backlog = self.backlogs.get_mut(tag.node);
         let overdue = backlog.and_then(|backlog| backlog.overdue.remove(&tag.round));
         if delivery != Delivery::Done
@@ -140,7 +146,7 @@ impl Coordinator {
         &mut self,
         round: RoundId,
         message: Message,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> Option<Cleanup> {
         let job = Rc::clone(&self.rounds.get(&round)?.job);
         let granted = match job.task {

@@ -2,7 +2,7 @@
 
 use super::running::Running;
 use super::{Coordinator, Due, Number, RoundId, Stage};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use quorum::node::Waiter;
 use quorum::round::{NodeReply, Outcome};
@@ -22,7 +22,7 @@ impl Coordinator {
         &mut self,
         round: RoundId,
         outcome: Outcome,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> bool {
         let delay = self.delay();
         let Some(running) = self.rounds.get(&round) else {
@@ -73,7 +73,7 @@ impl Coordinator {
     }
 
     /// Ends or shortens a request's pause if new replies or notifications allow that.
-    pub(super) fn recheck_pause(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn recheck_pause(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
         };
@@ -104,7 +104,7 @@ impl Coordinator {
     }
 
     /// Ends the pause of a request.
-    pub(super) fn wake(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn wake(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get_mut(&number) else {
             return;
         };
@@ -135,12 +135,12 @@ impl Coordinator {
     }
 
     /// Pauses a request. An existing pause can only be shortened.
-    pub(super) fn pause(&mut self, number: Number, pause: Duration, now: SteadyMicros) {
+    pub(super) fn pause(&mut self, number: Number, pause: Duration, now: MonotonicMicros) {
         let Some(pending) = self.requests.get_mut(&number) else {
             return;
         };
         let pause = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-        let mut until = SteadyMicros(now.0.saturating_add(pause));
+        let mut until = MonotonicMicros(now.0.saturating_add(pause));
         if let Stage::Pausing(before) = pending.stage {
             self.due.remove(&(before, Due::Retry(number)));
             until = until.min(before);
@@ -151,7 +151,7 @@ impl Coordinator {
 
     /// Ends the round of a non-blocking acquire if its votes are split and only nodes that are down have yet to reply.
     /// Otherwise each round of a tie would take a whole node timeout.
-    pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: SteadyMicros) {
+    pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
         };
@@ -194,7 +194,7 @@ impl Coordinator {
 }
 
 /// The longest pause after a round that has found the lock held everywhere. It grows with the time that the round took.
-fn max_poll_interval(running: &Running, now: SteadyMicros) -> Duration {
+fn max_poll_interval(running: &Running, now: MonotonicMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
     let rest = MAX_POLL_INTERVAL.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
     // Poll well before the nodes drop the place, which they do after ten times `keep_ms`.

@@ -3,7 +3,7 @@
 use super::job::{Job, Number, Task};
 use crate::link::Sent;
 use crate::requests::{rejects_request, reply_to};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::node::Waiter;
 use quorum::reasons::NodeFailure;
 use quorum::reply_timeout::ReplyTimeout;
@@ -31,7 +31,7 @@ pub(super) struct Running {
     pub(super) reply_timeout: ReplyTimeout,
     pub(super) outcome: Option<Outcome>,
     /// The time of this round's `Due::EndRound` timer.
-    pub(super) deadline: Option<SteadyMicros>,
+    pub(super) deadline: Option<MonotonicMicros>,
     pub(super) unanswered: usize,
     /// The nodes that this poll skips, because they have too many polls in flight.
     pub(super) left_out: NodeSet,
@@ -48,7 +48,7 @@ impl Running {
         request: Request,
         nodes: Nodes,
         reply_timeout: ReplyTimeout,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> (Self, Vec<Step>) {
         let (round, steps) = Round::new(request, nodes, now);
         let running = Self {
@@ -72,7 +72,7 @@ impl Running {
         &mut self,
         (node, message): (usize, Message),
         sent: Sent,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> (NodeReply, Vec<Step>) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if let Sent::Failed(reason) | Sent::Unknown(reason) = &sent

@@ -5,7 +5,7 @@ use super::watch::status_request;
 use super::{Coordinator, Purpose, Tag};
 use crate::link::{Outbound, Sent};
 use crate::requests::{info_command, info_of, status_of};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::health::{Status, faults};
 use quorum::info::{NodeInfo, State, state};
 use quorum::reply_timeout::ReplyTimeout;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The replies collected for one `LOCK.QINFO`.
 pub(super) struct Survey {
     number: Number,
-    start: SteadyMicros,
+    start: MonotonicMicros,
     pub(super) reply_timeout: ReplyTimeout,
     /// The `LOCK.INFO` command.
     command: Rc<Cmd>,
@@ -34,7 +34,7 @@ impl Survey {
 
 impl Coordinator {
     /// Starts a survey.
-    pub(super) fn survey(&mut self, number: Number, job: &Job, now: SteadyMicros) {
+    pub(super) fn survey(&mut self, number: Number, job: &Job, now: MonotonicMicros) {
         let round = self.next_round();
         let count = self.nodes.count();
         let survey = Survey {
@@ -73,7 +73,7 @@ impl Coordinator {
     }
 
     /// Records one of a node's two replies. The survey finishes when every node has replied or failed.
-    pub(super) fn surveyed(&mut self, tag: Tag, sent: Sent, now: SteadyMicros) {
+    pub(super) fn surveyed(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Some(mut survey) = self.surveys.remove(&tag.round) else {
             return;
         };

@@ -4,7 +4,7 @@ use super::{Coordinator, Job, Number, Purpose, RoundId, Tag};
 use crate::link::Outbound;
 use crate::requests::leave_command;
 use lock::fence::Token;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use quorum::node::{Place, Waiter};
 use redis::Cmd;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 impl Coordinator {
     /// Handles a node's notification that the lock is free for the waiter with the rank `since`.
-    pub(crate) fn notified(&mut self, node: usize, key: &[u8], since: Token, now: SteadyMicros) {
+    pub(crate) fn notified(&mut self, node: usize, key: &[u8], since: Token, now: MonotonicMicros) {
         if self.is_retired {
             // The current coordinator subscribes to the same channel, and handles the notification.
             return;
@@ -29,7 +29,7 @@ impl Coordinator {
     }
 
     /// Returns a request's place in the queues, and creates it if necessary.
-    pub(super) fn queue(&mut self, number: Number, now: SteadyMicros) -> Option<Rc<Waiter>> {
+    pub(super) fn queue(&mut self, number: Number, now: MonotonicMicros) -> Option<Rc<Waiter>> {
         let keep_ms = self.keep_ms(now);
         let pending = self.requests.get_mut(&number)?;
         if let Some(waiter) = &mut pending.waiter {
@@ -55,7 +55,7 @@ impl Coordinator {
 
     /// How long a node should keep a place after notifying its waiter. A slow majority delays both the notification and
     /// the next vote. Without a notification, a place lasts ten times as long, which must cover the postponed polls.
-    fn keep_ms(&self, now: SteadyMicros) -> u64 {
+    fn keep_ms(&self, now: MonotonicMicros) -> u64 {
         let slowness = self.health.slowness_of_majority(now).unwrap_or(0);
         let for_call = slowness.saturating_mul(2).min(LONGEST_WAIT);
         let for_backlog = self.polls.backlog() * slowness.min(LONGEST_WAIT) / 8;

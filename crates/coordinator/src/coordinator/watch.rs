@@ -3,7 +3,7 @@
 use super::{Coordinator, Purpose, RoundId, Tag};
 use crate::link::{Outbound, Report, Sent};
 use crate::requests::{status_command, status_of};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::health::{Contact, Status};
 use quorum::latency::LONGEST_WAIT;
 use std::mem;
@@ -18,13 +18,13 @@ const WRONG_CLOCK: u128 = 1_000_000;
 /// When to probe a node next.
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
-    From(SteadyMicros),
+    From(MonotonicMicros),
     /// A probe is in flight.
     UnderWay,
 }
 
 impl Probe {
-    pub(super) const DUE: Self = Self::From(SteadyMicros(0));
+    pub(super) const DUE: Self = Self::From(MonotonicMicros(0));
 }
 
 /// A line for the log.
@@ -35,7 +35,7 @@ pub(crate) enum LogLine {
 
 impl Coordinator {
     /// Sends the probes that are due. Call it several times a second.
-    pub(crate) fn watch(&mut self, now: SteadyMicros) {
+    pub(crate) fn watch(&mut self, now: MonotonicMicros) {
         for (node, probe) in self.probes.iter_mut().enumerate() {
             if matches!(*probe, Probe::From(from) if from <= now) {
                 *probe = Probe::UnderWay;
@@ -56,8 +56,8 @@ impl Coordinator {
         &mut self,
         tag: Tag,
         report: &Report,
-        asked: SteadyMicros,
-        now: SteadyMicros,
+        asked: MonotonicMicros,
+        now: MonotonicMicros,
     ) {
         let node = tag.node;
         let status = |sent: &Sent| status_of(sent.clone(), asked, now);
@@ -92,7 +92,7 @@ impl Coordinator {
             && matches!(report, Report::Final(_) | Report::Overdue(_))
             && let Some(probe) = self.probes.get_mut(node)
         {
-            let next = Probe::From(SteadyMicros(asked.0.saturating_add(PROBE_INTERVAL)));
+            let next = Probe::From(MonotonicMicros(asked.0.saturating_add(PROBE_INTERVAL)));
             *probe = if is_doubtful { Probe::DUE } else { next };
         }
         if !self.awaits_clocks() {
@@ -103,7 +103,7 @@ impl Coordinator {
     }
 
     /// Records a node's status, resumes its backlog, and logs any change.
-    fn note_status(&mut self, node: usize, status: Status, now: SteadyMicros) {
+    fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Answers
             && let Some(latency) = self.health.latency(node)

@@ -9,7 +9,7 @@ use super::host::Socket;
 use super::lookup::{Lookup, Route};
 use super::open::{Open, hard_deadline};
 use super::{Link, Report, State};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use std::io;
 use std::mem;
 use std::net::{IpAddr, SocketAddr};
@@ -20,7 +20,7 @@ const CHECK_NAME_EVERY: u64 = 2_000_000;
 
 impl<T: Copy> Link<T> {
     /// Begins to connect.
-    pub(super) fn open(&mut self, now: SteadyMicros) {
+    pub(super) fn open(&mut self, now: MonotonicMicros) {
         if let (Some(ip), None) = (self.ip(), &self.login.tls) {
             let addresses = vec![SocketAddr::new(ip, self.address.port)];
             let tls = None;
@@ -34,15 +34,15 @@ impl<T: Copy> Link<T> {
     }
 
     /// Connects after a look-up.
-    pub(super) fn resolved(&mut self, route: Route, now: SteadyMicros) {
-        self.next_name_check = SteadyMicros(now.0.saturating_add(CHECK_NAME_EVERY));
+    pub(super) fn resolved(&mut self, route: Route, now: MonotonicMicros) {
+        self.next_name_check = MonotonicMicros(now.0.saturating_add(CHECK_NAME_EVERY));
         let until = self.time_out(now);
         self.wait_until(until);
         self.connect(route, until, now);
     }
 
     /// Connects to the first address that does not fail at once.
-    fn connect(&mut self, route: Route, until: SteadyMicros, now: SteadyMicros) {
+    fn connect(&mut self, route: Route, until: MonotonicMicros, now: MonotonicMicros) {
         let mut reason = "the host has no address".to_owned();
         let (mut addresses, tls) = (route.addresses.into_iter(), route.tls);
         while let Some(address) = addresses.next() {
@@ -80,7 +80,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Tries the host's next address, or fails with `reason` if there is none.
-    pub(super) fn try_next_address(&mut self, reason: &str, now: SteadyMicros) {
+    pub(super) fn try_next_address(&mut self, reason: &str, now: MonotonicMicros) {
         let Some(others) = self.others.take() else {
             return self.failed(reason, now);
         };
@@ -89,18 +89,18 @@ impl<T: Copy> Link<T> {
     }
 
     /// Tries the next address after a timeout. No backoff is needed, since the timeout was a pause already.
-    pub(super) fn connect_timed_out(&mut self, reason: &str, now: SteadyMicros) {
+    pub(super) fn connect_timed_out(&mut self, reason: &str, now: MonotonicMicros) {
         self.retry_after = 0;
         self.try_next_address(reason, now);
     }
 
     /// Logs in over a new connection.
-    pub(super) fn connected(&mut self, now: SteadyMicros) {
+    pub(super) fn connected(&mut self, now: MonotonicMicros) {
         let State::Connecting(socket, ..) = mem::replace(&mut self.state, State::closed(now))
         else {
             return;
         };
-        let until = SteadyMicros(now.0.saturating_add(self.login.duration()));
+        let until = MonotonicMicros(now.0.saturating_add(self.login.duration()));
         self.wait_until(until);
         let mut open = Open::new(socket, &self.login, until);
         let written = open.write();
@@ -111,7 +111,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Sends the requests that waited for the login, and reports the overdue ones as unsent.
-    pub(super) fn logged_in(&mut self, now: SteadyMicros) {
+    pub(super) fn logged_in(&mut self, now: MonotonicMicros) {
         let unsent = self.overdue.drain(..).map(|(tag, _)| (tag, Report::Unsent));
         self.reports.extend(unsent);
         self.wait_until(self.time_out(now));
@@ -124,27 +124,27 @@ impl<T: Copy> Link<T> {
 
     /// Extends the deadlines of queued requests to cover the next step of connecting. A resent request keeps its
     /// deadline, or a node that closes every connection would keep it pending forever.
-    fn wait_until(&mut self, until: SteadyMicros) {
+    fn wait_until(&mut self, until: MonotonicMicros) {
         for request in self.waiting.iter_mut().filter(|request| !request.was_sent) {
             request.due = until;
         }
     }
 
     /// Looks up the name of a connected node again, if that is due. To be called several times a second.
-    pub(crate) fn check_name(&mut self, now: SteadyMicros) {
+    pub(crate) fn check_name(&mut self, now: MonotonicMicros) {
         if self.next_name_check <= now
             && self.name_check.is_none()
             && matches!(self.state, State::Open(_))
             && self.ip().is_none()
         {
-            self.next_name_check = SteadyMicros(now.0.saturating_add(CHECK_NAME_EVERY));
+            self.next_name_check = MonotonicMicros(now.0.saturating_add(CHECK_NAME_EVERY));
             self.name_check = Lookup::start(self.address.clone(), None, Rc::clone(&self.host)).ok();
         }
     }
 
     /// Closes the connection if the host name no longer resolves to its address. A failed lookup is ignored, so that a
     /// DNS outage does not take the quorum down.
-    pub(super) fn name_checked(&mut self, now: SteadyMicros) {
+    pub(super) fn name_checked(&mut self, now: MonotonicMicros) {
         let Some(found) = self.name_check.as_mut().and_then(Lookup::take) else {
             return;
         };

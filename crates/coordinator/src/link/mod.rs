@@ -23,7 +23,7 @@ pub(super) use login::Login;
 
 use aliases::{alias_of, rejects_name};
 use host::Socket;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use lookup::{Lookup, Route};
 use open::{Expected, Open, Unanswered};
 use quorum::settings::Address;
@@ -93,7 +93,7 @@ pub(super) struct Link<T> {
     /// first.
     waiting: VecDeque<Unanswered<T>>,
     /// Requests that became overdue while connecting, with the time of that report.
-    overdue: Vec<(T, SteadyMicros)>,
+    overdue: Vec<(T, MonotonicMicros)>,
     /// The buffer for [`take_reports`](Self::take_reports).
     reports: Vec<(T, Report)>,
     /// The addresses of the host that have not been tried for this connection.
@@ -104,7 +104,7 @@ pub(super) struct Link<T> {
     retry_after: u64,
     /// A running DNS lookup that checks whether the host name still resolves to the connected address.
     name_check: Option<Lookup>,
-    next_name_check: SteadyMicros,
+    next_name_check: MonotonicMicros,
     /// The pending log line about a changed address.
     moved: Option<String>,
 }
@@ -112,19 +112,19 @@ pub(super) struct Link<T> {
 enum State<T> {
     /// Disconnected for `reason`. No reconnect starts before `retry`.
     Closed {
-        retry: SteadyMicros,
+        retry: MonotonicMicros,
         reason: String,
     },
     /// A DNS lookup is running, with this deadline.
-    Resolving(Lookup, SteadyMicros),
+    Resolving(Lookup, MonotonicMicros),
     /// A TCP connect is in progress, with this deadline.
-    Connecting(Socket, SteadyMicros),
+    Connecting(Socket, MonotonicMicros),
     Open(Open<T>),
 }
 
 impl<T> State<T> {
     /// Disconnected, without an error.
-    fn closed(retry: SteadyMicros) -> Self {
+    fn closed(retry: MonotonicMicros) -> Self {
         let reason = String::new();
         Self::Closed { retry, reason }
     }
@@ -137,7 +137,7 @@ impl<T: Copy> Link<T> {
             address,
             login,
             host,
-            state: State::closed(SteadyMicros(0)),
+            state: State::closed(MonotonicMicros(0)),
             waiting: VecDeque::new(),
             overdue: Vec::new(),
             reports: Vec::new(),
@@ -145,7 +145,7 @@ impl<T: Copy> Link<T> {
             messages: Vec::new(),
             retry_after: 0,
             name_check: None,
-            next_name_check: SteadyMicros(0),
+            next_name_check: MonotonicMicros(0),
             moved: None,
         }
     }
@@ -187,7 +187,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Queues a request for the next [`flush`](Self::flush).
-    pub(super) fn send(&mut self, request: Outbound<T>, now: SteadyMicros) {
+    pub(super) fn send(&mut self, request: Outbound<T>, now: MonotonicMicros) {
         let due = match &self.state {
             State::Open(open) => open.login_due().unwrap_or(now).max(self.time_out(now)),
             _ => self.time_out(now),
@@ -213,7 +213,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Writes the queued requests, connecting first if necessary.
-    pub(super) fn flush(&mut self, now: SteadyMicros) {
+    pub(super) fn flush(&mut self, now: MonotonicMicros) {
         if let State::Closed { retry, .. } = &self.state
             && *retry <= now
             && !self.waiting.is_empty()
@@ -228,7 +228,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Handles a readable or writable descriptor.
-    pub(super) fn ready(&mut self, now: SteadyMicros) {
+    pub(super) fn ready(&mut self, now: MonotonicMicros) {
         self.name_checked(now);
         match &mut self.state {
             State::Closed { .. } => {}
@@ -250,7 +250,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Times out requests, connection attempts and stalled connections.
-    pub(super) fn run_timers(&mut self, now: SteadyMicros) {
+    pub(super) fn run_timers(&mut self, now: MonotonicMicros) {
         if self.is_connecting() && self.waiting.front().is_some_and(|first| first.due <= now) {
             for request in mem::take(&mut self.waiting) {
                 self.mark_overdue(&request, now);
@@ -269,7 +269,7 @@ impl<T: Copy> Link<T> {
         match &mut self.state {
             // The lookup thread cannot be cancelled, so later requests wait for the same lookup.
             State::Resolving(_, until) if *until <= now => {
-                *until = SteadyMicros(now.0.saturating_add(self.login.timeout));
+                *until = MonotonicMicros(now.0.saturating_add(self.login.timeout));
                 self.fail_waiting("DNS lookup timed out", now);
             }
             State::Connecting(_, until) if *until <= now => {
@@ -295,7 +295,7 @@ impl<T: Copy> Link<T> {
     /// When to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush) at the latest. While the link
     /// [connects](Self::is_connecting), the caller must also poll `run_timers` several times a second: a timer for that
     /// would prevent `MODULE UNLOAD` for as long as a node is silent.
-    pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
+    pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         let waiting = self.waiting.front().map(|request| request.due);
         let state = match &self.state {
             State::Closed { retry, .. } => waiting.map(|_| *retry),
@@ -307,12 +307,12 @@ impl<T: Copy> Link<T> {
     }
 
     /// The deadline of a request that is sent now.
-    fn time_out(&self, now: SteadyMicros) -> SteadyMicros {
-        SteadyMicros(now.0.saturating_add(self.login.timeout))
+    fn time_out(&self, now: MonotonicMicros) -> MonotonicMicros {
+        MonotonicMicros(now.0.saturating_add(self.login.timeout))
     }
 
     /// Reads what the node has sent.
-    fn read(&mut self, now: SteadyMicros) {
+    fn read(&mut self, now: MonotonicMicros) {
         while let State::Open(open) = &mut self.state {
             let value = match open.next_value() {
                 Ok(Some(value)) => value,
@@ -401,7 +401,7 @@ impl<T: Copy> Link<T> {
     }
 
     /// Closes a connection that broke. Requests that may be repeated wait for the next one.
-    fn broke(&mut self, error: &io::Error, now: SteadyMicros) {
+    fn broke(&mut self, error: &io::Error, now: MonotonicMicros) {
         let reason = error.to_string();
         let is_logged_in = matches!(&self.state, State::Open(open) if open.is_logged_in());
         let State::Open(open) = self.close(now, &reason) else {
@@ -433,20 +433,20 @@ impl<T: Copy> Link<T> {
     }
 
     /// Handles a failed connection attempt by failing all queued requests.
-    fn failed(&mut self, reason: &str, now: SteadyMicros) {
+    fn failed(&mut self, reason: &str, now: MonotonicMicros) {
         self.close(now, reason);
         self.fail_waiting(reason, now);
     }
 
     /// Closes the connection, increases the backoff, and returns the previous state.
-    fn close(&mut self, now: SteadyMicros, reason: &str) -> State<T> {
-        let retry = SteadyMicros(now.0.saturating_add(self.retry_after));
+    fn close(&mut self, now: MonotonicMicros, reason: &str) -> State<T> {
+        let retry = MonotonicMicros(now.0.saturating_add(self.retry_after));
         self.retry_after = (self.retry_after * 2).clamp(RETRY_AFTER.0, RETRY_AFTER.1);
         let reason = reason.to_owned();
         mem::replace(&mut self.state, State::Closed { retry, reason })
     }
 
-    fn fail_waiting(&mut self, reason: &str, now: SteadyMicros) {
+    fn fail_waiting(&mut self, reason: &str, now: MonotonicMicros) {
         for (tag, due) in mem::take(&mut self.overdue) {
             self.report_late(tag, due, Sent::Unknown(reason.to_owned()), now);
         }
@@ -462,13 +462,13 @@ impl<T: Copy> Link<T> {
     }
 
     /// Reports a request as overdue because connecting is slow. Until that ends, new requests are reported so at once.
-    fn mark_overdue(&mut self, request: &Unanswered<T>, now: SteadyMicros) {
+    fn mark_overdue(&mut self, request: &Unanswered<T>, now: MonotonicMicros) {
         let (tag, sent) = (request.request.tag, request.without_reply(TIMED_OUT));
         self.overdue.push((tag, now));
         self.reports.push((tag, Report::Overdue(sent)));
     }
 
-    fn report_late(&mut self, tag: T, due: SteadyMicros, sent: Sent, now: SteadyMicros) {
+    fn report_late(&mut self, tag: T, due: MonotonicMicros, sent: Sent, now: MonotonicMicros) {
         let late = now.0.saturating_sub(due.0);
         let took = late.saturating_add(self.login.timeout);
         self.reports.push((tag, Report::Late(sent, took)));

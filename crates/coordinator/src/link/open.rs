@@ -5,7 +5,7 @@ use super::aliases::alias_of;
 use super::host::Socket;
 use super::login::Login;
 use super::{Outbound, Report, Sent, TIMED_OUT};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use redis::{Parser, Value};
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 /// A request that awaits its reply.
 pub(super) struct Unanswered<T> {
     pub(super) request: Outbound<T>,
-    pub(super) due: SteadyMicros,
+    pub(super) due: MonotonicMicros,
     pub(super) was_sent: bool,
     /// The error with which the node rejected the first of the command's two names.
     pub(super) rejection: Option<String>,
@@ -46,17 +46,17 @@ impl<T> Unanswered<T> {
 /// A command whose reply is outstanding.
 pub(super) enum Expected<T> {
     /// `HELLO`, whose reply shows whether the login succeeded.
-    Login(SteadyMicros),
+    Login(MonotonicMicros),
     /// `SUBSCRIBE`. If the ACL denies it, the connection works without notifications.
-    Subscription(SteadyMicros),
+    Subscription(MonotonicMicros),
     Request(Unanswered<T>),
     /// An overdue request, or `SUBSCRIBE`.
-    Late(Option<T>, SteadyMicros),
+    Late(Option<T>, MonotonicMicros),
 }
 
 impl<T> Expected<T> {
     /// The deadline of the reply.
-    fn due(&self) -> SteadyMicros {
+    fn due(&self) -> MonotonicMicros {
         match self {
             Self::Login(due) | Self::Subscription(due) | Self::Late(_, due) => *due,
             Self::Request(request) => request.due,
@@ -92,7 +92,7 @@ pub(super) struct Open<T> {
 
 impl<T: Copy> Open<T> {
     /// Queues the handshake, with the deadline `until`.
-    pub(super) fn new(socket: Socket, login: &Login, until: SteadyMicros) -> Self {
+    pub(super) fn new(socket: Socket, login: &Login, until: MonotonicMicros) -> Self {
         Self {
             socket,
             uses_aliases: false,
@@ -114,7 +114,7 @@ impl<T: Copy> Open<T> {
     }
 
     /// The deadline of the login, if it is still in progress.
-    pub(super) fn login_due(&self) -> Option<SteadyMicros> {
+    pub(super) fn login_due(&self) -> Option<MonotonicMicros> {
         match self.expected.front()? {
             Expected::Login(due) => Some(*due),
             _ => None,
@@ -205,7 +205,7 @@ impl<T: Copy> Open<T> {
     }
 
     /// Reports the requests that have become overdue.
-    pub(super) fn report_overdue(&mut self, now: SteadyMicros, reports: &mut Vec<(T, Report)>) {
+    pub(super) fn report_overdue(&mut self, now: MonotonicMicros, reports: &mut Vec<(T, Report)>) {
         while let Some(expected) = self.expected.get_mut(self.late)
             && let due = expected.due()
             && due <= now
@@ -223,7 +223,7 @@ impl<T: Copy> Open<T> {
     }
 
     /// Whether the node has been silent for so long that the connection is of no use.
-    pub(super) fn is_stalled(&self, now: SteadyMicros) -> bool {
+    pub(super) fn is_stalled(&self, now: MonotonicMicros) -> bool {
         match self.expected.front() {
             Some(Expected::Login(due)) => hard_deadline(*due) <= now,
             Some(expected) => expected.due().0.saturating_add(STALLED_AFTER) <= now.0,
@@ -232,9 +232,9 @@ impl<T: Copy> Open<T> {
     }
 
     /// The deadline of the next reply, or time zero if the read budget ran out and data may be left.
-    pub(super) fn next_wakeup(&self) -> Option<SteadyMicros> {
+    pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         if self.left == 0 {
-            return Some(SteadyMicros(0));
+            return Some(MonotonicMicros(0));
         }
         let next = self.expected.get(self.late).map(Expected::due);
         next.filter(|_| self.is_logged_in())
@@ -243,8 +243,8 @@ impl<T: Copy> Open<T> {
 
 /// The hard deadline for a connection step that is due at `due`. Rounds accept votes that are this late, so connecting
 /// must tolerate the same delay.
-pub(super) fn hard_deadline(due: SteadyMicros) -> SteadyMicros {
-    SteadyMicros(due.0.saturating_add(LONGEST_WAIT))
+pub(super) fn hard_deadline(due: MonotonicMicros) -> MonotonicMicros {
+    MonotonicMicros(due.0.saturating_add(LONGEST_WAIT))
 }
 
 /// The parser's input. Saves the original I/O error, which the parser would replace with its own.

@@ -1,7 +1,7 @@
 //! Tests of [`Link`] over real sockets, with the test acting as the node.
 
 use crate::link::{Host, Link, Login, Outbound, Report, Sent};
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use quorum::settings::{Address, Settings};
 use redis::{Cmd, Value, cmd};
@@ -44,7 +44,7 @@ struct Play {
     link: Link<u32>,
     host: Rc<Watched>,
     listener: TcpListener,
-    now: SteadyMicros,
+    now: MonotonicMicros,
     /// The first report of each request.
     replies: Vec<(u32, Sent)>,
     /// The second report of each overdue request.
@@ -69,7 +69,7 @@ impl Play {
             link: Link::new(address, login, Rc::clone(&watched) as Rc<dyn Host>),
             host: watched,
             listener,
-            now: SteadyMicros(1_000_000),
+            now: MonotonicMicros(1_000_000),
             replies: Vec::new(),
             late: Vec::new(),
         }
@@ -100,7 +100,7 @@ impl Play {
     }
 
     fn pass(&mut self, micros: u64) {
-        self.now = SteadyMicros(self.now.0 + micros);
+        self.now = MonotonicMicros(self.now.0 + micros);
         self.link.run_timers(self.now);
         self.turn();
     }

@@ -5,7 +5,7 @@ use crate::link::Sent;
 use crate::requests::{command_of, reply_to};
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use quorum::attempt::Attempt;
 use quorum::round::Message;
 use redis::Value;
@@ -32,7 +32,7 @@ fn a_copy_has_the_mode_of_its_own_hold_whatever_else_the_renewal_has_found() {
             let relock = Message::Relock {
                 token: Token::MIN,
                 attempt: Attempt(attempt),
-                at: SteadyMillis(0),
+                at: MonotonicMillis(0),
                 within: 1,
             };
             let command = command_of(&job, relock, None).get_packed_command();

@@ -5,7 +5,7 @@ use crate::coordinator::{Coordinator, Finished, Job, Number, Tag, Task};
 use crate::link::{Report, Sent};
 use lock::engine::Timeout;
 use lock::lease::Ttl;
-use lock::time::{SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, UnixMicros};
 use quorum::info::{State, state};
 use quorum::round::Outcome;
 use quorum::settings::{Settings, parse_nodes};
@@ -72,9 +72,9 @@ impl Play {
         play
     }
 
-    fn clocks(&self) -> (SteadyMicros, UnixMicros) {
+    fn clocks(&self) -> (MonotonicMicros, UnixMicros) {
         (
-            SteadyMicros(self.now * 1_000),
+            MonotonicMicros(self.now * 1_000),
             UnixMicros(1_000_000 + self.now * 1_000),
         )
     }

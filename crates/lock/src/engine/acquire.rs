@@ -23,18 +23,18 @@ impl<C: Client> Engine<C> {
     ) -> Result<Outcome, Refusal> {
         let mut asked = request.asked;
         let owner = asked.owner;
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         self.check_request(request, now)?;
         if request.watch {
             self.check_watches(asked.ttl, &[lock], caller)?;
         }
         if !self.waits.orphans.is_empty() && matches!(request.wait, Wait::Keep { .. }) {
-            self.adopt(lock, &asked, caller, steady);
+            self.adopt(lock, &asked, caller, monotonic);
         }
         self.catch_up(keys, lock, now);
         self.check_still_here(keys, &[lock])?;
         asked.granted = self.earlier_grant(lock, &asked)?;
-        let state = keys.state(lock, asked.asker(), now.wall.as_millis())?;
+        let state = keys.state(lock, asked.requester(), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         if request.held_by.is_some()
             && !state
@@ -45,7 +45,7 @@ impl<C: Client> Engine<C> {
             return Ok(Outcome::Busy);
         }
         let rank = match (request.wait, asked.request) {
-            (Wait::Keep { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, steady),
+            (Wait::Keep { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, monotonic),
             _ => None,
         };
         // Skip the queue lookup for an exclusively held lock, since no new holder can overtake the waiters.
@@ -115,7 +115,7 @@ impl<C: Client> Engine<C> {
             self.leave_held_back(lock, &asked);
             let recorded = Recorded::Acquire(token);
             self.replays
-                .note(lock, owner, Subject::Acquire(id), recorded, steady);
+                .note(lock, owner, Subject::Acquire(id), recorded, monotonic);
         }
         if request.watch {
             self.watch(lock, owner, token, asked.ttl, now, caller);
@@ -187,7 +187,7 @@ impl<C: Client> Engine<C> {
         let mut found = Vec::with_capacity(locks.len());
         let mut are_free = true;
         for lock in locks {
-            let state = keys.state(*lock, asked.asker(), now.wall.as_millis())?;
+            let state = keys.state(*lock, asked.requester(), now.wall.as_millis())?;
             observe(&mut self.fence, &state, now);
             are_free &= state == LockState::Free && self.waits.waiting_for(*lock) == 0;
             found.push((*lock, Found::new(&state, asked.owner)));

@@ -11,8 +11,8 @@ use crate::queue::{Client, Granted, Passed, WaitState, Waiter};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::replays::{Recorded, Subject};
-use crate::rules::{Asker, LockState, Released, Renewed, release, renew};
-use crate::time::{Now, SteadyMillis};
+use crate::rules::{LockState, Released, Renewed, Requester, release, renew};
+use crate::time::{MonotonicMillis, Now};
 use crate::unclaimed::{Provisional, Rank};
 use crate::watchdog::Watch;
 use std::rc::Rc;
@@ -35,18 +35,18 @@ impl<C: Client> Engine<C> {
         granted: Granted<C>,
         token: Token,
         receipt: impl FnOnce() -> Receipt,
-        steady: SteadyMillis,
+        monotonic: MonotonicMillis,
     ) {
         let waiter = granted.waiter;
         self.stats
             .waits
-            .record(steady.0.saturating_sub(waiter.since.0));
+            .record(monotonic.0.saturating_sub(waiter.since.0));
         if let Some(id) = &waiter.request {
             let request = Subject::Acquire(id.as_request());
             for lock in &granted.locks {
                 let (lock, owner) = (lock.as_lock(), waiter.owner.as_owner());
                 self.replays
-                    .note(lock, owner, request, Recorded::Acquire(token), steady);
+                    .note(lock, owner, request, Recorded::Acquire(token), monotonic);
             }
         }
         if waiter.watch {
@@ -54,7 +54,7 @@ impl<C: Client> Engine<C> {
                 let (owner, user) = (waiter.owner.clone(), Rc::clone(&waiter.user));
                 let watch = Watch::new(owner, token, waiter.ttl, user);
                 self.watches
-                    .watch(lock.clone(), waiter.client_id, watch, steady);
+                    .watch(lock.clone(), waiter.client_id, watch, monotonic);
             }
         }
         let place = match &waiter.wait_state {
@@ -83,7 +83,7 @@ impl<C: Client> Engine<C> {
         token: Token,
         now: Now,
     ) {
-        let (waiter, steady) = (&granted.waiter, now.steady.as_millis());
+        let (waiter, monotonic) = (&granted.waiter, now.monotonic.as_millis());
         let (Some(kept), Some(id)) = (waiter.wait_state.unattended(), &waiter.request) else {
             return;
         };
@@ -92,17 +92,18 @@ impl<C: Client> Engine<C> {
             owner: waiter.owner.as_owner(),
             request: id.as_request(),
             rank: granted.rank,
-            keep_ms: kept.until.0.saturating_sub(steady.0),
+            keep_ms: kept.until.0.saturating_sub(monotonic.0),
         };
-        let ttl = waiter.granted(steady, self.max_ttl).ttl;
+        let ttl = waiter.granted(monotonic, self.max_ttl).ttl;
         if let Some(channel) = waiter.announces_on() {
-            let span_ms = steady.0.saturating_sub(waiter.since.0) + ttl.millis();
+            let span_ms = monotonic.0.saturating_sub(waiter.since.0) + ttl.millis();
             let message = announcements::message(place.request, token, span_ms);
-            self.announcements.send(keys, channel, message, now.steady);
-            self.await_claim(&place, token, ttl, None, steady);
+            self.announcements
+                .send(keys, channel, message, now.monotonic);
+            self.await_claim(&place, token, ttl, None, monotonic);
         } else {
             notify(keys, waiter);
-            self.await_claim(&place, token, ttl, passed.write.deadline(), steady);
+            self.await_claim(&place, token, ttl, passed.write.deadline(), monotonic);
         }
     }
 
@@ -114,7 +115,7 @@ impl<C: Client> Engine<C> {
         token: Token,
         ttl: Ttl,
         lease: Option<Deadline>,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) {
         let is_capped = ttl.millis() < place.keep_ms;
         if lease.is_none() && !is_capped {
@@ -126,7 +127,7 @@ impl<C: Client> Engine<C> {
         };
         let grant = Provisional {
             lease,
-            until: SteadyMillis(now.0.saturating_add(place.keep_ms)),
+            until: MonotonicMillis(now.0.saturating_add(place.keep_ms)),
             capped: is_capped.then(|| (id(), place.rank)),
         };
         self.unclaimed.insert(token, grant, now);
@@ -150,7 +151,7 @@ impl<C: Client> Engine<C> {
             self.steps -= 1;
             self.stats.undelivered += 1;
             let (lock, owner) = (hold.lock.as_lock(), hold.owner.as_owner());
-            let Ok(state) = keys.state(lock, Asker::of(owner), now.wall.as_millis()) else {
+            let Ok(state) = keys.state(lock, Requester::of(owner), now.wall.as_millis()) else {
                 continue;
             };
             let token = Some(hold.token);
@@ -175,7 +176,7 @@ impl<C: Client> Engine<C> {
                         hold.token,
                         keep,
                         Some(deadline),
-                        now.steady.as_millis(),
+                        now.monotonic.as_millis(),
                     );
                 }
             } else if let Released::Ended(token, remainder) = release(&state, owner, token) {

@@ -32,7 +32,7 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(name) else {
                 return;
             };
-            let offer = match keys.state(lock, head.asker(), now.wall.as_millis()) {
+            let offer = match keys.state(lock, head.requester(), now.wall.as_millis()) {
                 Ok(LockState::Free) => None,
                 Ok(state) => {
                     super::observe(&mut self.fence, &state, now);
@@ -100,7 +100,7 @@ impl<C: Client> Engine<C> {
                 return false;
             }
             self.steps -= 1;
-            if head.wait_state.is_abandoned(now.steady.as_millis()) {
+            if head.wait_state.is_abandoned(now.monotonic.as_millis()) {
                 self.stats.timeouts += 1;
                 self.monitor.wait_ended(head, None, now);
                 self.waits.take_head(name);
@@ -211,7 +211,7 @@ impl<C: Client> Engine<C> {
             if head.has_acl_user && !keys.permits(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
-            match keys.state(lock, head.asker(), wall) {
+            match keys.state(lock, head.requester(), wall) {
                 Ok(LockState::Free) => {}
                 Ok(state) => {
                     self.waits.note_state(&name, &state);
@@ -233,7 +233,7 @@ impl<C: Client> Engine<C> {
         // `has_permitted_head` has already charged one step for the first request and the first lock.
         let more = hand_over.locks.len() + hand_over.granted.len() - 2;
         self.steps = self.steps.saturating_sub(more);
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         if let Some(first) = hand_over.granted.first() {
             let asked = first.waiter.asked();
             for passed in &hand_over.locks {
@@ -268,7 +268,7 @@ impl<C: Client> Engine<C> {
                 }
                 receipts.get(hold).cloned().unwrap_or_default()
             };
-            self.deliver(granted, token, receipt, steady);
+            self.deliver(granted, token, receipt, monotonic);
         }
     }
 

@@ -34,7 +34,7 @@ use crate::quiet::{MaxTtl, Quiet};
 use crate::record::Owner;
 use crate::refusal::Refusal;
 use crate::replays::Replays;
-use crate::rules::{Asker, LockState};
+use crate::rules::{LockState, Requester};
 use crate::stats::Stats;
 use crate::time::Now;
 use crate::unclaimed::Unclaimed;
@@ -180,9 +180,9 @@ impl<C: Client> Engine<C> {
     ) {
         let user = caller.with_user(|name| self.users.named(name));
         let watch = Watch::new(owner.into(), token, ttl, user);
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         self.watches
-            .watch(lock.into(), caller.client_id(), watch, steady);
+            .watch(lock.into(), caller.client_id(), watch, monotonic);
     }
 }
 
@@ -194,7 +194,7 @@ fn check_types(
     now: Now,
 ) -> Result<(), Refusal> {
     for lock in locks {
-        keys.state(*lock, Asker::of(owner), now.wall.as_millis())?;
+        keys.state(*lock, Requester::of(owner), now.wall.as_millis())?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::keyspace::Keyspace;
 use crate::name::Lock;
 use crate::queue::{Client, OrphanStep, Ticket};
 use crate::rules::Acquire;
-use crate::time::{Now, SteadyMillis};
+use crate::time::{MonotonicMillis, Now};
 
 impl<C: Client> Engine<C> {
     /// Attaches an orphaned waiter to the connection that retried it. Schedules a recheck, since the lock may have
@@ -17,7 +17,7 @@ impl<C: Client> Engine<C> {
         lock: Lock<'_>,
         asked: &Acquire<'_>,
         caller: &impl Caller,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) {
         if let Some(ticket) = self.place_of(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
@@ -33,7 +33,7 @@ impl<C: Client> Engine<C> {
     /// Notifies or drops the orphaned waiters that are due, one slice at a time.
     pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {
-            match self.waits.orphans.step(now.steady.as_millis()) {
+            match self.waits.orphans.step(now.monotonic.as_millis()) {
                 Some(OrphanStep::Notify(ticket)) => {
                     if let Some(waiter) = self.waits.waiter(ticket) {
                         notify(keys, waiter);
@@ -49,7 +49,10 @@ impl<C: Client> Engine<C> {
     fn drop_orphan(&mut self, ticket: Ticket, now: Now) {
         if let Some(waiter) = self.waits.waiter(ticket)
             && let Some(channel) = waiter.wait_state.grant_channel().cloned()
-            && self.waits.orphans.spare(&channel, now.steady.as_millis())
+            && self
+                .waits
+                .orphans
+                .spare(&channel, now.monotonic.as_millis())
         {
             return;
         }

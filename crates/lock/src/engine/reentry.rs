@@ -56,7 +56,9 @@ impl<C: Client> Engine<C> {
             (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
         });
         let lease = rules::lease(asked.mode.is_shared(), asked.ttl, now.wall.as_millis());
-        let is_first_claim = self.unclaimed.claim(token, current, now.steady.as_millis());
+        let is_first_claim = self
+            .unclaimed
+            .claim(token, current, now.monotonic.as_millis());
         if is_first_claim || current.is_some_and(|current| lease > current) {
             keys.renew(lock, owner, lease);
             self.lease_changed(keys, lock, Some(token), Some(lease), now);
@@ -95,7 +97,7 @@ impl<C: Client> Engine<C> {
 
     /// Decides one held-back request. If its owner no longer holds the lock, it stays queued as an ordinary waiter.
     fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
-        let (lock, steady) = (name.as_lock(), now.steady.as_millis());
+        let (lock, monotonic) = (name.as_lock(), now.monotonic.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {
             return;
         };
@@ -105,7 +107,7 @@ impl<C: Client> Engine<C> {
         {
             asked.granted = Some(token);
         }
-        let Ok(state) = keys.state(lock, asked.asker(), now.wall.as_millis()) else {
+        let Ok(state) = keys.state(lock, asked.requester(), now.wall.as_millis()) else {
             return;
         };
         let current = state.own(asked.owner).and_then(|own| own.deadline);
@@ -140,6 +142,6 @@ impl<C: Client> Engine<C> {
             locks: Locks::from_iter([name.clone()]),
             hold: 0,
         };
-        self.deliver(granted, token, || receipt, steady);
+        self.deliver(granted, token, || receipt, monotonic);
     }
 }

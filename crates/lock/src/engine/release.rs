@@ -8,7 +8,7 @@ use crate::queue::Client;
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::replays::{Recorded, Subject};
-use crate::rules::{self, Asker, Done, Released, Remainder};
+use crate::rules::{self, Done, Released, Remainder, Requester};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -49,7 +49,7 @@ impl<C: Client> Engine<C> {
         request: Option<RequestId<'_>>,
         now: Now,
     ) -> Result<Done, Refusal> {
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         if let Some(id) = request
             && let Some(Recorded::Release(done)) =
                 self.replays.find(lock, owner, Subject::Release(id))
@@ -58,7 +58,7 @@ impl<C: Client> Engine<C> {
             return Ok(done);
         }
         self.catch_up_in_slice(keys, lock, now);
-        let state = keys.state(lock, Asker::of(owner), now.wall.as_millis())?;
+        let state = keys.state(lock, Requester::of(owner), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         let decision = rules::release(&state, owner, token);
         let done = match decision {
@@ -67,11 +67,11 @@ impl<C: Client> Engine<C> {
                 // Remember the release only if a retry could be recognised, by its token or request id.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
-                    self.replays.note_ended(lock, owner, ended, steady);
+                    self.replays.note_ended(lock, owner, ended, monotonic);
                     if request.is_some() && token.is_some() {
                         let (release, recorded) =
                             (Subject::ReleaseWithId(ended), Recorded::Release(Done::Yes));
-                        self.replays.note(lock, owner, release, recorded, steady);
+                        self.replays.note(lock, owner, release, recorded, monotonic);
                     }
                 }
                 if let Some(ended) = ended.filter(|_| remainder.is_last()) {
@@ -101,7 +101,7 @@ impl<C: Client> Engine<C> {
         };
         if let Some(id) = request {
             let (release, recorded) = (Subject::Release(id), Recorded::Release(done));
-            self.replays.note(lock, owner, release, recorded, steady);
+            self.replays.note(lock, owner, release, recorded, monotonic);
         }
         Ok(done)
     }

@@ -7,7 +7,7 @@ use crate::lease::Deadline;
 use crate::name::Lock;
 use crate::queue::Client;
 use crate::refusal::Refusal;
-use crate::rules::{self, Asker, Done, Renewed};
+use crate::rules::{self, Done, Renewed, Requester};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -53,7 +53,7 @@ impl<C: Client> Engine<C> {
             self.check_watches(lease.ttl, &[lock], caller)?;
         }
         self.catch_up_in_slice(keys, lock, now);
-        let state = keys.state(lock, Asker::of(lease.owner), now.wall.as_millis())?;
+        let state = keys.state(lock, Requester::of(lease.owner), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         match rules::renew(&state, lease.owner, lease.token, lease.ttl, now.wall) {
             // Without a token, the watchdog could not tell this hold from a later one of the same owner.
@@ -101,8 +101,8 @@ impl<C: Client> Engine<C> {
             && !self.watches.is_empty()
         {
             let left = deadline.left(now.wall.as_millis()).unsigned_abs();
-            let steady = now.steady.as_millis();
-            self.watches.note_lease(lock, token, left, steady);
+            let monotonic = now.monotonic.as_millis();
+            self.watches.note_lease(lock, token, left, monotonic);
         }
         if let Some(name) = self.waits.name(lock) {
             let next_expiry = keys.next_expiry(lock, now.wall.as_millis());

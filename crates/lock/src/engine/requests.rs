@@ -5,7 +5,7 @@ use crate::lease::Ttl;
 use crate::queue::Client;
 use crate::record::Owner;
 use crate::rules::Acquire;
-use crate::time::SteadyMillis;
+use crate::time::MonotonicMillis;
 use crate::watchdog::ClientId;
 use std::num::NonZeroU64;
 
@@ -41,10 +41,10 @@ pub enum Timeout {
 
 impl Timeout {
     /// When the timeout expires, or `None` if it never does.
-    pub(super) fn end(self, now: SteadyMillis) -> Option<SteadyMillis> {
+    pub(super) fn end(self, now: MonotonicMillis) -> Option<MonotonicMillis> {
         match self {
             Self::Forever => None,
-            Self::Millis(ms) => Some(SteadyMillis(now.0.saturating_add(ms.get()))),
+            Self::Millis(ms) => Some(MonotonicMillis(now.0.saturating_add(ms.get()))),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::delivery::Answer;
 use crate::keyspace::Keyspace;
 use crate::queue::{Client, TimedOut};
 use crate::quiet::Doubt;
-use crate::time::{Now, SteadyMillis};
+use crate::time::{MonotonicMillis, Now};
 use crate::wakeup::Wakeup;
 use std::mem;
 
@@ -13,11 +13,11 @@ impl<C: Client> Engine<C> {
     /// When the timer should next fire.
     pub fn next_wakeup(&self) -> Wakeup {
         let waits = self.waits.next_wakeup();
-        let renewal = self.watches.next_due().map(SteadyMillis::as_micros);
+        let renewal = self.watches.next_due().map(MonotonicMillis::as_micros);
         let grants = self.quiet.until().filter(|_| !self.waits.is_empty());
         let wakeup = waits
             .and_at(renewal)
-            .and_at(grants.map(SteadyMillis::as_micros));
+            .and_at(grants.map(MonotonicMillis::as_micros));
         let may_resume =
             !self.waits.held_back.is_empty() && grants.is_none() && !self.quiet.is_open_ended();
         Wakeup {
@@ -35,20 +35,20 @@ impl<C: Client> Engine<C> {
     /// reached their deadline yet.
     pub fn is_behind(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
-        wakeup.at_once || wakeup.steady.is_some_and(|at| at <= now.steady)
+        wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
     }
 
     /// Whether a watchdog renewal is due. These are processed even while the server refuses writes.
     pub fn has_due_watches(&self, now: Now) -> bool {
         let next = self.watches.next_due();
-        next.is_some_and(|at| at <= now.steady.as_millis())
+        next.is_some_and(|at| at <= now.monotonic.as_millis())
     }
 
     /// Ends a slice of the waits that have timed out.
     pub fn time_out(&mut self, now: Now) {
         let mut steps = SLICE;
         while steps > 0
-            && let Some(timed_out) = self.waits.take_timed_out(now.steady.as_millis())
+            && let Some(timed_out) = self.waits.take_timed_out(now.monotonic.as_millis())
         {
             steps -= 1;
             match timed_out {
@@ -86,7 +86,7 @@ impl<C: Client> Engine<C> {
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
             self.end_quiet();
         }
-        self.announcements.send_stored(keys, SLICE, now.steady);
+        self.announcements.send_stored(keys, SLICE, now.monotonic);
         self.drop_retired(keys);
         self.check_orphans(keys, now);
         let accepts_writes = self.offer_due(keys, now);

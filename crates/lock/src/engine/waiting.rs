@@ -14,7 +14,7 @@ use crate::record::{Owner, OwnerBuf, RequestIdBuf};
 use crate::refusal::Refusal;
 use crate::replays::{Recorded, Subject};
 use crate::rules::{Acquire, LockState, Mode};
-use crate::time::{Now, SteadyMillis};
+use crate::time::{MonotonicMillis, Now};
 use crate::unclaimed::{Rank, Unclaimed};
 use crate::users::User;
 use std::rc::Rc;
@@ -85,7 +85,7 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller<Client = C>,
     ) -> Result<Outcome, Refusal> {
         let asked = &request.asked;
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         if matches!(request.wait, Wait::GiveUp) {
             self.give_up(found, asked, now);
             return Ok(Outcome::Busy);
@@ -100,8 +100,8 @@ impl<C: Client> Engine<C> {
             && let ([name], Some(id)) = (&*locks, asked.request)
             && let Some(ticket) = self.waits.find(name, &owner, id)
         {
-            if !self.waits.is_abandoned(ticket, steady) {
-                return Ok(self.retry(ticket, request, steady, caller));
+            if !self.waits.is_abandoned(ticket, monotonic) {
+                return Ok(self.retry(ticket, request, monotonic, caller));
             }
             self.stats.timeouts += 1;
             if let Some(waiter) = self.waits.leave(ticket) {
@@ -134,7 +134,7 @@ impl<C: Client> Engine<C> {
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
-        let Some((wait_state, outcome)) = self.wait_state(request, &user, steady, caller) else {
+        let Some((wait_state, outcome)) = self.wait_state(request, &user, monotonic, caller) else {
             return Ok(Outcome::Waits);
         };
         let ticket = self.waits.join(
@@ -149,7 +149,7 @@ impl<C: Client> Engine<C> {
                 client_id,
                 has_acl_user: caller.is_in_acl(user.name()),
                 user,
-                since: arrival.rank.map_or(steady, |rank| rank.since),
+                since: arrival.rank.map_or(monotonic, |rank| rank.since),
                 has_missed_grant: arrival.rank.is_some(),
                 obstacle,
                 wait_state,
@@ -210,7 +210,7 @@ impl<C: Client> Engine<C> {
         &self,
         request: &Request<'_>,
         user: &User,
-        now: SteadyMillis,
+        now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
     ) -> Option<(WaitState<C>, Outcome)> {
         Some(match request.wait {
@@ -223,7 +223,7 @@ impl<C: Client> Engine<C> {
                 let poll = match poll.filter(|_| has_room && caller.may_block()) {
                     None => None,
                     Some(timeout) => {
-                        let end = timeout.end(now).unwrap_or(SteadyMillis(u64::MAX));
+                        let end = timeout.end(now).unwrap_or(MonotonicMillis(u64::MAX));
                         Some((caller.block()?, end))
                     }
                 };
@@ -234,7 +234,7 @@ impl<C: Client> Engine<C> {
                 };
                 let kept = Kept {
                     keep_ms,
-                    until: SteadyMillis(now.0.saturating_add(keep_ms)),
+                    until: MonotonicMillis(now.0.saturating_add(keep_ms)),
                     // Ignore a channel that the ACL denies. Messages can get lost anyway, so every client also polls.
                     channel: channel
                         .filter(|channel| caller.may_publish(user.name(), channel))
@@ -256,7 +256,7 @@ impl<C: Client> Engine<C> {
         &mut self,
         ticket: Ticket,
         request: &Request<'_>,
-        now: SteadyMillis,
+        now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
     ) -> Outcome {
         let user = caller.with_user(|name| self.users.named(name));
@@ -282,7 +282,7 @@ impl<C: Client> Engine<C> {
             owner,
             Subject::Acquire(id),
             Recorded::End,
-            now.steady.as_millis(),
+            now.monotonic.as_millis(),
         );
         if let Some(ticket) = self.place_of(*lock, asked)
             && let Some(waiter) = self.waits.leave(ticket)
@@ -302,7 +302,7 @@ impl<C: Client> Engine<C> {
         {
             self.monitor.wait_ended(waiter, None, now);
         }
-        self.waits.client_gone(handle, now.steady.as_millis())
+        self.waits.client_gone(handle, now.monotonic.as_millis())
     }
 
     /// Called when the server has sent or discarded the reply to a grant. Returns whether any undelivered grant is
@@ -343,10 +343,10 @@ impl<C: Client> Engine<C> {
     }
 
     /// Frees expired entries and spare memory. Call it periodically.
-    pub fn give_back(&mut self, now: Now) {
+    pub fn reclaim_memory(&mut self, now: Now) {
         self.unclaimed
-            .expire(now.steady.as_millis(), EXPIRED_AT_ONCE);
-        self.waits.give_back();
-        self.replays.give_back(now.steady.as_millis());
+            .expire(now.monotonic.as_millis(), EXPIRED_AT_ONCE);
+        self.waits.reclaim_memory();
+        self.replays.reclaim_memory(now.monotonic.as_millis());
     }
 }

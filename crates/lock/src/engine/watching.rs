@@ -4,7 +4,7 @@ use super::{Engine, SLICE};
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::{Lock, LockName};
 use crate::queue::Client;
-use crate::rules::Asker;
+use crate::rules::Requester;
 use crate::time::Now;
 use crate::watchdog::{Due, Lost, Watch};
 use std::iter;
@@ -27,8 +27,8 @@ impl<C: Client> Engine<C> {
         // Cleaning up closed connections has its own budget, so that it cannot delay renewals.
         self.watches.forget_gone(SLICE);
         for _ in 0..SLICE {
-            let steady = now.steady.as_millis();
-            let Some((name, watch, due)) = self.watches.take_due(steady, self.max_ttl) else {
+            let monotonic = now.monotonic.as_millis();
+            let Some((name, watch, due)) = self.watches.take_due(monotonic, self.max_ttl) else {
                 break;
             };
             match due {
@@ -48,7 +48,7 @@ impl<C: Client> Engine<C> {
         let wall = now.wall.as_millis();
         let accepts_writes = keys.accepts_writes(lock) && !self.quiet.is_unconfirmed(now);
         // A key that was overwritten with another type also counts as a lost lock.
-        let (renewal, deadline) = match keys.state(lock, Asker::of(owner), wall) {
+        let (renewal, deadline) = match keys.state(lock, Requester::of(owner), wall) {
             Ok(state) => (
                 watch.renew(&state, wall),
                 state.own(owner).and_then(|own| own.deadline),
@@ -60,8 +60,8 @@ impl<C: Client> Engine<C> {
             Ok(Some(_)) if !accepts_writes => {
                 let left = deadline.map_or(0, |end| end.left(wall).unsigned_abs());
                 if let Some(ms) = self.next_attempt(watch, left, now) {
-                    let steady = now.steady.as_millis();
-                    self.watches.retry(lock, watch.token, ms, steady);
+                    let monotonic = now.monotonic.as_millis();
+                    self.watches.retry(lock, watch.token, ms, monotonic);
                     self.lease_changed(keys, lock, None, deadline, now);
                     return;
                 }
@@ -76,7 +76,7 @@ impl<C: Client> Engine<C> {
             Err(Lost) => {
                 if !accepts_writes {
                     self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
-                } else if watch.is_overdue(now.steady.as_millis()) {
+                } else if watch.is_overdue(now.monotonic.as_millis()) {
                     self.disconnect_watchers(keys, lock, watch, "a renewal came too late");
                 } else if keys.redirection(lock).is_some() {
                     self.disconnect_watchers(keys, lock, watch, "a lock moved to another node");
@@ -130,7 +130,7 @@ mod tests {
     use crate::quiet::Doubt;
     use crate::record::Owner;
     use crate::rules::Write;
-    use crate::time::{SteadyMillis, UnixMicros};
+    use crate::time::{MonotonicMillis, UnixMicros};
     use crate::watchdog::ClientId;
 
     const TTL: u64 = 6_000;
@@ -159,7 +159,7 @@ mod tests {
     fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
         let at = |ms| Now {
             wall: UnixMicros(ms * 1_000),
-            steady: SteadyMillis(ms).as_micros(),
+            monotonic: MonotonicMillis(ms).as_micros(),
         };
         let (mut engine, mut keys) = (Engine::<Nobody>::default(), Memory::default());
         let owner = Owner::new(b"o").expect("in range");
@@ -167,7 +167,7 @@ mod tests {
         keys.grant(LOCK, owner, None, Token::MIN, &Write::Share(deadline));
         let watch = Watch::new(owner.into(), Token::MIN, ttl, engine.users.named(b"u"));
         engine.watches.limits.max_hold_ms = u64::MAX;
-        (engine.watches).watch(LOCK.into(), ClientId(1), watch, SteadyMillis(0));
+        (engine.watches).watch(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
         engine.quiet.heartbeat(true, at(0));
         runs.into_iter().find_map(|ms| {
             // The module's timer can fire before the server's cron.

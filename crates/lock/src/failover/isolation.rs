@@ -9,7 +9,7 @@ use super::proof::Position;
 use super::rule::Rule;
 use super::{Timing, elapsed_ms};
 use crate::quiet::{Doubt, STALL_US, with_drift};
-use crate::time::{Now, SteadyMillis};
+use crate::time::{MonotonicMillis, Now};
 use std::mem;
 
 /// How often the primary samples its replication offset. An acknowledgement is fresh if it is past the older of the
@@ -84,7 +84,7 @@ struct Break {
     marks: [u64; 2],
     marked_at: Now,
     /// When any other primary's leases will have expired: one quiet time after this primary regained its majority.
-    safe_at: Option<SteadyMillis>,
+    safe_at: Option<MonotonicMillis>,
 }
 
 impl Isolation {
@@ -218,9 +218,9 @@ impl Break {
         if seen.has_majority && (is_back || are_enough) {
             return None;
         }
-        let now = now.steady.as_millis().0;
+        let now = now.monotonic.as_millis().0;
         if seen.has_majority && self.are_following(seen.needed, seen) {
-            let end = SteadyMillis(now.saturating_add(self.quiet_ms));
+            let end = MonotonicMillis(now.saturating_add(self.quiet_ms));
             self.safe_at.get_or_insert(end);
         }
         match self.safe_at {

@@ -227,6 +227,6 @@ impl Demotion {
 /// while a virtual machine is paused.
 fn elapsed_ms(from: Now, to: Now) -> u64 {
     let wall = to.wall.0.saturating_sub(from.wall.0);
-    let steady = to.steady.0.saturating_sub(from.steady.0);
-    wall.max(steady).div_ceil(1_000)
+    let monotonic = to.monotonic.0.saturating_sub(from.monotonic.0);
+    wall.max(monotonic).div_ceil(1_000)
 }

@@ -14,7 +14,7 @@ use crate::queue::{Client, Limits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::rules::{Acquire, Done, Mode};
-use crate::time::{Now, SteadyMicros, UnixMicros};
+use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
 use std::cell::RefCell;
@@ -346,9 +346,11 @@ impl Server {
     fn next_due(&self, now: Now) -> Option<u64> {
         let wakeup = self.engine.next_wakeup();
         let expiry = wakeup.expiry.map(|at| at.0.saturating_sub(now.wall.0));
-        let steady = wakeup.steady.map(|at| at.0.saturating_sub(now.steady.0));
+        let monotonic = wakeup
+            .monotonic
+            .map(|at| at.0.saturating_sub(now.monotonic.0));
         let at_once = wakeup.at_once.then_some(0);
-        expiry.into_iter().chain(steady).chain(at_once).min()
+        expiry.into_iter().chain(monotonic).chain(at_once).min()
     }
 
     /// Runs the timer until nothing is due, and delivers all replies.
@@ -411,11 +413,13 @@ impl ModelWaiter {
     }
 
     /// The lease that this waiter would get if granted now.
-    fn ttl(&self, steady: u64) -> i64 {
+    fn ttl(&self, monotonic: u64) -> i64 {
         match (self.params.wait_kind, self.poll) {
             (WaitKind::Keep(..), None) => {
                 let left = self.until.expect("a place is kept for a time");
-                left.saturating_sub(steady).clamp(1, MAX_TTL).cast_signed()
+                left.saturating_sub(monotonic)
+                    .clamp(1, MAX_TTL)
+                    .cast_signed()
             }
             _ => self.params.ttl,
         }
@@ -440,7 +444,7 @@ struct Model {
     /// The grant number and queue position of `QUEUE` waiters whose lease was capped at `MAX_TTL`.
     ranks: BTreeMap<RequestKey, (u32, u32)>,
     wall: i64,
-    steady: u64,
+    monotonic: u64,
     /// The end of the quiet time.
     quiet_until: u64,
 }
@@ -511,7 +515,7 @@ impl Model {
             }
         }
         let unclaimed = self.unclaimed.remove(&holder.grant);
-        let is_first_claim = is_repeated && unclaimed.is_some_and(|end| self.steady < end);
+        let is_first_claim = is_repeated && unclaimed.is_some_and(|end| self.monotonic < end);
         holder.until = if is_first_claim {
             until
         } else {
@@ -534,7 +538,7 @@ impl Model {
     }
 
     fn is_quiet(&self) -> bool {
-        self.steady < self.quiet_until
+        self.monotonic < self.quiet_until
     }
 
     fn settle(&mut self, lock: u8) {
@@ -556,14 +560,14 @@ impl Model {
                 return;
             }
             self.waiters.retain(|waiter| waiter.id != head.id);
-            self.give(&head.params, head.ttl(self.steady));
+            self.give(&head.params, head.ttl(self.monotonic));
             self.told.push(Delivered::Granted(head.id));
             let others = self.waiters.len();
             for lock in &head.params.locks {
                 for waiter in self.waiters.clone() {
                     if waiter.params.owner == head.params.owner
                         && waiter.params.locks == [*lock]
-                        && self.try_again(&waiter.params, waiter.ttl(self.steady), false)
+                        && self.try_again(&waiter.params, waiter.ttl(self.monotonic), false)
                     {
                         self.waiters.retain(|other| other.id != waiter.id);
                         self.told.push(Delivered::Granted(waiter.id));
@@ -575,7 +579,7 @@ impl Model {
                 && self.waiters.len() == others
             {
                 self.unclaimed.insert(self.grants, until);
-                if until > self.steady + MAX_TTL {
+                if until > self.monotonic + MAX_TTL {
                     let key = (lock, head.params.owner, request);
                     self.ranks.insert(key, (self.grants, head.rank));
                 }
@@ -605,11 +609,11 @@ impl Model {
         }
     }
 
-    /// Whether the wait-for graph has a path from the request `who` to the owner `asker`. Edges lead to holders, and to
+    /// Whether the wait-for graph has a path from the request `who` to the owner `requester`. Edges lead to holders, and to
     /// multi-key requests ahead in the queue.
     fn leads_to(
         &self,
-        asker: &str,
+        requester: &str,
         who: &Params,
         place: Option<u32>,
         seen: &mut BTreeSet<&'static str>,
@@ -622,7 +626,7 @@ impl Model {
                 .collect();
             let several = before.iter().rev().find(|waiter| {
                 let owner = waiter.params.owner;
-                waiter.params.locks.len() > 1 && owner != who.owner && owner != asker
+                waiter.params.locks.len() > 1 && owner != who.owner && owner != requester
             });
             next.extend(several.map(|waiter| waiter.params.owner));
             if place.is_some() && several.is_some() {
@@ -638,12 +642,12 @@ impl Model {
             }
         }
         next.into_iter().any(|owner| {
-            owner == asker
+            owner == requester
                 || seen.insert(owner)
                     && self.waiters.iter().any(|waiter| {
                         waiter.params.owner == owner
                             && !waiter.is_held_back
-                            && self.leads_to(asker, &waiter.params, Some(waiter.id), seen)
+                            && self.leads_to(requester, &waiter.params, Some(waiter.id), seen)
                     })
         })
     }
@@ -674,7 +678,7 @@ impl Model {
         let rank = key
             .filter(|_| matches!(params.wait_kind, WaitKind::Keep(..)))
             .and_then(|key| self.ranks.remove(&key))
-            .filter(|(grant, _)| self.unclaimed.get(grant) > Some(&self.steady))
+            .filter(|(grant, _)| self.unclaimed.get(grant) > Some(&self.monotonic))
             .map(|(_, rank)| rank);
         let is_ahead = |waiter: &ModelWaiter| waiter.rank < rank.unwrap_or(id);
         let is_queued = params
@@ -726,11 +730,11 @@ impl Model {
                 }
                 return Reply::Busy;
             }
-            WaitKind::Block(ms) => (ms.map(|ms| self.steady + ms), None, Reply::Waits),
-            WaitKind::Keep(ms, None) => (Some(self.steady + ms), None, Reply::Queued),
+            WaitKind::Block(ms) => (ms.map(|ms| self.monotonic + ms), None, Reply::Waits),
+            WaitKind::Keep(ms, None) => (Some(self.monotonic + ms), None, Reply::Queued),
             WaitKind::Keep(ms, Some(poll)) => {
-                let poll = Some(self.steady + poll);
-                (Some(self.steady + ms), poll, Reply::Waits)
+                let poll = Some(self.monotonic + poll);
+                (Some(self.monotonic + ms), poll, Reply::Waits)
             }
         };
         if let Some(place) = kept.filter(|_| matches!(params.wait_kind, WaitKind::Keep(..))) {
@@ -772,20 +776,20 @@ impl Model {
     }
 
     fn run(&mut self) {
-        let steady = self.steady;
+        let monotonic = self.monotonic;
         while let Some((_, place)) = self
             .waiters
             .iter()
             .enumerate()
             .filter_map(|(place, waiter)| Some((waiter.poll.or(waiter.until)?, place)))
-            .filter(|(until, _)| *until <= steady)
+            .filter(|(until, _)| *until <= monotonic)
             .min()
         {
             let waiter = &mut self.waiters[place];
             if let (Some(_), WaitKind::Keep(keep, _)) =
                 (waiter.poll.take(), waiter.params.wait_kind)
             {
-                waiter.until = Some(steady + keep);
+                waiter.until = Some(monotonic + keep);
                 self.told.push(Delivered::Queued(waiter.id));
             } else {
                 let waiter = self.waiters.remove(place);
@@ -802,7 +806,7 @@ impl Model {
 
     /// Milliseconds until the next expiry, timeout or end of a quiet time.
     fn next_event(&self) -> Option<u64> {
-        let quiet_left = self.quiet_until.saturating_sub(self.steady);
+        let quiet_left = self.quiet_until.saturating_sub(self.monotonic);
         let leases = (0..LOCKS)
             .filter(|lock| self.queue(*lock).count() > 0)
             .flat_map(|lock| self.of(lock))
@@ -810,7 +814,7 @@ impl Model {
             .map(|left| left.max(quiet_left));
         let wait_state = self.waiters.iter().filter_map(|waiter| {
             let until = waiter.poll.or(waiter.until)?;
-            Some(until.saturating_sub(self.steady))
+            Some(until.saturating_sub(self.monotonic))
         });
         let quiet = Some(quiet_left).filter(|left| *left > 0 && !self.waiters.is_empty());
         leases.chain(wait_state).chain(quiet).min()
@@ -830,7 +834,7 @@ impl Pair {
     fn now(&self) -> Now {
         Now {
             wall: UnixMicros(self.model.wall.unsigned_abs() * 1_000),
-            steady: SteadyMicros(self.model.steady * 1_000),
+            monotonic: MonotonicMicros(self.model.monotonic * 1_000),
         }
     }
 
@@ -924,12 +928,12 @@ impl Pair {
                 let places: Vec<usize> = places.collect();
                 if !places.is_empty() {
                     let place = places[usize::from(index) % places.len()];
-                    let steady = self.model.steady;
+                    let monotonic = self.model.monotonic;
                     let waiter = &mut waiters[place];
                     let id = waiter.id;
                     let is_kept = waiter.is_kept();
                     if let WaitKind::Keep(keep, _) = waiter.params.wait_kind {
-                        (waiter.until, waiter.poll) = (Some(steady + keep), None);
+                        (waiter.until, waiter.poll) = (Some(monotonic + keep), None);
                     } else {
                         waiters.remove(place);
                     }
@@ -940,7 +944,7 @@ impl Pair {
                 }
             }
             Op::Pass(ms) => {
-                self.model.steady += u64::from(ms);
+                self.model.monotonic += u64::from(ms);
                 self.model.wall += i64::from(ms);
             }
             Op::SetClock(ms) => self.model.wall += i64::from(ms),
@@ -951,8 +955,8 @@ impl Pair {
             }
             Op::Quiet(ms) => {
                 let quiet = &mut self.server.engine.quiet;
-                quiet.begin(ms.into(), 0, now.steady.as_millis());
-                self.model.quiet_until = self.model.steady + quiet.left(now);
+                quiet.begin(ms.into(), 0, now.monotonic.as_millis());
+                self.model.quiet_until = self.model.monotonic + quiet.left(now);
             }
         }
         Ok(())
@@ -1013,12 +1017,15 @@ impl Pair {
             prop_assert!(may_be_free || !self.model.of(lock).is_empty());
             let holders = self.model.of(lock);
             for name in OWNERS {
-                let asker = crate::rules::Asker::of(owner(name));
+                let requester = crate::rules::Requester::of(owner(name));
                 let lock = Lock {
                     db: 0,
                     key: &[lock],
                 };
-                let state = self.server.keys.state(lock, asker, now.wall.as_millis());
+                let state = self
+                    .server
+                    .keys
+                    .state(lock, requester, now.wall.as_millis());
                 let lease = state
                     .ok()
                     .and_then(|state| state.own(owner(name)))
@@ -1045,7 +1052,7 @@ fn check_with_steps(
     let mut pair = Pair::default();
     pair.server.engine.max_search_steps = max_search_steps;
     pair.model.wall = 1_000_000;
-    let start = pair.now().steady.as_millis();
+    let start = pair.now().monotonic.as_millis();
     pair.server.engine.max_ttl.set(MAX_TTL, start);
     for (id, op) in (0u32..).zip(history) {
         pair.act(id, op)?;
@@ -1062,7 +1069,7 @@ fn check_with_steps(
 mod tests {
     use super::*;
     use crate::engine::SLICE;
-    use crate::time::{SteadyMillis, UnixMillis};
+    use crate::time::{MonotonicMillis, UnixMillis};
     use crate::watchdog::WatchLimits;
     use proptest::sample::Index;
     use proptest::test_runner::RngSeed;
@@ -1120,7 +1127,7 @@ mod tests {
     fn at(ms: u64) -> Now {
         Now {
             wall: UnixMicros((1_000_000 + ms) * 1_000),
-            steady: SteadyMicros(ms * 1_000),
+            monotonic: MonotonicMicros(ms * 1_000),
         }
     }
 
@@ -1166,7 +1173,7 @@ mod tests {
             server.ask(1, &params("a", WaitKind::No), at(0)),
             Reply::Granted
         );
-        server.engine.quiet.begin(98, 0, SteadyMillis(0));
+        server.engine.quiet.begin(98, 0, MonotonicMillis(0));
         assert_eq!(
             server.ask(2, &params("b", WaitKind::No), at(1)),
             Reply::Busy
@@ -1222,7 +1229,7 @@ mod tests {
         );
         let waiting = params("b", WaitKind::Block(None));
         assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
-        server.engine.max_ttl.set(9, SteadyMillis(0));
+        server.engine.max_ttl.set(9, MonotonicMillis(0));
         assert_eq!(server.release(0, "a", at(1)), Done::Yes);
         assert_eq!(server.told(), []);
         assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax(9))]);

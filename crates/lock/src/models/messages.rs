@@ -12,8 +12,8 @@ use crate::memory::{Memory, Value};
 use crate::name::Lock;
 use crate::queue::{Client, Limits};
 use crate::record::{Owner, RequestId};
-use crate::rules::{Acquire, Asker, Done, Mode};
-use crate::time::{Now, SteadyMicros, UnixMicros};
+use crate::rules::{Acquire, Done, Mode, Requester};
+use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -142,7 +142,7 @@ impl World {
     fn now(&self) -> Now {
         Now {
             wall: UnixMicros(self.ms * 1_000),
-            steady: SteadyMicros(self.ms * 1_000),
+            monotonic: MonotonicMicros(self.ms * 1_000),
         }
     }
 
@@ -167,7 +167,7 @@ impl World {
                 self.engine
                     .waits
                     .orphans
-                    .connection_closed(closed, now.steady.as_millis());
+                    .connection_closed(closed, now.monotonic.as_millis());
                 self.connections[client] += CLIENTS as u64;
             }
             31 if choice < 64 => (self.engine, self.keys.keys) = (new_engine(), self.file.clone()),
@@ -309,7 +309,7 @@ impl World {
                 return true;
             };
             let name = call.number.to_string();
-            let state = self.keys.state(LOCK, Asker::of(owner(&name)), now);
+            let state = self.keys.state(LOCK, Requester::of(owner(&name)), now);
             let own = state.expect("it is a lock").own(owner(&name));
             own.is_some_and(|own| {
                 own.is_by(Some(token)) && own.deadline >= Some(Deadline(end.cast_signed()))

@@ -55,7 +55,7 @@ impl Monitor {
         if self.long_held.matches(lock.key) {
             return;
         }
-        let waited_ms = now.steady.as_millis().0.saturating_sub(waiter.since.0);
+        let waited_ms = now.monotonic.as_millis().0.saturating_sub(waiter.since.0);
         self.wait_times.record(waited_ms);
         if waited_ms < self.slow_wait_ms {
             return;

@@ -4,7 +4,7 @@ use super::{Client, Entry, Progress, Ticket, WaitState, WaitTable, Waiter};
 use crate::lease::Ttl;
 use crate::name::{LockName, Locks};
 use crate::rules::Mode;
-use crate::time::SteadyMillis;
+use crate::time::MonotonicMillis;
 use crate::unclaimed::Rank;
 use crate::watchdog::ClientId;
 use std::mem;
@@ -82,7 +82,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Detaches a blocked client. A `BLOCK` waiter leaves the queue, while a `QUEUE` waiter stays for its keep time.
     /// Returns the client, and whether the waiter stays.
-    pub fn client_gone(&mut self, handle: C::Handle, now: SteadyMillis) -> Option<(C, bool)> {
+    pub fn client_gone(&mut self, handle: C::Handle, now: MonotonicMillis) -> Option<(C, bool)> {
         let ticket = *self.blocked.get(&handle)?;
         if let Some(client) = self.end_poll(ticket, now) {
             return Some((client, true));
@@ -93,13 +93,13 @@ impl<C: Client> WaitTable<C> {
 
     /// Takes the blocked client of a `QUEUE` waiter, and restarts the keep time. Returns `None` if there is no such
     /// client.
-    pub(super) fn end_poll(&mut self, ticket: Ticket, now: SteadyMillis) -> Option<C> {
+    pub(super) fn end_poll(&mut self, ticket: Ticket, now: MonotonicMillis) -> Option<C> {
         self.change_wait(ticket, |waiter| {
             let WaitState::Kept(kept) = &mut waiter.wait_state else {
                 return None;
             };
             let (client, _) = kept.poll.take()?;
-            kept.until = SteadyMillis(now.0.saturating_add(kept.keep_ms));
+            kept.until = MonotonicMillis(now.0.saturating_add(kept.keep_ms));
             Some(client)
         })
     }
@@ -307,7 +307,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Frees the spare queue and empty per-database maps. Call it periodically.
-    pub fn give_back(&mut self) {
+    pub fn reclaim_memory(&mut self) {
         self.spare = None;
         self.queues.retain(|_, queues| !queues.is_empty());
     }

@@ -5,7 +5,7 @@ use crate::holders::Holder;
 use crate::lease::Deadline;
 use crate::name::LockName;
 use crate::rules::LockState;
-use crate::time::{SteadyMillis, UnixMillis};
+use crate::time::{MonotonicMillis, UnixMillis};
 use crate::wakeup::Wakeup;
 use std::fmt::Debug;
 
@@ -144,14 +144,14 @@ impl<C: Client> WaitTable<C> {
         Wakeup {
             at_once: !self.marked.is_empty() || self.sweep.is_some(),
             expiry: self.rechecks.first().map(|(deadline, _)| deadline.end()),
-            steady: self.timeouts.first().map(|(until, _)| until.as_micros()),
+            monotonic: self.timeouts.first().map(|(until, _)| until.as_micros()),
         }
-        .and_at(self.orphans.next_due().map(SteadyMillis::as_micros))
+        .and_at(self.orphans.next_due().map(MonotonicMillis::as_micros))
     }
 
     /// Takes one wait that has timed out at `now`. If only the `BLOCK` timeout of a `QUEUE` request expired, the
     /// request stays queued.
-    pub fn take_timed_out(&mut self, now: SteadyMillis) -> Option<TimedOut<C>> {
+    pub fn take_timed_out(&mut self, now: MonotonicMillis) -> Option<TimedOut<C>> {
         let &(_, ticket) = self.timeouts.first().filter(|(until, _)| *until <= now)?;
         if let Some(client) = self.end_poll(ticket, now) {
             return Some(TimedOut::Poll(client));

@@ -36,7 +36,7 @@ use crate::name::{Lock, LockName, Locks};
 use crate::owners::Owners;
 use crate::record::{OwnerBuf, RequestId, RequestIdBuf};
 use crate::refusal::Refusal;
-use crate::time::{SteadyMillis, UnixMicros, UnixMillis};
+use crate::time::{MonotonicMillis, UnixMicros, UnixMillis};
 use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
@@ -136,7 +136,7 @@ pub struct WaitTable<C: Client> {
     /// The rechecks that are scheduled for when a lease expires.
     rechecks: BTreeSet<(Deadline, LockName)>,
     /// When each wait times out, unless it has no limit.
-    timeouts: BTreeSet<(SteadyMillis, Ticket)>,
+    timeouts: BTreeSet<(MonotonicMillis, Ticket)>,
     /// The locks to recheck immediately. FIFO order keeps frequently changed locks from starving the others.
     marked: BTreeMap<u64, LockName>,
     next_mark: u64,
@@ -292,7 +292,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Whether a `QUEUE` waiter's keep time has expired, although the timer has not removed it yet.
-    pub fn is_abandoned(&self, ticket: Ticket, now: SteadyMillis) -> bool {
+    pub fn is_abandoned(&self, ticket: Ticket, now: MonotonicMillis) -> bool {
         self.waiter(ticket)
             .is_some_and(|waiter| waiter.wait_state.is_abandoned(now))
     }

@@ -102,7 +102,7 @@ impl<C: Client> WaitTable<C> {
             self.note_state(name, state);
             return Ok(Offer::Declined);
         }
-        let asked = head.waiter.granted(now.steady.as_millis(), max_ttl);
+        let asked = head.waiter.granted(now.monotonic.as_millis(), max_ttl);
         match acquire(state, &asked, false, now.wall, fence) {
             Acquired::Granted(token, write) => {
                 let passed = Passed {
@@ -213,12 +213,12 @@ impl<C: Client> WaitTable<C> {
         let Some(owner) = granted.first().map(|first| first.waiter.owner.clone()) else {
             return;
         };
-        let steady = now.steady.as_millis();
+        let monotonic = now.monotonic.as_millis();
         for ticket in self.owners.at(&owner, &passed.name) {
             let Some(entry) = self.waiters.get(&ticket) else {
                 continue;
             };
-            let asked = entry.waiter.granted(steady, max_ttl);
+            let asked = entry.waiter.granted(monotonic, max_ttl);
             if entry.locks.len() > 1 || !max_ttl.allows(entry.waiter.ttl) {
                 continue;
             }

@@ -9,7 +9,7 @@
 //! reconnects for each request, rely on their keep time.
 
 use super::Ticket;
-use crate::time::SteadyMillis;
+use crate::time::MonotonicMillis;
 use crate::watchdog::ClientId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -39,14 +39,14 @@ pub struct Orphans {
     pub(super) places: BTreeSet<(ClientId, Ticket)>,
     closed: BTreeSet<ClientId>,
     /// Closed connections in order of their notification time, each with the next ticket to notify.
-    to_notify: VecDeque<(SteadyMillis, ClientId, Ticket)>,
-    to_drop: BTreeSet<(SteadyMillis, ClientId)>,
+    to_notify: VecDeque<(MonotonicMillis, ClientId, Ticket)>,
+    to_drop: BTreeSet<(MonotonicMillis, ClientId)>,
     /// The channels of recently retried orphans, each with the extended deadline for its other orphans.
-    returning: BTreeMap<Rc<[u8]>, SteadyMillis>,
+    returning: BTreeMap<Rc<[u8]>, MonotonicMillis>,
     /// The size of `returning` after its last clean-up.
     returning_kept: usize,
     /// No orphan is dropped before this time, which a write pause sets.
-    grace_until: SteadyMillis,
+    grace_until: MonotonicMillis,
 }
 
 impl Orphans {
@@ -56,31 +56,31 @@ impl Orphans {
     }
 
     /// Schedules the notification of a closed connection's waiters.
-    pub fn connection_closed(&mut self, client: ClientId, now: SteadyMillis) {
+    pub fn connection_closed(&mut self, client: ClientId, now: MonotonicMillis) {
         if self.next_place(client, Ticket::FIRST).is_some() && self.closed.insert(client) {
-            let due = SteadyMillis(now.0 + NOTIFY_AFTER_MS);
+            let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
             self.to_notify.push_back((due, client, Ticket::FIRST));
         }
     }
 
     /// Extends the grace period, because clients cannot retry while writes are paused.
-    pub fn writes_paused(&mut self, now: SteadyMillis) {
-        self.grace_until = SteadyMillis(now.0 + GRACE_AFTER_PAUSE_MS);
+    pub fn writes_paused(&mut self, now: MonotonicMillis) {
+        self.grace_until = MonotonicMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }
 
     /// Records that an orphan was retried, which extends the grace period of the others on its channel.
-    pub(crate) fn came_back(&mut self, channel: Rc<[u8]>, now: SteadyMillis) {
+    pub(crate) fn came_back(&mut self, channel: Rc<[u8]>, now: MonotonicMillis) {
         if self.returning.len() > 2 * self.returning_kept {
             self.returning.retain(|_, until| *until > now);
             self.returning_kept = self.returning.len();
         }
         self.returning
-            .insert(channel, SteadyMillis(now.0 + GRACE_MS));
+            .insert(channel, MonotonicMillis(now.0 + GRACE_MS));
     }
 
     /// Postpones dropping the current connection's orphans if others on `channel` were retried recently. Returns
     /// whether it did.
-    pub(crate) fn spare(&mut self, channel: &[u8], now: SteadyMillis) -> bool {
+    pub(crate) fn spare(&mut self, channel: &[u8], now: MonotonicMillis) -> bool {
         if let Some(&until) = self.returning.get(channel)
             && until > now
             && let Some((_, client)) = self.to_drop.pop_first()
@@ -99,7 +99,7 @@ impl Orphans {
         self.closed.contains(&client)
     }
 
-    pub(super) fn next_due(&self) -> Option<SteadyMillis> {
+    pub(super) fn next_due(&self) -> Option<MonotonicMillis> {
         let notify = self.to_notify.front().map(|(due, ..)| *due);
         let drop = self
             .to_drop
@@ -109,7 +109,7 @@ impl Orphans {
     }
 
     /// The next step that is due.
-    pub(crate) fn step(&mut self, now: SteadyMillis) -> Option<OrphanStep> {
+    pub(crate) fn step(&mut self, now: MonotonicMillis) -> Option<OrphanStep> {
         if let Some(&(due, client, from)) = self.to_notify.front()
             && due <= now
         {
@@ -120,7 +120,7 @@ impl Orphans {
                 return Some(OrphanStep::Notify(ticket));
             }
             self.to_drop
-                .insert((SteadyMillis(now.0 + GRACE_MS), client));
+                .insert((MonotonicMillis(now.0 + GRACE_MS), client));
             return Some(OrphanStep::Advanced);
         }
         let &(due, client) = self.to_drop.first()?;
@@ -148,7 +148,7 @@ mod tests {
     /// Runs all due steps. Returns the notified tickets and the dropped tickets.
     fn run(orphans: &mut Orphans, now: u64) -> [Vec<u64>; 2] {
         let (mut notified, mut dropped) = (Vec::new(), Vec::new());
-        while let Some(step) = orphans.step(SteadyMillis(now)) {
+        while let Some(step) = orphans.step(MonotonicMillis(now)) {
             match step {
                 OrphanStep::Notify(ticket) => notified.push(ticket.0),
                 OrphanStep::Drop(ticket) => {
@@ -166,15 +166,15 @@ mod tests {
         let mut orphans = Orphans::default();
         for number in [1, 2] {
             orphans.places.insert((ClientId(number), Ticket(number)));
-            orphans.connection_closed(ClientId(number), SteadyMillis(0));
+            orphans.connection_closed(ClientId(number), MonotonicMillis(0));
         }
         run(&mut orphans, 200);
-        orphans.came_back(Rc::from(&b"slow"[..]), SteadyMillis(900));
-        assert!(orphans.spare(b"slow", SteadyMillis(1_200)));
-        assert!(!orphans.spare(b"dead", SteadyMillis(1_200)));
+        orphans.came_back(Rc::from(&b"slow"[..]), MonotonicMillis(900));
+        assert!(orphans.spare(b"slow", MonotonicMillis(1_200)));
+        assert!(!orphans.spare(b"dead", MonotonicMillis(1_200)));
         assert_eq!(run(&mut orphans, 1_200), [vec![], vec![2]]);
-        assert_eq!(orphans.next_due(), Some(SteadyMillis(1_900)));
-        assert!(!orphans.spare(b"slow", SteadyMillis(1_900)));
+        assert_eq!(orphans.next_due(), Some(MonotonicMillis(1_900)));
+        assert!(!orphans.spare(b"slow", MonotonicMillis(1_900)));
         assert_eq!(run(&mut orphans, 1_900), [vec![], vec![1]]);
     }
 
@@ -186,14 +186,14 @@ mod tests {
                 orphans.places.insert((ClientId(client), Ticket(ticket)));
             }
             for client in [1, 2, 4] {
-                orphans.connection_closed(ClientId(client), SteadyMillis(0));
+                orphans.connection_closed(ClientId(client), MonotonicMillis(0));
             }
             assert!(run(&mut orphans, 199).concat().is_empty());
             assert_eq!(run(&mut orphans, 200), [vec![0, 3, 1], vec![]]);
             if let Some(pause) = pause {
-                orphans.writes_paused(SteadyMillis(pause));
+                orphans.writes_paused(MonotonicMillis(pause));
             }
-            assert_eq!(orphans.next_due(), Some(SteadyMillis(end)));
+            assert_eq!(orphans.next_due(), Some(MonotonicMillis(end)));
             assert!(run(&mut orphans, end - 1).concat().is_empty());
             assert_eq!(run(&mut orphans, end), [vec![], vec![0, 3, 1]]);
             assert!(orphans.is_empty() && orphans.next_due().is_none());

@@ -6,8 +6,8 @@ use crate::lease::Ttl;
 use crate::name::LockName;
 use crate::quiet::MaxTtl;
 use crate::record::{OwnerBuf, RequestIdBuf};
-use crate::rules::{Acquire, Asker, Mode};
-use crate::time::SteadyMillis;
+use crate::rules::{Acquire, Mode, Requester};
+use crate::time::MonotonicMillis;
 use crate::unclaimed::Rank;
 use crate::users::User;
 use crate::watchdog::ClientId;
@@ -24,7 +24,7 @@ impl Ticket {
     pub(crate) const FIRST: Self = Self(0);
     pub(crate) const LAST: Self = Self(u64::MAX);
 
-    pub(crate) fn rank(self, since: SteadyMillis) -> Rank {
+    pub(crate) fn rank(self, since: MonotonicMillis) -> Rank {
         Rank {
             number: self.0,
             since,
@@ -47,7 +47,7 @@ pub trait Client {
 #[derive(Debug)]
 pub enum WaitState<C> {
     /// `BLOCK`: the client is blocked until this deadline, or indefinitely for `None`.
-    Blocked(C, Option<SteadyMillis>),
+    Blocked(C, Option<MonotonicMillis>),
     /// `QUEUE`: the place is kept as long as the client retries periodically.
     Kept(Kept<C>),
 }
@@ -58,16 +58,16 @@ pub struct Kept<C> {
     /// How long the place is kept after each reply.
     pub keep_ms: u64,
     /// When the place expires. Ignored while `poll` is set.
-    pub until: SteadyMillis,
+    pub until: MonotonicMillis,
     /// The `NOTIFY` channel.
     pub channel: Option<Rc<[u8]>>,
     /// For `QUEUE` with `BLOCK`: the blocked client and its deadline.
-    pub poll: Option<(C, SteadyMillis)>,
+    pub poll: Option<(C, MonotonicMillis)>,
 }
 
 impl<C> WaitState<C> {
     /// When the wait next times out, if ever.
-    pub(super) fn ends(&self) -> Option<SteadyMillis> {
+    pub(super) fn ends(&self) -> Option<MonotonicMillis> {
         match self {
             Self::Blocked(_, until) => *until,
             Self::Kept(kept) => Some(kept.poll.as_ref().map_or(kept.until, |(_, until)| *until)),
@@ -75,7 +75,7 @@ impl<C> WaitState<C> {
     }
 
     /// Whether this is a `QUEUE` waiter whose keep time has expired. The timer may remove it slightly later.
-    pub(crate) fn is_abandoned(&self, now: SteadyMillis) -> bool {
+    pub(crate) fn is_abandoned(&self, now: MonotonicMillis) -> bool {
         self.unattended().is_some_and(|kept| kept.until <= now)
     }
 
@@ -141,7 +141,7 @@ pub struct Waiter<C> {
     /// unlisted user would look like a deleted one.
     pub has_acl_user: bool,
     /// When the request began to wait.
-    pub since: SteadyMillis,
+    pub since: MonotonicMillis,
     /// Whether an earlier grant expired before the client claimed it.
     pub has_missed_grant: bool,
     pub obstacle: Obstacle,
@@ -150,8 +150,8 @@ pub struct Waiter<C> {
 
 impl<C> Waiter<C> {
     /// The requester to pass when reading the lock's state for this waiter.
-    pub fn asker(&self) -> Asker<'_> {
-        self.asked().asker()
+    pub fn requester(&self) -> Requester<'_> {
+        self.asked().requester()
     }
 
     /// The channel for a grant message, or `None` if the client must claim its grant by retrying. A client that missed
@@ -166,7 +166,7 @@ impl<C> Waiter<C> {
 
     /// The request with the TTL that it would be granted now. A `QUEUE` waiter without a blocked client gets a
     /// [provisional lease](crate::unclaimed), unless the grant is announced.
-    pub fn granted(&self, now: SteadyMillis, max_ttl: MaxTtl) -> Acquire<'_> {
+    pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);
             let ms = self.announces_on().map_or(left, |_| self.ttl.millis());

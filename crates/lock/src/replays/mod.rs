@@ -15,7 +15,7 @@ use super::fence::Token;
 use super::name::Lock;
 use super::record::{Owner, RequestId};
 use super::rules::Done;
-use super::time::SteadyMillis;
+use super::time::MonotonicMillis;
 use foldhash::quality::RandomState;
 use segment::{Entry, KIND_BITS, Kind, SLOT_BYTES, Segment};
 use std::collections::VecDeque;
@@ -68,7 +68,7 @@ pub struct Replays {
     /// The newest first.
     segments: VecDeque<Segment>,
     /// The time of the newest entry that was dropped.
-    forgotten: Option<SteadyMillis>,
+    forgotten: Option<MonotonicMillis>,
 }
 
 impl Replays {
@@ -78,7 +78,7 @@ impl Replays {
     }
 
     /// How far back, in milliseconds, all requests are still remembered. At most `KEPT_MS`.
-    pub fn window_ms(&self, now: SteadyMillis) -> u64 {
+    pub fn window_ms(&self, now: MonotonicMillis) -> u64 {
         self.forgotten
             .map_or(KEPT_MS, |at| now.0.saturating_sub(at.0).min(KEPT_MS))
     }
@@ -156,7 +156,7 @@ impl Replays {
         owner: Owner<'_>,
         subject: Subject<'_>,
         recorded: Recorded,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) {
         let salt = self.salt(lock, owner);
         let (kind, value) = match recorded {
@@ -174,7 +174,7 @@ impl Replays {
         lock: Lock<'_>,
         owner: Owner<'_>,
         token: Token,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) {
         let hold = self.salt(lock, owner) ^ token.get();
         if self
@@ -189,7 +189,7 @@ impl Replays {
     }
 
     /// Frees memory that is no longer needed, or over the limit. Call it from time to time.
-    pub(crate) fn give_back(&mut self, now: SteadyMillis) {
+    pub(crate) fn reclaim_memory(&mut self, now: MonotonicMillis) {
         self.make_room(0, now);
     }
 
@@ -204,14 +204,14 @@ impl Replays {
             .find_map(|segment| segment.by_hold(hold))
     }
 
-    fn push(&mut self, entry: Entry, now: SteadyMillis) {
+    fn push(&mut self, entry: Entry, now: MonotonicMillis) {
         if let Some(segment) = self.writable(now) {
             segment.push(entry);
         }
     }
 
     /// Returns the segment to write to. Starts a new one if needed, sized by the previous segment's traffic.
-    fn writable(&mut self, now: SteadyMillis) -> Option<&mut Segment> {
+    fn writable(&mut self, now: MonotonicMillis) -> Option<&mut Segment> {
         let wanted = match self.segments.front() {
             None => Some(0),
             Some(last) if last.is_full() => Some(last.len() * 4),
@@ -233,7 +233,7 @@ impl Replays {
         Some(segment)
     }
 
-    fn make_room(&mut self, bytes: usize, now: SteadyMillis) {
+    fn make_room(&mut self, bytes: usize, now: MonotonicMillis) {
         while let Some(oldest) = self.segments.back()
             && (now.0.saturating_sub(oldest.last_write.0) > KEPT_MS
                 || self.bytes() + bytes > self.limit())
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn an_acquire_is_over_with_its_hold() {
         let mut replays = Replays::default();
-        let now = SteadyMillis(1_000);
+        let now = MonotonicMillis(1_000);
         let recorded = Recorded::Acquire(token(7));
         replays.note(LOCK, owner(), Subject::Acquire(id(b"r")), recorded, now);
         assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(recorded));
@@ -295,7 +295,7 @@ mod tests {
     fn a_request_is_remembered_for_its_time_and_not_for_ever() {
         let mut replays = Replays::default();
         for number in 0..200_u64 {
-            let now = SteadyMillis(number * 1_000);
+            let now = MonotonicMillis(number * 1_000);
             let recorded = Recorded::Release(Done::Yes);
             let bytes = number.to_be_bytes();
             let release = Subject::Release(id(&bytes));
@@ -308,7 +308,7 @@ mod tests {
             }
         }
         assert!(replays.bytes() > 0);
-        replays.give_back(SteadyMillis(1_000_000));
+        replays.reclaim_memory(MonotonicMillis(1_000_000));
         assert_eq!(replays.bytes(), 0);
     }
 
@@ -320,14 +320,14 @@ mod tests {
             ..Replays::default()
         };
         for number in 1..=LOCKS {
-            let (bytes, now) = (number.to_be_bytes(), SteadyMillis(number));
+            let (bytes, now) = (number.to_be_bytes(), MonotonicMillis(number));
             let recorded = Recorded::Acquire(token(number));
             replays.note(LOCK, owner(), Subject::Acquire(id(&bytes)), recorded, now);
             replays.note_ended(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
         // The test uses one lock per millisecond, and each must cost less than 36 bytes.
-        let window = replays.window_ms(SteadyMillis(LOCKS));
+        let window = replays.window_ms(MonotonicMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
         let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));
         assert!((LOCKS - window + 1..=LOCKS).all(|number| copy(number) == Some(Recorded::End)));
@@ -343,10 +343,10 @@ mod tests {
             owner(),
             Subject::Acquire(id(b"r")),
             recorded,
-            SteadyMillis(0),
+            MonotonicMillis(0),
         );
-        replays.note_ended(LOCK, owner(), token(7), SteadyMillis(20_000));
-        replays.give_back(SteadyMillis(50_000));
+        replays.note_ended(LOCK, owner(), token(7), MonotonicMillis(20_000));
+        replays.reclaim_memory(MonotonicMillis(50_000));
         assert_eq!(
             replays.acquire(LOCK, owner(), id(b"r")),
             Some(Recorded::End)

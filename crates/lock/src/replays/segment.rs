@@ -3,7 +3,7 @@
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 
 use super::filter::Filter;
-use crate::time::SteadyMillis;
+use crate::time::MonotonicMillis;
 use hashbrown::HashTable;
 
 /// The outcome of a remembered request.
@@ -114,13 +114,13 @@ pub(super) struct Segment {
     requests: Index,
     holds: Index,
     pub(super) bytes: usize,
-    pub(super) first_write: SteadyMillis,
-    pub(super) last_write: SteadyMillis,
+    pub(super) first_write: MonotonicMillis,
+    pub(super) last_write: MonotonicMillis,
 }
 
 impl Segment {
     /// `slots` is a power of two, and at most [`POSITIONS`].
-    pub(super) fn new(slots: usize, now: SteadyMillis) -> Self {
+    pub(super) fn new(slots: usize, now: MonotonicMillis) -> Self {
         let capacity = slots / 8 * 7;
         Self {
             entries: Vec::with_capacity(capacity),
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn every_entry_is_found_where_positions_need_three_bytes() {
-        let mut segment = Segment::new(1 << 17, SteadyMillis(0));
+        let mut segment = Segment::new(1 << 17, MonotonicMillis(0));
         let entry = |number: u64| Entry::new(spread(number), Kind::Granted, number);
         let count = 1 << 16 | 1 << 8;
         (0..count).for_each(|number| segment.push(entry(number)));

@@ -5,7 +5,7 @@
 
 mod state;
 
-pub use state::{Asker, Hold, Layout, LockState, Own, Share, Shares};
+pub use state::{Hold, Layout, LockState, Own, Requester, Share, Shares};
 
 use crate::fence::{Fence, Token};
 use crate::lease::{Deadline, Ttl};
@@ -59,8 +59,8 @@ pub struct Acquire<'a> {
 
 impl<'a> Acquire<'a> {
     /// The requester to pass when reading the lock's state.
-    pub fn asker(&self) -> Asker<'a> {
-        Asker {
+    pub fn requester(&self) -> Requester<'a> {
+        Requester {
             owner: self.owner,
             request: self.request,
             counts: matches!(self.mode, Mode::Shared { limit: Some(_) }),

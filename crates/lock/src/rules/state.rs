@@ -20,14 +20,14 @@ pub enum LockState<'a> {
 /// The request for which a lock's state is read. It selects the details to load from a shared lock, which can have many
 /// holders.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     pub owner: Owner<'a>,
     pub request: Option<RequestId<'a>>,
     /// Whether the holders must be counted, as `LIMIT` requires.
     pub counts: bool,
 }
 
-impl<'a> Asker<'a> {
+impl<'a> Requester<'a> {
     /// A requester without a request id or a limit.
     pub fn of(owner: Owner<'a>) -> Self {
         Self {

@@ -8,7 +8,7 @@ use lock::fence::Token;
 use lock::lease::{Deadline, Ttl};
 use lock::record::{Owner, RequestId};
 use lock::rules::{Layout, LockState, Remainder};
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 
 /// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Extended {
     /// Another owner holds the lock exclusively, or this owner's hold has another token or is not a quorum's.
     NotYours,
     /// The lock is free, or only other readers hold it. Carries the node's monotonic time, for `RELOCK`.
-    NoLock(SteadyMillis),
+    NoLock(MonotonicMillis),
 }
 
 /// The result of a release.
@@ -54,7 +54,7 @@ impl Memory {
         attempt: Attempt,
         waiter: Option<&Waiter>,
     ) -> Option<(Option<Token>, Remainder)> {
-        let now = found.now.steady.as_millis();
+        let now = found.now.monotonic.as_millis();
         self.promises.end(attempt);
         let ended = Self::part_of(found.state, owner, attempt);
         match waiter {
@@ -107,12 +107,12 @@ impl Memory {
             LockState::Exclusive(_) => false,
         };
         if is_missing {
-            return Extended::NoLock(found.now.steady.as_millis());
+            return Extended::NoLock(found.now.monotonic.as_millis());
         }
         let is_shared = found.state.is_shared();
         match holder.part(found.state) {
             Some((token, attempt, deadline)) => {
-                let now = found.now.steady.as_millis();
+                let now = found.now.monotonic.as_millis();
                 self.promises.make(attempt, is_shared, ttl, now);
                 let deadline = later(deadline, ttl, is_shared, found.now.wall);
                 Extended::Until(token, attempt, deadline)
@@ -131,7 +131,7 @@ impl Memory {
         match holder.part(found.state) {
             Some((token, attempt, _)) => {
                 self.promises.end(attempt);
-                self.freed(found.now.steady.as_millis());
+                self.freed(found.now.monotonic.as_millis());
                 PartEnded::By(token, attempt, remainder)
             }
             None => PartEnded::NotYours,

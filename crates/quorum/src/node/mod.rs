@@ -33,7 +33,7 @@ use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
 use lock::rules::{LockState, Remainder};
-use lock::time::{Now, SteadyMillis};
+use lock::time::{MonotonicMillis, Now};
 use promises::Promises;
 use queue::{Queue, Room};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,46 +61,46 @@ pub(crate) struct Memory {
 impl Memory {
     /// Notifies the waiters whose turn it is, after a message that left the key unchanged.
     fn notify_next(&mut self, found: &Found<'_>) {
-        let now = found.now.steady.as_millis();
+        let now = found.now.monotonic.as_millis();
         let expiry = found.state.next_expiry().map(|deadline| {
             let left = deadline.left(found.now.wall.as_millis());
-            SteadyMillis(now.0.saturating_add(left.unsigned_abs() + 1))
+            MonotonicMillis(now.0.saturating_add(left.unsigned_abs() + 1))
         });
         self.notify(Room::of(found.state), expiry, now);
     }
 
     /// Notifies the waiters whose turn it is, after a release or a timer. Assumes that the key is free, and checks only
     /// the promises.
-    pub(crate) fn freed(&mut self, now: SteadyMillis) {
+    pub(crate) fn freed(&mut self, now: MonotonicMillis) {
         self.notify(Room::Everybody, None, now);
     }
 
-    fn notify(&mut self, room: Room, expiry: Option<SteadyMillis>, now: SteadyMillis) {
+    fn notify(&mut self, room: Room, expiry: Option<MonotonicMillis>, now: MonotonicMillis) {
         let (promised, until) = self.promises.room(now);
         self.queue
             .notify(room.max(promised), expiry.max(until), now);
     }
 
     /// Drops the promises after the key was deleted, and notifies the next waiters.
-    pub(crate) fn taken_away(&mut self, now: SteadyMillis) {
+    pub(crate) fn key_deleted(&mut self, now: MonotonicMillis) {
         self.promises = Promises::default();
         self.freed(now);
     }
 
     /// Drains the places to notify.
-    pub(crate) fn take_calls(&mut self) -> Vec<Place> {
-        self.queue.take_calls()
+    pub(crate) fn take_notifications(&mut self) -> Vec<Place> {
+        self.queue.take_notifications()
     }
 
     /// When the last promise expires.
     #[cfg(test)]
-    pub(crate) fn promised_until(&self) -> Option<SteadyMillis> {
+    pub(crate) fn promised_until(&self) -> Option<MonotonicMillis> {
         self.promises.until()
     }
 
     /// When a timer has to call [`freed`](Self::freed).
     #[cfg(test)]
-    pub(crate) fn due(&self) -> Option<SteadyMillis> {
+    pub(crate) fn due(&self) -> Option<MonotonicMillis> {
         self.queue.due()
     }
 }
@@ -114,9 +114,9 @@ pub struct Node {
     /// A B-tree, because a hash table would stall the server when it grows, and not shrink when locks expire.
     locks: BTreeMap<Rc<[u8]>, Memory>,
     /// Locks by the time at which their last promise expires.
-    ends: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
+    ends: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
     /// Locks by the time at which their queue has to be rechecked.
-    due: BTreeSet<(SteadyMillis, Rc<[u8]>)>,
+    due: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
     notifications: Vec<Notification>,
     contention: Contention,
 }
@@ -218,10 +218,10 @@ impl Node {
     }
 
     /// Frees a lock whose key was deleted, for example by `DEL`.
-    pub fn taken_away(&mut self, lock: Lock<'_>, now: Now) {
+    pub fn key_deleted(&mut self, lock: Lock<'_>, now: Now) {
         if self.remembers(lock) {
             self.change(lock.key, |memory| {
-                memory.taken_away(now.steady.as_millis());
+                memory.key_deleted(now.monotonic.as_millis());
             });
         }
     }
@@ -235,13 +235,13 @@ impl Node {
     }
 
     /// When to call [`run_timers`](Self::run_timers).
-    pub fn next_due(&self) -> Option<SteadyMillis> {
+    pub fn next_due(&self) -> Option<MonotonicMillis> {
         self.due.first().map(|(at, _)| *at)
     }
 
     /// Rechecks up to `count` locks whose timers are due, and notifies the waiters whose turn has come.
     pub fn run_timers(&mut self, now: Now, count: usize) {
-        let now = now.steady.as_millis();
+        let now = now.monotonic.as_millis();
         for _ in 0..count {
             let Some((at, key)) = self.due.first() else {
                 return;
@@ -255,19 +255,19 @@ impl Node {
     }
 
     /// Whether notifications are pending.
-    pub fn has_calls(&self) -> bool {
+    pub fn has_notifications(&self) -> bool {
         !self.notifications.is_empty()
     }
 
     /// Takes up to `count` pending notifications, oldest first.
-    pub fn take_calls(&mut self, count: usize) -> Vec<Notification> {
+    pub fn take_notifications(&mut self, count: usize) -> Vec<Notification> {
         let count = count.min(self.notifications.len());
         self.notifications.drain(..count).collect()
     }
 
     /// Drops the expired promises of up to `count` locks. Call it periodically. Returns true if more may be left.
-    pub fn give_back(&mut self, now: Now, count: usize) -> bool {
-        let now = now.steady.as_millis();
+    pub fn reclaim_memory(&mut self, now: Now, count: usize) -> bool {
+        let now = now.monotonic.as_millis();
         for _ in 0..count {
             let Some((_, key)) = self.ends.first().filter(|(until, _)| *until < now) else {
                 return false;
@@ -290,10 +290,13 @@ impl Node {
         let extent = memory.queue.extent();
         let result = change(&mut memory);
         self.contention.update(&key, extent, memory.queue.extent());
-        let notifications = memory.take_calls().into_iter().map(|place| Notification {
-            key: Rc::clone(&key),
-            place,
-        });
+        let notifications = memory
+            .take_notifications()
+            .into_iter()
+            .map(|place| Notification {
+                key: Rc::clone(&key),
+                place,
+            });
         self.notifications.extend(notifications);
         let after = (memory.promises.until(), memory.queue.due());
         reschedule(&mut self.ends, &key, before.0, after.0);
@@ -307,10 +310,10 @@ impl Node {
 
 /// Moves a lock's entry in a timer index from `before` to `after`.
 fn reschedule(
-    moments: &mut BTreeSet<(SteadyMillis, Rc<[u8]>)>,
+    moments: &mut BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
     key: &Rc<[u8]>,
-    before: Option<SteadyMillis>,
-    after: Option<SteadyMillis>,
+    before: Option<MonotonicMillis>,
+    after: Option<MonotonicMillis>,
 ) {
     if before != after {
         if let Some(before) = before {

@@ -6,7 +6,7 @@
 use super::queue::Room;
 use crate::attempt::Attempt;
 use lock::lease::Ttl;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The promises about one lock.
@@ -18,11 +18,11 @@ enum Promised {
     #[default]
     Nothing,
     /// Promised to one attempt until this time.
-    Exclusive(Attempt, SteadyMillis),
+    Exclusive(Attempt, MonotonicMillis),
     /// Promised to readers: the deadlines by attempt, and the same entries ordered by time.
     Shared(
-        BTreeMap<Attempt, SteadyMillis>,
-        BTreeSet<(SteadyMillis, Attempt)>,
+        BTreeMap<Attempt, MonotonicMillis>,
+        BTreeSet<(MonotonicMillis, Attempt)>,
     ),
 }
 
@@ -32,7 +32,7 @@ impl Promises {
         &self,
         attempt: Attempt,
         is_shared: bool,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) -> bool {
         match &self.0 {
             Promised::Nothing => false,
@@ -48,8 +48,14 @@ impl Promises {
     }
 
     /// Promises the lock to an attempt for `ttl` from now. A promise never becomes shorter.
-    pub(super) fn make(&mut self, attempt: Attempt, is_shared: bool, ttl: Ttl, now: SteadyMillis) {
-        let until = SteadyMillis(now.0.saturating_add(ttl.millis()));
+    pub(super) fn make(
+        &mut self,
+        attempt: Attempt,
+        is_shared: bool,
+        ttl: Ttl,
+        now: MonotonicMillis,
+    ) {
+        let until = MonotonicMillis(now.0.saturating_add(ttl.millis()));
         let before = self.until_of(attempt);
         let until = before.map_or(until, |before| until.max(before));
         match &mut self.0 {
@@ -74,7 +80,7 @@ impl Promises {
     }
 
     /// When the promise to an attempt expires.
-    fn until_of(&self, attempt: Attempt) -> Option<SteadyMillis> {
+    fn until_of(&self, attempt: Attempt) -> Option<MonotonicMillis> {
         match &self.0 {
             Promised::Exclusive(holder, until) if *holder == attempt => Some(*until),
             Promised::Shared(holders, _) => holders.get(&attempt).copied(),
@@ -99,7 +105,7 @@ impl Promises {
     }
 
     /// Which requests the promises still admit, and when they will all have expired.
-    pub(super) fn room(&self, now: SteadyMillis) -> (Room, Option<SteadyMillis>) {
+    pub(super) fn room(&self, now: MonotonicMillis) -> (Room, Option<MonotonicMillis>) {
         let Some(until) = self.until().filter(|until| *until >= now) else {
             return (Room::Everybody, None);
         };
@@ -107,11 +113,11 @@ impl Promises {
             Promised::Shared(..) => Room::Readers,
             _ => Room::Nobody,
         };
-        (room, Some(SteadyMillis(until.0.saturating_add(1))))
+        (room, Some(MonotonicMillis(until.0.saturating_add(1))))
     }
 
     /// When the last promise expires. `None` if there are none.
-    pub(super) fn until(&self) -> Option<SteadyMillis> {
+    pub(super) fn until(&self) -> Option<MonotonicMillis> {
         match &self.0 {
             Promised::Nothing => None,
             Promised::Exclusive(_, until) => Some(*until),

@@ -14,7 +14,7 @@
 use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
 use lock::rules::LockState;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -65,25 +65,25 @@ struct Waiting {
     is_shared: bool,
     keep_ms: u64,
     /// When the waiter last joined or refreshed its place.
-    asked: SteadyMillis,
+    asked: MonotonicMillis,
     /// When the waiter was told that the lock is free.
-    notified: Option<SteadyMillis>,
+    notified: Option<MonotonicMillis>,
 }
 
 impl Waiting {
     /// When this waiter times out if it is first in the queue.
-    fn until(&self) -> SteadyMillis {
+    fn until(&self) -> MonotonicMillis {
         let (from, ms) = match self.notified {
             Some(notified) => (notified, self.keep_ms),
             None => (self.asked, self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR)),
         };
-        SteadyMillis(from.0.saturating_add(ms))
+        MonotonicMillis(from.0.saturating_add(ms))
     }
 
     /// When this waiter times out anywhere in the queue, unless it refreshes its place.
-    fn remembered_until(&self) -> SteadyMillis {
+    fn remembered_until(&self) -> MonotonicMillis {
         let ms = self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR);
-        SteadyMillis(self.asked.0.saturating_add(ms)).max(self.until())
+        MonotonicMillis(self.asked.0.saturating_add(ms)).max(self.until())
     }
 }
 
@@ -112,9 +112,9 @@ pub(super) struct Queue {
     /// The places of exclusive waiters.
     writers: BTreeSet<Place>,
     /// All places, by [`Waiting::remembered_until`].
-    ends: BTreeSet<(SteadyMillis, Place)>,
+    ends: BTreeSet<(MonotonicMillis, Place)>,
     /// When the lock expires unless it is renewed.
-    free_at: Option<SteadyMillis>,
+    free_at: Option<MonotonicMillis>,
     /// The places to notify.
     notifications: Vec<Place>,
 }
@@ -137,7 +137,7 @@ impl Queue {
         owner: Owner<'_>,
         is_shared: bool,
         knows: bool,
-        now: SteadyMillis,
+        now: MonotonicMillis,
     ) {
         let place = &waiter.place;
         if !is_shared {
@@ -170,7 +170,12 @@ impl Queue {
     }
 
     /// Notifies the waiters whose turn it is, once each. `end` is the expiry of the lock, if it is held.
-    pub(super) fn notify(&mut self, room: Room, end: Option<SteadyMillis>, now: SteadyMillis) {
+    pub(super) fn notify(
+        &mut self,
+        room: Room,
+        end: Option<MonotonicMillis>,
+        now: MonotonicMillis,
+    ) {
         self.drop_silent(now);
         self.drop_forgotten(now);
         self.free_at = end.filter(|_| room != Room::Everybody && !self.places.is_empty());
@@ -199,7 +204,7 @@ impl Queue {
 
     /// Drops timed-out waiters from the front. Their coordinator is presumed dead, so its other waiters go too, unless
     /// they were refreshed later. Otherwise each would block the queue for another timeout.
-    fn drop_silent(&mut self, now: SteadyMillis) {
+    fn drop_silent(&mut self, now: MonotonicMillis) {
         while let Some((place, waiting)) = self.places.first_key_value()
             && waiting.until() < now
         {
@@ -214,7 +219,7 @@ impl Queue {
     }
 
     /// Drops timed-out waiters from the rest of the queue.
-    fn drop_forgotten(&mut self, now: SteadyMillis) {
+    fn drop_forgotten(&mut self, now: MonotonicMillis) {
         while self.ends.first().is_some_and(|(end, _)| *end < now)
             && let Some((_, place)) = self.ends.pop_first()
         {
@@ -223,10 +228,10 @@ impl Queue {
     }
 
     /// When a timer has to run [`notify`](Self::notify).
-    pub(super) fn due(&self) -> Option<SteadyMillis> {
+    pub(super) fn due(&self) -> Option<MonotonicMillis> {
         let (_, first) = self.places.first_key_value()?;
         let (earliest_end, _) = self.ends.first()?;
-        let dropped = SteadyMillis(first.until().min(*earliest_end).0.saturating_add(1));
+        let dropped = MonotonicMillis(first.until().min(*earliest_end).0.saturating_add(1));
         Some(self.free_at.map_or(dropped, |free_at| dropped.min(free_at)))
     }
 
@@ -249,7 +254,7 @@ impl Queue {
     }
 
     /// Drains the places to notify.
-    pub(super) fn take_calls(&mut self) -> Vec<Place> {
+    pub(super) fn take_notifications(&mut self) -> Vec<Place> {
         std::mem::take(&mut self.notifications)
     }
 }

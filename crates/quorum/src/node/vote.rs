@@ -7,7 +7,7 @@ use lock::fence::{Fence, Token};
 use lock::lease::{Deadline, Ttl};
 use lock::record::{Owner, Record, RequestId};
 use lock::rules::{Acquire, Layout, LockState, Mode, Put, Write, grant_under, lease};
-use lock::time::{SteadyMillis, UnixMicros};
+use lock::time::{MonotonicMillis, UnixMicros};
 
 /// The arguments that `VOTE`, `SETTLE` and `RELOCK` have in common.
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +118,7 @@ pub enum Voted {
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     /// When the node reported the lock as missing, by its own monotonic clock.
-    pub at: SteadyMillis,
+    pub at: MonotonicMillis,
     /// The length of the period, in milliseconds.
     pub within: u64,
 }
@@ -126,7 +126,7 @@ pub struct Window {
 impl Window {
     /// Whether `now` is inside the window. Afterwards, another owner may have the lock. An `at` in the future means
     /// that the server has restarted, which closes the window.
-    fn is_open(&self, now: SteadyMillis) -> bool {
+    fn is_open(&self, now: MonotonicMillis) -> bool {
         let passed = now.0.checked_sub(self.at.0);
         passed.is_some_and(|passed| passed < self.within)
     }
@@ -172,7 +172,7 @@ impl Memory {
 
     /// Queues a refused request if it is a waiter, and notifies the waiters whose turn it is.
     fn refuse(&mut self, found: &Found<'_>, ballot: &Ballot<'_>, waiter: Option<&Waiter>) {
-        let now = found.now.steady.as_millis();
+        let now = found.now.monotonic.as_millis();
         if let Some(waiter) = waiter {
             self.queue
                 .join(waiter, ballot.owner, ballot.is_shared, false, now);
@@ -230,7 +230,7 @@ impl Memory {
         fence: &mut Fence,
     ) -> Voted {
         let now = found.now;
-        if !window.is_open(now.steady.as_millis()) || !self.has_room(found, ballot) {
+        if !window.is_open(now.monotonic.as_millis()) || !self.has_room(found, ballot) {
             return Voted::Refused;
         }
         self.promise(found, ballot);
@@ -240,14 +240,14 @@ impl Memory {
 
     /// Promises the lock to a ballot for its `ttl` from now.
     fn promise(&mut self, found: &Found<'_>, ballot: &Ballot<'_>) {
-        let now = found.now.steady.as_millis();
+        let now = found.now.monotonic.as_millis();
         self.promises
             .make(ballot.attempt, ballot.is_shared, ballot.ttl, now);
     }
 
     /// Whether the lock can be granted, ignoring the quorum's queue.
     fn has_room(&self, found: &Found<'_>, ballot: &Ballot<'_>) -> bool {
-        let now = found.now.steady.as_millis();
+        let now = found.now.monotonic.as_millis();
         !found.is_queued
             && !self
                 .promises

@@ -4,7 +4,7 @@ use super::nodes::Nodes;
 use crate::attempt::Attempt;
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::SteadyMillis;
+use lock::time::MonotonicMillis;
 
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub enum Message {
         token: Token,
         attempt: Attempt,
         /// The node's monotonic time when it reported the lock missing.
-        at: SteadyMillis,
+        at: MonotonicMillis,
         within: u64,
     },
     /// End the hold.
@@ -101,7 +101,7 @@ pub enum NodeReply {
     /// The lock is free on this node. A renewal also gets this reply if only other readers hold it.
     NoLock {
         /// The time of the node's own monotonic clock.
-        at: SteadyMillis,
+        at: MonotonicMillis,
     },
     /// An error. The node has certainly done nothing.
     Failed,

@@ -59,7 +59,7 @@ pub use validity::validity;
 
 use super::attempt::Attempt;
 use lock::fence::Token;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use validity::longest_validity;
 
 /// The phase of a round.
@@ -94,7 +94,7 @@ pub struct Round {
     pub(crate) request: Request,
     pub(crate) nodes: Nodes,
     /// A time no later than the sending of the first message.
-    pub(crate) start: SteadyMicros,
+    pub(crate) start: MonotonicMicros,
     /// The state of each node, by index.
     pub(crate) members: Vec<Member>,
     pub(crate) stage: Stage,
@@ -104,7 +104,7 @@ pub struct Round {
 
 impl Round {
     /// Begins a round; nothing may be sent before `now`.
-    pub fn new(request: Request, nodes: Nodes, now: SteadyMicros) -> (Self, Vec<Step>) {
+    pub fn new(request: Request, nodes: Nodes, now: MonotonicMicros) -> (Self, Vec<Step>) {
         let round = Self {
             request,
             nodes,
@@ -120,7 +120,7 @@ impl Round {
     /// Records a node's reply, or its timeout as [`NodeReply::Unknown`].
     ///
     /// Only the first reply to a message counts. Replies to follow-up messages that need none are ignored.
-    pub fn replied(&mut self, node: usize, reply: NodeReply, now: SteadyMicros) -> Vec<Step> {
+    pub fn replied(&mut self, node: usize, reply: NodeReply, now: MonotonicMicros) -> Vec<Step> {
         let Some(member) = self.members.get_mut(node) else {
             return Vec::new();
         };
@@ -146,7 +146,7 @@ impl Round {
     }
 
     /// Ends a round whose validity is used up. To be called at [`Round::deadline`].
-    pub fn time_passed(&mut self, now: SteadyMicros) -> Vec<Step> {
+    pub fn time_passed(&mut self, now: MonotonicMicros) -> Vec<Step> {
         match self.stage {
             Stage::Open | Stage::Settling(_) => self.advance(now),
             _ => Vec::new(),
@@ -186,7 +186,7 @@ impl Round {
     }
 
     /// When the round began.
-    pub fn start(&self) -> SteadyMicros {
+    pub fn start(&self) -> MonotonicMicros {
         self.start
     }
 
@@ -220,12 +220,12 @@ impl Round {
     }
 
     /// When to call [`Round::time_passed`]; `None`: never again.
-    pub fn deadline(&self) -> Option<SteadyMicros> {
+    pub fn deadline(&self) -> Option<MonotonicMicros> {
         if !self.is_undecided() {
             return None;
         }
         let longest = longest_validity(self.request.ttl()?).saturating_mul(1_000);
-        Some(SteadyMicros(self.start.0.saturating_add(longest)))
+        Some(MonotonicMicros(self.start.0.saturating_add(longest)))
     }
 
     /// Whether no further reply can produce a step. [`Round::client_gone`] still can, until the grant is delivered.
@@ -239,7 +239,7 @@ impl Round {
     }
 
     /// Decides the round if the replies so far allow it.
-    fn advance(&mut self, now: SteadyMicros) -> Vec<Step> {
+    fn advance(&mut self, now: MonotonicMicros) -> Vec<Step> {
         let elapsed = now.0.saturating_sub(self.start.0);
         let valid = self.request.ttl().map(|ttl| validity(ttl, elapsed));
         if valid == Some(None) {
@@ -382,7 +382,7 @@ impl Round {
         node: usize,
         token: Token,
         attempt: Attempt,
-        now: SteadyMicros,
+        now: MonotonicMicros,
     ) -> Vec<Step> {
         let elapsed = now.0.saturating_sub(self.start.0);
         let valid = self.request.ttl().and_then(|ttl| validity(ttl, elapsed));

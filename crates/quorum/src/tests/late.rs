@@ -12,7 +12,7 @@ use crate::reply_timeout::ReplyTimeout;
 use crate::round::{Message, NodeReply, NodeSet, Outcome, Request, Round, Step};
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use std::collections::VecDeque;
@@ -65,8 +65,8 @@ struct World {
     late_grants: usize,
 }
 
-fn micros(ms: u32) -> SteadyMicros {
-    SteadyMicros(u64::from(ms) * 1_000)
+fn micros(ms: u32) -> MonotonicMicros {
+    MonotonicMicros(u64::from(ms) * 1_000)
 }
 
 impl World {

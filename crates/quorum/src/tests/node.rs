@@ -8,8 +8,8 @@ use lock::fence::{Fence, Token};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, Record};
-use lock::rules::{Asker, Put, Write};
-use lock::time::{Now, SteadyMillis, UnixMicros, UnixMillis};
+use lock::rules::{Put, Requester, Write};
+use lock::time::{MonotonicMillis, Now, UnixMicros, UnixMillis};
 use std::hash::{Hash, Hasher};
 
 /// An injected bug that disables one rule of the protocol.
@@ -122,7 +122,7 @@ impl Node {
     /// Lets all leases expire.
     pub(super) fn expire(&mut self, now: u32) {
         self.key = Key::None;
-        self.memory.taken_away(SteadyMillis(now.into()));
+        self.memory.key_deleted(MonotonicMillis(now.into()));
     }
 
     /// Sets the wall clock forward, so that the key expires.
@@ -142,12 +142,12 @@ impl Node {
         let ttl = Ttl::from_millis(sender.ttl.max(1).into()).expect("short");
         let attempt = attempt_of(message);
         let ballot = Ballot::new(owner, ttl, attempt, sender.is_shared);
-        let asker = match message {
-            Message::Renew { .. } | Message::Release { .. } => Asker::of(owner),
-            _ => ballot.asked().asker(),
+        let requester = match message {
+            Message::Renew { .. } | Message::Release { .. } => Requester::of(owner),
+            _ => ballot.asked().requester(),
         };
         let key = self.key.clone();
-        let state = key.state(sender.owner, asker.request);
+        let state = key.state(sender.owner, requester.request);
         let found = found(&state, now);
         let holder = |token| Holder {
             owner,
@@ -159,7 +159,7 @@ impl Node {
         let is = |rule| fault == Some(rule);
         let has_ended = self.ended & bit(attempt) != 0 && !is(Fault::ForgetsEnds);
         if is(Fault::TrustsClock) || is(Fault::Shortens) {
-            self.memory.taken_away(SteadyMillis(now.into()));
+            self.memory.key_deleted(MonotonicMillis(now.into()));
         }
         let memory = &mut self.memory;
         let voted = match message {
@@ -222,7 +222,7 @@ impl Node {
                     }
                     PartEnded::NotYours => NodeReply::NotYours,
                     PartEnded::NoLock => NodeReply::NoLock {
-                        at: found.now.steady.as_millis(),
+                        at: found.now.monotonic.as_millis(),
                     },
                 };
             }
@@ -290,7 +290,7 @@ fn found<'a>(state: &'a lock::rules::LockState<'a>, now: u32) -> Found<'a> {
         is_queued: false,
         now: Now {
             wall: UnixMillis(AHEAD + i64::from(now)).as_micros(),
-            steady: SteadyMillis(now.into()).as_micros(),
+            monotonic: MonotonicMillis(now.into()).as_micros(),
         },
     }
 }

@@ -7,7 +7,7 @@ use crate::round::{
 };
 use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
-use lock::time::{SteadyMicros, SteadyMillis};
+use lock::time::{MonotonicMicros, MonotonicMillis};
 use proptest::prelude::*;
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const TTL: i64 = 1_000;
 /// The validity of a lock with [`TTL`] if no time has passed.
 const LONGEST: u64 = 1_000 - 10 - 2;
 const NO_LOCK: NodeReply = NodeReply::NoLock {
-    at: SteadyMillis(77),
+    at: MonotonicMillis(77),
 };
 const RELEASED: NodeReply = NodeReply::Released(ATTEMPT);
 const ACQUIRE_ANSWERS: [NodeReply; 3] = [NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown];
@@ -53,8 +53,8 @@ fn renew() -> Request {
     Request::Renew { ttl: ttl(), token }
 }
 
-fn at(millis: u64) -> SteadyMicros {
-    SteadyMicros(1_000_000 + millis * 1_000)
+fn at(millis: u64) -> MonotonicMicros {
+    MonotonicMicros(1_000_000 + millis * 1_000)
 }
 
 fn begin(request: Request, nodes: usize) -> Round {
@@ -269,7 +269,7 @@ fn the_deadline_ends_a_round_that_nobody_answers() {
     let mut round = begin(acquire(), 3);
     let deadline = round.deadline().expect("one");
     assert_eq!(deadline, at(LONGEST));
-    assert_eq!(round.time_passed(SteadyMicros(deadline.0 - 1_000)), []);
+    assert_eq!(round.time_passed(MonotonicMicros(deadline.0 - 1_000)), []);
     let steps = round.time_passed(deadline);
     assert_eq!(steps[..3], unvotes(3));
     let counts = Counts {
@@ -442,7 +442,7 @@ fn a_renewal_locks_those_again_that_lost_it() {
             Message::Relock {
                 token: token(5),
                 attempt: ATTEMPT,
-                at: SteadyMillis(77),
+                at: MonotonicMillis(77),
                 within,
             },
         )

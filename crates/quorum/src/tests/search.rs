@@ -18,7 +18,7 @@ use crate::attempt::Attempt;
 use crate::round::{Member, Message, NodeReply, Nodes, Outcome, Request, Round, Stage, Step};
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::SteadyMicros;
+use lock::time::MonotonicMicros;
 use std::collections::HashSet;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -296,8 +296,8 @@ impl World {
         self.now * TICK
     }
 
-    fn steady(&self) -> SteadyMicros {
-        SteadyMicros(u64::from(self.millis()) * 1_000)
+    fn monotonic(&self) -> MonotonicMicros {
+        MonotonicMicros(u64::from(self.millis()) * 1_000)
     }
 
     /// All events that can happen now.
@@ -384,7 +384,7 @@ impl World {
     }
 
     fn happen(&mut self, setup: &Setup, event: Event) -> Result<(), &'static str> {
-        let now = self.steady();
+        let now = self.monotonic();
         match event {
             Event::Tick => self.tick(setup),
             Event::Begin { client } => self.begin(setup, client),
@@ -461,7 +461,7 @@ impl World {
         for node in 0..self.nodes.len() {
             self.restart(node);
         }
-        let now = self.steady();
+        let now = self.monotonic();
         for client in 0..self.clients.len() {
             for round in 0..self.clients[client].rounds.len() {
                 let deadline = self.clients[client].rounds[round].round.deadline();
@@ -519,7 +519,7 @@ impl World {
             }
         };
         let nodes = Nodes::new(setup.reach[client].len()).expect("a few");
-        let (round, steps) = Round::new(request, nodes, self.steady());
+        let (round, steps) = Round::new(request, nodes, self.monotonic());
         self.clients[client].rounds.push(Rc::new(Running {
             ttl: ttl * TICK,
             round,
@@ -594,7 +594,7 @@ impl World {
                     node,
                     message: Message::Settle { to, .. },
                 } if setup.fault == Some(Fault::SettlesNothing) => {
-                    let now = self.steady();
+                    let now = self.monotonic();
                     let running = self.running(client, round);
                     let steps = running.round.replied(node, NodeReply::Granted(to), now);
                     self.execute_steps(setup, client, round, steps)?;

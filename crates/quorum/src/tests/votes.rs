@@ -7,8 +7,8 @@ use lock::fence::{Fence, Token};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, Record, RequestId};
-use lock::rules::{Asker, Hold, LockState, Remainder, Write};
-use lock::time::{Now, SteadyMicros, SteadyMillis, UnixMicros, UnixMillis};
+use lock::rules::{Hold, LockState, Remainder, Requester, Write};
+use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -160,9 +160,9 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
     let request = id.as_request();
     let before = key.clone();
     let state = before.state(step.owner, request);
-    assert_eq!(ballot.asked().asker().request, request);
+    assert_eq!(ballot.asked().requester().request, request);
     let found = found(&state, now);
-    let of_owner = before.state(step.owner, Asker::of(owner).request);
+    let of_owner = before.state(step.owner, Requester::of(owner).request);
     let found_by_owner = Found {
         state: &of_owner,
         ..found
@@ -182,7 +182,7 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
             ago,
             within,
         } => {
-            let at = SteadyMillis(now.steady.as_millis().0.saturating_add_signed(-ago));
+            let at = MonotonicMillis(now.monotonic.as_millis().0.saturating_add_signed(-ago));
             node.relock(&found, &ballot, token(it), Window { at, within }, fence)
         }
         Message::Unvote => {
@@ -200,7 +200,7 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
                 }
                 Extended::NotYours => 0,
                 Extended::NoLock(at) => {
-                    assert_eq!(at, now.steady.as_millis());
+                    assert_eq!(at, now.monotonic.as_millis());
                     0
                 }
             };
@@ -243,7 +243,7 @@ fn found<'a>(state: &'a LockState<'a>, now: Now) -> Found<'a> {
 fn expect(model: &mut Model, step: &Step, now: Now) -> u64 {
     let &Step { owner, attempt, .. } = step;
     let until = now.wall.as_millis().0 + step.ttl;
-    let promised = now.steady.as_millis().0 + step.ttl.unsigned_abs();
+    let promised = now.monotonic.as_millis().0 + step.ttl.unsigned_abs();
     let new = |token| ModelHold {
         is_shared: step.is_shared,
         attempt,
@@ -300,18 +300,18 @@ proptest! {
     fn a_node_does_what_the_table_says(steps in prop::collection::vec(step(), 1..80)) {
         let (mut key, mut fence, mut model) = (Key::default(), Fence::default(), Model::default());
         let mut node = Node::default();
-        let (mut steady, mut ahead) = (100, 100);
+        let (mut monotonic, mut ahead) = (100, 100);
         for step in steps {
-            steady += step.passed;
+            monotonic += step.passed;
             ahead += step.set;
-            let wall = UnixMillis((ahead + i64::try_from(steady).expect("small")).max(1));
+            let wall = UnixMillis((ahead + i64::try_from(monotonic).expect("small")).max(1));
             let now = Now {
                 wall: wall.as_micros(),
-                steady: SteadyMillis(steady).as_micros(),
+                monotonic: MonotonicMillis(monotonic).as_micros(),
             };
             key.expire(wall);
             model.holds.retain(|_, hold| hold.until >= wall.0);
-            model.promises.retain(|_, promise| promise.until >= steady);
+            model.promises.retain(|_, promise| promise.until >= monotonic);
             let expected = expect(&mut model, &step, now);
             prop_assert_eq!(play(&mut key, &mut fence, &mut node, &step, now), expected, "{:?}", step);
             for owner in 0..3 {
@@ -323,9 +323,9 @@ proptest! {
                 let hold = hold.map(|hold| (Some(hold.token), Some(Deadline(hold.until))));
                 prop_assert_eq!(own, hold, "{:?}", step);
             }
-            node.give_back(now, 1);
+            node.reclaim_memory(now, 1);
         }
-        node.give_back(Now { steady: SteadyMillis(steady + 100).as_micros(), ..Now::default() }, 100);
+        node.reclaim_memory(Now { monotonic: MonotonicMillis(monotonic + 100).as_micros(), ..Now::default() }, 100);
         prop_assert!(node.is_idle());
     }
 }
@@ -363,14 +363,14 @@ fn holder() -> Holder<'static> {
 const ID: &[u8] = b"q:0000000000000007";
 const NOW: Now = Now {
     wall: UnixMicros(1_000_000),
-    steady: SteadyMicros(7_000_000),
+    monotonic: MonotonicMicros(7_000_000),
 };
 
 #[test]
 fn whoever_waits_is_not_overtaken() {
     let (mut node, mut fence) = (Node::default(), Fence::default());
     let window = Window {
-        at: NOW.steady.as_millis(),
+        at: NOW.monotonic.as_millis(),
         within: 1,
     };
     let found = Found {
@@ -454,8 +454,8 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     let voted = node.vote(&free, &first, token(5), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
     let later = |ms: u64| {
-        let steady = SteadyMicros(NOW.steady.0 + ms * 1_000);
-        found(&LockState::Free, Now { steady, ..NOW })
+        let monotonic = MonotonicMicros(NOW.monotonic.0 + ms * 1_000);
+        found(&LockState::Free, Now { monotonic, ..NOW })
     };
     let other = Ballot::new(first.owner, first.ttl, Attempt(8), false);
     for ms in [3, 10] {
@@ -465,7 +465,7 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     let voted = node.vote(&later(11), &other, token(6), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
     // Somebody deletes the lock.
-    node.taken_away(LOCK, NOW);
+    node.key_deleted(LOCK, NOW);
     assert!(node.is_idle());
     let voted = node.vote(&later(12), &first, token(7), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
@@ -475,12 +475,12 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
 fn a_window_is_open_for_as_long_as_it_says() {
     let ballot = ballot(false);
     for (now, is_open) in [(99, false), (100, true), (104, true), (105, false)] {
-        let steady = SteadyMillis(now).as_micros();
+        let monotonic = MonotonicMillis(now).as_micros();
         let window = Window {
-            at: SteadyMillis(100),
+            at: MonotonicMillis(100),
             within: 5,
         };
-        let found = found(&LockState::Free, Now { steady, ..NOW });
+        let found = found(&LockState::Free, Now { monotonic, ..NOW });
         let voted =
             Node::default().relock(&found, &ballot, token(5), window, &mut Fence::default());
         assert_eq!(voted != Voted::Refused, is_open, "{now}");

@@ -22,7 +22,7 @@ use crate::tie::{Next, Tie};
 use crate::turn::Turn;
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::{SteadyMicros, SteadyMillis};
+use lock::time::{MonotonicMicros, MonotonicMillis};
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -236,8 +236,8 @@ impl World {
         }
     }
 
-    fn steady(&self) -> SteadyMicros {
-        SteadyMillis(self.now.into()).as_micros()
+    fn monotonic(&self) -> MonotonicMicros {
+        MonotonicMillis(self.now.into()).as_micros()
     }
 
     /// The possible next events. Pauses end and time passes only when no other event is possible.
@@ -337,7 +337,7 @@ impl World {
                     if node.until().is_some_and(|until| until < self.now) {
                         node.expire(self.now);
                     }
-                    let now = SteadyMillis(self.now.into());
+                    let now = MonotonicMillis(self.now.into());
                     if node.memory.due().is_some_and(|due| due <= now) {
                         node.memory.freed(now);
                     }
@@ -377,7 +377,7 @@ impl World {
 
     fn ask(&mut self, setup: &Setup, number: usize, request: Request) -> Result<(), &'static str> {
         let nodes = Nodes::new(setup.nodes).expect("a few");
-        let (round, steps) = Round::new(request, nodes, self.steady());
+        let (round, steps) = Round::new(request, nodes, self.monotonic());
         let client = &mut self.clients[number];
         client.rounds.push(Rc::new(round));
         let index = client.rounds.len() - 1;
@@ -483,7 +483,7 @@ impl World {
 
     /// Sends a node's pending notifications.
     fn notify(&mut self, setup: &Setup, node: usize) {
-        for place in self.nodes[node].memory.take_calls() {
+        for place in self.nodes[node].memory.take_notifications() {
             let client = &mut self.clients[usize::from(place.channel[0])];
             if client.stage != Stage::Dead && setup.fault != Some(Fault::Silence) {
                 client.from[node].push_back(Back::Notification);
@@ -498,7 +498,7 @@ impl World {
         node: usize,
         back: Back,
     ) -> Result<(), &'static str> {
-        let now = self.steady();
+        let now = self.monotonic();
         let client = &mut self.clients[number];
         match back {
             Back::Notification if !matches!(client.stage, Stage::Asking(_) | Stage::Pausing) => {

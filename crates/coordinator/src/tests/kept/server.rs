@@ -6,7 +6,7 @@ use lock::fence::{Fence, Token};
 use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
-use lock::time::{Now, SteadyMillis};
+use lock::time::{MonotonicMillis, Now};
 use quorum::attempt::Attempt;
 use quorum::node::{
     Ballot, Extended, Found, Holder, Node, Notification, PartEnded, Place, Voted, Waiter, Window,
@@ -74,7 +74,7 @@ impl Server {
 
     /// Runs the event loop until it would block, and returns the output to deliver now.
     pub(super) fn run(&mut self, id: usize, now: Now) -> Vec<Output> {
-        let ms = now.steady.as_millis().0;
+        let ms = now.monotonic.as_millis().0;
         let mut outputs = Vec::new();
         while !self.is_down && !self.is_frozen && self.busy_until <= ms {
             outputs.append(&mut self.outputs);
@@ -103,7 +103,7 @@ impl Server {
     }
 
     fn publish_notifications(&mut self) {
-        let notifications = self.node.take_calls(usize::MAX);
+        let notifications = self.node.take_notifications(usize::MAX);
         self.outputs
             .extend(notifications.into_iter().map(Output::Notification));
     }
@@ -181,7 +181,7 @@ impl Server {
             }
             "SETTLE" => write(node.settle(&found, &ballot(), (token(6), token(7)), fence)),
             "RELOCK" => {
-                let (at, within) = (SteadyMillis(number(7)), number(8));
+                let (at, within) = (MonotonicMillis(number(7)), number(8));
                 write(node.relock(&found, &ballot(), token(5), Window { at, within }, fence))
             }
             "UNVOTE" => {

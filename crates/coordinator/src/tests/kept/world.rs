@@ -7,7 +7,7 @@ use crate::link::{Report, Sent};
 use lock::engine::Timeout;
 use lock::fence::Token;
 use lock::lease::Ttl;
-use lock::time::{Now, SteadyMicros, UnixMicros};
+use lock::time::{MonotonicMicros, Now, UnixMicros};
 use quorum::round::Outcome;
 use quorum::settings::{Address, Settings};
 use redis::Arg;
@@ -162,7 +162,7 @@ impl World {
             if self.clients[client].key == key
                 && let Some((token, _)) = self.clients[client].hold.take()
             {
-                self.requests.retain(|_, asker| *asker != client);
+                self.requests.retain(|_, requester| *requester != client);
                 let token = self.releases_with_token.then_some(token);
                 self.ask(client, Task::Release { token });
             }
@@ -220,11 +220,11 @@ impl World {
 
     fn disconnect(&mut self, node: usize) {
         self.servers[node].disconnect();
-        let (now, steady) = (self.now, self.clocks().steady);
+        let (now, monotonic) = (self.now, self.clocks().monotonic);
         for (coordinator, links) in &mut self.coordinators {
             while let Some((tag, report)) = links[node].replied(Sent::Unknown("reset".into()), now)
             {
-                coordinator.reported(tag, report, steady);
+                coordinator.reported(tag, report, monotonic);
             }
         }
     }
@@ -254,7 +254,7 @@ impl World {
 
     fn clocks(&self) -> Now {
         Now {
-            steady: SteadyMicros(self.now * 1_000),
+            monotonic: MonotonicMicros(self.now * 1_000),
             wall: UnixMicros(1_800_000_000_000_000 + self.now * 1_000),
         }
     }
@@ -277,7 +277,7 @@ impl World {
         let (number, now) = (Number(self.last_request), self.clocks());
         self.requests.insert(number, client);
         let (coordinator, _) = &mut self.coordinators[client % COORDINATORS];
-        coordinator.ask(number, job, now.steady, now.wall);
+        coordinator.ask(number, job, now.monotonic, now.wall);
     }
 
     fn renew(&mut self) -> Verdict {
@@ -305,7 +305,7 @@ impl World {
                     let (coordinator, links) = &mut self.coordinators[index];
                     let replied = links[node].replied(Sent::Replied(value), self.now);
                     let (tag, report) = replied.expect("a message");
-                    coordinator.reported(tag, report, now.steady);
+                    coordinator.reported(tag, report, now.monotonic);
                 }
                 Output::Notification(_) if self.loses_notifications => {}
                 Output::Notification(notification) => {
@@ -315,7 +315,7 @@ impl World {
                                 node,
                                 &notification.key,
                                 notification.place.since,
-                                now.steady,
+                                now.monotonic,
                             );
                         }
                     }
@@ -325,7 +325,7 @@ impl World {
     }
 
     fn run_coordinator(&mut self, index: usize) {
-        let Now { steady, wall } = self.clocks();
+        let Now { monotonic, wall } = self.clocks();
         let (coordinator, links) = &mut self.coordinators[index];
         for link in links.iter_mut() {
             while let Some((tag, sent)) = link.in_time.front().copied()
@@ -333,11 +333,11 @@ impl World {
             {
                 link.overdue.extend(link.in_time.pop_front());
                 let overdue = Report::Overdue(Sent::Unknown("timed out".into()));
-                coordinator.reported(tag, overdue, steady);
+                coordinator.reported(tag, overdue, monotonic);
             }
         }
-        coordinator.watch(steady);
-        coordinator.run_timers(steady, wall);
+        coordinator.watch(monotonic);
+        coordinator.run_timers(monotonic, wall);
         while let outgoing = coordinator.take_outgoing()
             && !outgoing.is_empty()
         {
@@ -347,7 +347,7 @@ impl World {
                     coordinator.reported(
                         tag,
                         Report::Final(Sent::Failed(self.error_while_down.into())),
-                        steady,
+                        monotonic,
                     );
                     continue;
                 }

@@ -8,7 +8,7 @@ use crate::failover::{
 };
 use crate::fence::{Fence, Token};
 use crate::quiet::Quiet;
-use crate::time::{Now, SteadyMillis, UnixMicros};
+use crate::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
 pub(super) const TTL: u64 = 12_000;
@@ -202,7 +202,7 @@ impl World {
     fn now(&self, at: usize) -> Now {
         Now {
             wall: UnixMicros(self.wall_ms(at) * 1_000),
-            steady: SteadyMillis(self.time).as_micros(),
+            monotonic: MonotonicMillis(self.time).as_micros(),
         }
     }
 
@@ -295,7 +295,7 @@ impl World {
         }
         if server.has_majority {
             if server.quiet.is_suspended() {
-                server.quiet.resume(now.steady.as_millis());
+                server.quiet.resume(now.monotonic.as_millis());
             }
             server.failover.saw_majority(server.quiet, now);
         }
