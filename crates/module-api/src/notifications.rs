@@ -114,7 +114,7 @@ pub(crate) fn flush(ctx: Context<'_>) -> bool {
                 PENDING.0.borrow_mut().push_back(notification);
             }
             Notification::Message(channel, message) => {
-                publish(ctx, channel.as_str(), message.as_str())
+                publish(ctx, channel.as_str(), message.as_str());
             }
         }
     }

@@ -190,7 +190,7 @@ unsafe extern "C" fn on_fire<M: Module>(ctx: *mut raw::RedisModuleCtx, _data: *m
         // A separate panic guard ensures that the timer is rearmed even if `on_timer` panics.
         guard(|| {
             with_state::<M, _>(|shared| {
-                shared.timer.are_writes_refused = !shared.module.on_timer(ctx)
+                shared.timer.are_writes_refused = !shared.module.on_timer(ctx);
             })
         });
         let has_notifications = guard(|| notifications::flush(ctx));

@@ -48,10 +48,10 @@ fn may_allow_set(rules: &str) -> bool {
         match rule.trim_matches(['(', ')']) {
             "~*" | "%rw~*" | "%wr~*" | "%w~*" | "allkeys" => has_keys = true,
             "+@all" | "+@write" | "+@string" | "+@slow" | "+set" | "allcommands" => {
-                has_command = true
+                has_command = true;
             }
             "-@all" | "-@write" | "-@string" | "-@slow" | "-set" | "nocommands" => {
-                has_command &= has_selectors
+                has_command &= has_selectors;
             }
             _ => {}
         }
