@@ -37,7 +37,7 @@ fn own_line(member: &mut Member) -> Option<Line> {
     let table = table.inspect_err(|failure| {
         member
             .report
-            .skip("check which replicas can be promoted", failure)
+            .skip("check which replicas can be promoted", failure);
     });
     Some(table.ok()?.own)
 }
