@@ -1,4 +1,4 @@
-//! The command line.
+//! The subcommands and top-level options, as clap definitions.
 
 use crate::{connect, doctor, failover, list, release, run, show, top};
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -20,7 +20,7 @@ pub struct Arguments {
     pub(crate) connection: connect::Options,
 }
 
-// Replaces clap's own, which would take `-h`.
+// Replaces clap's built-in help flag, because `-h` means the host here.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 struct Help {

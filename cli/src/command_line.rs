@@ -1,4 +1,4 @@
-//! Parses the command line, and catches what users of redis-cli and flock would mean otherwise.
+//! Parses the command line, and rejects redis-cli and flock options that would be misread here.
 
 use crate::arguments::{Arguments, Command};
 use crate::connect::{ALWAYS_VERIFIED, VISIBLE_PASSWORD};
@@ -18,7 +18,8 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
 
 pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
     T::try_parse_from(words).or_else(|error| match words.split_last() {
-        // Anywhere else, as before a job, the host is missing: help and status 0 would hide that.
+        // Only a trailing `-h` asks for help. Elsewhere it is `--host` with a missing value, and
+        // printing help with status 0 would hide that mistake.
         Some((last, rest)) if last == "-h" && rest.last().is_none_or(|word| word != "-h") => {
             T::try_parse_from(rest.iter().cloned().chain(["--help".into()]))
         }
@@ -26,7 +27,7 @@ pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
     })
 }
 
-/// What to write instead of an option of redis-cli or flock.
+/// Suggests a replacement if the unknown option is one of redis-cli's or flock's.
 fn remedy(error: &Error) -> Option<String> {
     if error.kind() != ErrorKind::UnknownArgument {
         return None;
@@ -50,7 +51,8 @@ fn remedy(error: &Error) -> Option<String> {
     Some(format!("{option} is not taken here: {remedy}"))
 }
 
-/// clap lets an option after the subcommand replace the same one before it, even a repeatable one.
+/// Rejects an option that has different values before and after the subcommand. clap would silently
+/// drop the earlier values, even for a repeatable option.
 fn ensure_nothing_is_overridden(words: &[OsString]) -> Result<(), Error> {
     let program = Arguments::command();
     let all = program.clone().try_get_matches_from(words)?;

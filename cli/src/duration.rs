@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Keeps sums of durations and instants far from overflowing.
 const MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 
-/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. A bare number would be seconds to
-/// users of `flock`, and milliseconds to users of the module.
+/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. Rejects a bare number, which
+/// means seconds to `flock` but milliseconds to the module.
 pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     let lower = text.to_ascii_lowercase();
     let time_of_iso = lower.strip_prefix("pt");
@@ -22,7 +22,7 @@ pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Beside hours or seconds, as in `1H30M`, an `M` can only be minutes.
+/// Whether the unit `M` is ambiguous. Next to hours or seconds, as in `1H30M`, it means minutes.
 fn may_mean_months(text: &str) -> bool {
     let units: Vec<&str> = text.split(|char: char| !char.is_alphabetic()).collect();
     units.contains(&"M") && !["h", "H", "s", "S"].iter().any(|unit| units.contains(unit))
@@ -31,7 +31,7 @@ fn may_mean_months(text: &str) -> bool {
 /// Also accepts a bare number of seconds, as `flock -w` does.
 pub(crate) fn seconds_by_default(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok() {
-        // The zero is for `.5`.
+        // The leading zero turns `.5` into `0.5`.
         with_unit(&format!("0{text}s"))
     } else {
         with_unit(text)

@@ -1,4 +1,4 @@
-//! Why a subcommand failed, and the exit status that says so.
+//! The error type of all subcommands: a message and an exit status.
 
 use crate::text::printable;
 use crate::tls_errors::explain as explain_tls;
@@ -43,7 +43,7 @@ impl Failure {
         Self::new(status::FAILED, message)
     }
 
-    /// Puts a server, a key or a step before the message.
+    /// Prefixes the message with `context`, such as a server, a key or a step.
     pub(crate) fn context(self, context: impl Display) -> Self {
         Self::new(self.status, format!("{context}: {self}"))
     }
@@ -93,14 +93,16 @@ impl From<RedisError> for Failure {
     }
 }
 
-/// A server says this in reply to whatever comes first, which may be the login.
+/// Part of the error from a server that has reached `maxclients`. It arrives as the reply to the
+/// first command, which may be `AUTH`.
 const FULL: &str = "max number of clients";
 
 pub(crate) fn is_full(error: &RedisError) -> bool {
     error.to_string().contains(FULL)
 }
 
-/// The client package reports what kept it from connecting as a timeout.
+/// Whether a timeout error already states its cause. The client library reports connection failures
+/// as timeouts.
 fn names_cause(timeout: &RedisError) -> bool {
     let text = timeout.to_string();
     text.contains("cannot connect") || text.contains("TLS handshake")

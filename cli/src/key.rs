@@ -1,4 +1,4 @@
-//! A key on the command line, which was either typed as it is or copied from our escaped output.
+//! Resolves a key argument, which may be literal or copied from this program's escaped output.
 
 use crate::connect::{Connection, Target, cluster};
 use crate::failure::{Result, status};
@@ -8,8 +8,8 @@ use redis::cmd;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-/// Connects, and returns the key that is meant. `App\tasks` can be read in both ways, and counts
-/// as escaped unless only the literal key is held.
+/// Connects, and resolves the key argument. An ambiguous argument such as `App\tasks` is unescaped,
+/// unless the literal key is held and the unescaped key is not.
 pub(crate) fn connect(
     target: &Target,
     argument: &OsStr,
@@ -24,7 +24,7 @@ pub(crate) fn connect(
         (target.connect()?, "LOCK.INFO")
     };
     let mut is_held = |key: &[u8]| match cluster::route(&mut server, cmd(command).arg(key)) {
-        // The user may have no right to the key that was not meant.
+        // The user's ACL may allow only one of the two candidate keys.
         Err(failure) if failure.status == status::REFUSED => Ok(false),
         info => info.map(|info| text_field(&info, "state").as_deref() == Some("held")),
     };

@@ -1,5 +1,19 @@
-//! The `redis-lock` command. Each subcommand has a module of its name; `connect` finds the servers
-//! for all of them, and `inspect` reads the locks.
+//! The `redis-lock` command: runs jobs under a lock, shows and releases locks, checks a deployment,
+//! and moves its primary.
+//!
+//! [`main`] parses the command line into [`Arguments`], and turns the connection options into a
+//! `Target`: addresses, credentials and certificates. It passes the target to the `run` function in
+//! the subcommand's module. That function returns an exit status, or a `Failure`, whose message
+//! goes to standard error.
+//!
+//! The subcommands share three modules:
+//!
+//! - `connect` opens a `Connection` to the target: directly, through Sentinel, or in a cluster.
+//! - `inspect` reads and formats locks for `list`, `show` and `top`.
+//! - `deployment` discovers replicas, Sentinels and shards, mainly for `doctor` and `failover`.
+//!
+//! Only the `run` subcommand is asynchronous. It holds its lock through the client library,
+//! `redis_lock_client`.
 
 mod arguments;
 mod command_line;
@@ -31,7 +45,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Runs `redis-lock`, or the program by whose name it was called.
+/// Runs `redis-lock`. If the program was invoked as `redis-lock-top` or `redis-lock-guard`, runs
+/// that instead.
 pub fn main() -> ExitCode {
     let program = PathBuf::from(env::args_os().next().unwrap_or_default());
     if program.ends_with("redis-lock-top") {

@@ -1,4 +1,4 @@
-//! `redis-lock list`
+//! `redis-lock list`: scans the keys and prints the locks among them.
 
 use crate::connect::Target;
 use crate::failure::{Result, report, status};

@@ -4,7 +4,7 @@ use serde::Serialize;
 use std::io::{self, Write};
 use unicode_width::UnicodeWidthStr;
 
-/// Prints lines. A reader that has seen enough, such as `head`, is no error.
+/// Prints lines. Ignores a broken pipe, as when the output goes to `head`.
 pub(crate) fn print(lines: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let mut lines = lines.into_iter();

@@ -30,8 +30,9 @@ pub(crate) fn run(target: &Target) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Finds a host whose passwords are not those of the others, as after a restart that undid a rotation. Nodes that are
-/// down or do not vote yet are no cause by themselves, or the first host to start would never be ready.
+/// Detects that this host's coordinator passwords differ from the other hosts', as after a restart
+/// that undid a password rotation. Nodes that are merely down or not voting yet do not fail the
+/// check, or the first host to start would never be ready.
 fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     if !coordinator::has_nodes(info) {
         return None;
@@ -44,7 +45,8 @@ fn wrong_login(node: &Node, info: &Value) -> Option<String> {
         other.is_ok_and(|other| Some(other.field("run_id")) == info_field(info, "run_id"))
     };
     let mut refusing = listed.iter().filter(|other| other.refuses_login());
-    // The coordinator has a majority without those that refuse it, so the fault is theirs.
+    // If this coordinator still has a majority, the nodes that reject its login have the wrong
+    // password. Then fail only if this host is one of them.
     let voters = listed.iter().filter(|other| other.fault.is_none()).count();
     let culprit = if voters > listed.len() / 2 {
         refusing.find(is_this_one)
@@ -58,7 +60,8 @@ fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     ))
 }
 
-/// The server itself refuses votes in most of these states, before the module sees them.
+/// Returns the reason why the node cannot vote, if there is one. In most of these states the server
+/// rejects a vote request before the module sees it.
 fn obstacle(info: &Value) -> Option<String> {
     let text = |name| info_field(info, name);
     let number = |name| text(name).and_then(|text| text.parse::<i64>().ok());

@@ -58,7 +58,8 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// A vote looks like any other lock, and removing one frees nothing.
+/// Fails on a quorum node. A vote is stored like an ordinary lock, but deleting one node's vote
+/// does not free the quorum's lock.
 fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
     let info = server.send(cmd("INFO").arg("lock"))?;
     if info_field(&info, "lock_votes").is_some_and(|votes| votes != "0") {
@@ -79,7 +80,8 @@ fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<Str
     let mut is_released = false;
     let random = RandomState::new();
     for hold in 0..holds {
-        // The id keeps the server from taking this release and the holder's own for copies.
+        // With a unique REQID, the server cannot mistake this release and the holder's own release
+        // for duplicates of each other.
         let mut request = cmd("LOCK.RELEASE");
         request
             .arg(key)
@@ -96,12 +98,13 @@ fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<Str
     Ok(is_released.then_some(owner))
 }
 
-/// Returns the owner that has this token, and how often it has acquired the lock.
+/// Returns the owner and the hold count of the grant with this token.
 fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<(Vec<u8>, i64)>> {
     let mut read = |option: &str, value: i64| {
         cluster::route(server, cmd("LOCK.INFO").arg((key, option, value)))
     };
-    // Modules before 0.1.4 refuse `TOKEN`. Any other failure happens again.
+    // Modules before 0.1.4 reject `TOKEN`, so fall back to listing the holders. Any other error
+    // will recur in the fallback, and is reported from there.
     let info = read("TOKEN", token).or_else(|_| {
         let some = read("COUNT", PORTABLE_COUNT)?;
         if number_field(&some, "holders") > Some(PORTABLE_COUNT) {
@@ -117,7 +120,7 @@ fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<
         .and_then(|(_, (owner, holds))| Some((bytes(owner)?.to_vec(), number(holds)?))))
 }
 
-/// A quorum does not say which owner has which token, so each is tried.
+/// Tries the release with each owner, because `LOCK.QINFO` does not map owners to tokens.
 fn release_over_quorum(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
     if field(&info, "state").and_then(bytes) == Some(b"unknown") {

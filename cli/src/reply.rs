@@ -3,7 +3,7 @@
 use crate::text::escape;
 use redis::Value;
 
-/// The text of an error of the server.
+/// Returns the escaped text of an error reply, or `None` for any other reply.
 pub(crate) fn error(value: &Value) -> Option<String> {
     let Value::ServerError(error) = value else {
         return None;
@@ -29,7 +29,7 @@ pub(crate) fn bytes(value: &Value) -> Option<&[u8]> {
     }
 }
 
-/// Printable text.
+/// Returns a string reply, escaped for a terminal.
 pub(crate) fn text(value: &Value) -> Option<String> {
     bytes(value).map(escape)
 }
@@ -41,7 +41,7 @@ pub(crate) fn number(value: &Value) -> Option<i64> {
     }
 }
 
-/// The names and values of a map, which RESP2 has as an array.
+/// Iterates over the entries of a map. RESP2 sends a map as a flat array.
 pub(crate) fn pairs(value: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     let map = match value {
         Value::Map(pairs) => pairs.as_slice(),
@@ -52,7 +52,7 @@ pub(crate) fn pairs(value: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     map.iter().map(|(name, value)| (name, value)).chain(flat)
 }
 
-/// The value of a name in a map.
+/// Looks up `name` in a map reply.
 pub(crate) fn field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
     pairs(value)
         .find(|(found, _)| bytes(found) == Some(name.as_bytes()))

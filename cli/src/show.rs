@@ -1,4 +1,4 @@
-//! `redis-lock show`
+//! `redis-lock show`: prints one lock's holders, waiters and slow log.
 
 use crate::connect::{Connection, Target, cluster};
 use crate::deployment::coordinator;
@@ -50,7 +50,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     if options.json {
         let mut fields = json!(lock);
         if let Some(fields) = fields.as_object_mut() {
-            // A server cannot be asked for the watches of one key.
+            // Omit `watches`, because `LOCK.WATCHED` cannot be queried by key.
             fields.remove("watches");
             fields.insert("slowlog".to_owned(), json!(slowlog));
         }
@@ -71,7 +71,7 @@ fn read(server: &mut Connection, key: &[u8], options: &Options) -> Result<(Lock,
     Ok((lock, SlowLog::read(server, Some(key))?))
 }
 
-/// What one node of a quorum says of a lock, or what the majority says.
+/// A lock's state according to one quorum node, or to the majority.
 #[derive(Serialize)]
 struct Vote {
     node: String,
@@ -110,7 +110,7 @@ impl Vote {
 
 fn show_quorum(mut server: Connection, key: &[u8], options: &Options) -> Result<u8> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
-    // The coordinator's reply is worth showing to a user who may not ask the nodes.
+    // Show the coordinator's reply even if the user has no access to the nodes.
     let (lock, slowlog) = quorum::connect_to_node(server, &coordinator::listed(&info))
         .and_then(|mut node| read(&mut node, key, options))
         .inspect_err(|failure| report(format!("cannot tell who waits: {failure}")))

@@ -1,10 +1,9 @@
-//! Names and times as they are shown.
+//! Formats keys, owners and durations for display.
 
 use std::fmt::Write;
 
-/// Bytes of anybody as text: what is printable as it is, everything else as a backslash and what it
-/// was. A terminal never gets a control byte of a key, nor a character that changes the direction
-/// of the text or takes no place.
+/// Makes untrusted bytes safe for a terminal. Control characters, invalid UTF-8, and zero-width or
+/// text-direction characters become backslash escapes.
 pub(crate) fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -22,7 +21,7 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
     text
 }
 
-/// The inverse of [`escape`]. Returns `None` for text that it cannot have written.
+/// The inverse of [`escape`]. Returns `None` for text that `escape` could not have produced.
 pub(crate) fn unescape(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text;
@@ -61,7 +60,7 @@ pub(crate) fn printable(message: &str) -> String {
     parts.join("\\")
 }
 
-/// Milliseconds in the largest unit that leaves a digit or two, as `12.3s` or `2h05m`.
+/// Formats milliseconds compactly, such as `12.3s` or `2h05m`.
 pub(crate) fn duration(ms: i64) -> String {
     let seconds = ms / 1_000;
     match ms {

@@ -1,12 +1,12 @@
-//! Says in words why TLS failed. rustls prints most causes as the names of its error values, and
-//! redis-rs passes on only that text.
+//! Translates TLS errors into readable advice. It matches on text, because rustls prints most
+//! causes as enum variant names, and redis-rs passes on only that text.
 
-/// What redis-rs says when rustls cannot use the files of `--cert` and `--key`.
+/// The error text of redis-rs when rustls cannot use the `--cert` and `--key` files.
 const OWN_FILES: &str = "Unable to build client with TLS parameters";
 
 pub(crate) const NOT_TLS: &str = "the server does not speak TLS on this port";
 
-/// A part of the error's text, and what it means. The first that matches counts.
+/// Pairs of an error substring and its explanation. The first match wins.
 const CAUSES: &[(&str, &str)] = &[
     (
         "CaUsedAsEndEntity",
@@ -81,7 +81,7 @@ pub(crate) fn explain(error: &str) -> Option<String> {
     if let Some((_, words)) = CAUSES.iter().find(|(name, _)| error.contains(name)) {
         return Some((*words).to_owned());
     }
-    // rustls has words of its own for names, dates and purposes.
+    // rustls already has readable messages for a wrong host name, validity period or key usage.
     let (_, cause) = error.split_once("invalid peer certificate: ")?;
     let cause = match cause.split_once("OtherError(") {
         Some((_, name)) => name.trim_end_matches(')'),

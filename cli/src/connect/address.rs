@@ -10,7 +10,7 @@ use url::Url;
 pub(crate) const ALWAYS_VERIFIED: &str =
     "the server's certificate is always verified: name its authority with --cacert";
 
-/// The parts of an address that can be given in more than one way.
+/// Connection settings parsed from a URL. Most can also come from an option or a variable.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Parts {
     pub(super) is_tls: bool,
@@ -23,10 +23,10 @@ pub(super) struct Parts {
     pub(super) cert_key: Option<String>,
 }
 
-/// A server as the user named it.
+/// A server address given by the user, with the settings from its URL.
 #[derive(Clone)]
 pub(super) struct Seed {
-    /// Has the host and port or the socket, and the protocol.
+    /// The host and port or the socket path, and the RESP version.
     pub(super) server: ConnectionInfo,
     pub(super) parts: Parts,
 }
@@ -34,7 +34,7 @@ pub(super) struct Seed {
 #[derive(Default)]
 pub(super) struct Addresses {
     pub(super) seeds: Vec<Seed>,
-    /// What the addresses say that has no effect.
+    /// Warnings about settings that are ignored.
     pub(super) warnings: Vec<String>,
 }
 
@@ -89,7 +89,8 @@ impl Addresses {
         Ok(())
     }
 
-    /// The names are those of redis-py, go-redis, ioredis, Lettuce, redis-rs and Celery.
+    /// Applies one query parameter of a URL. Accepts the parameter names of redis-py, go-redis,
+    /// ioredis, Lettuce, redis-rs and Celery.
     fn read_parameter(&mut self, parts: &mut Parts, name: &str, value: &str) -> Result<()> {
         let part = match (name, value.to_ascii_lowercase().as_str()) {
             ("db" | "database" | "virtual_host", _) => &mut parts.database,
@@ -103,7 +104,7 @@ impl Addresses {
                 parts.is_tls = true;
                 return Ok(());
             }
-            // These ask for what is done anyway.
+            // These values match our default behaviour, so they need no warning.
             ("ssl" | "tls", "false" | "no" | "0") if !parts.is_tls => return Ok(()),
             ("ssl_cert_reqs", "required" | "cert_required")
             | ("ssl_check_hostname", "true")
@@ -182,7 +183,8 @@ fn with_protocol(server: ConnectionInfo, version: &str) -> Result<ConnectionInfo
     Ok(server.set_redis_settings(settings))
 }
 
-/// In a list of URLs, only a comma that a scheme follows separates: a password may contain commas.
+/// Splits a comma-separated list of addresses. A password may contain commas, so after a URL a
+/// comma is a separator only if the next part has a scheme.
 fn split(list: &str) -> Vec<String> {
     let mut addresses: Vec<String> = Vec::new();
     for part in list.split(',') {
@@ -202,7 +204,8 @@ fn with_scheme(text: &str) -> Result<String> {
         port.parse::<u16>().is_ok()
     };
     match text.split_once(":/") {
-        // redis-py writes a login before the path of a socket, and a URL with a login needs a host.
+        // redis-py accepts `unix://user:password@/path`, but the URL parser requires a host after
+        // the credentials.
         Some(("unix", _)) => Ok(text.replacen("@/", "@localhost/", 1)),
         Some(_) => Ok(text.to_owned()),
         None if text.starts_with('/') => Ok(format!("unix://{text}")),

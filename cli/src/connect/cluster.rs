@@ -10,14 +10,15 @@ const MAX_REDIRECTIONS: usize = 16;
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) id: String,
-    /// Its IP address with each of its ports. Its replicas connect to one of them, whatever clients are told.
+    /// The node's IP address with its plain and TLS ports. Replicas connect to one of these, even
+    /// if the node announces another endpoint to clients.
     pub(crate) ip_addresses: Vec<Address>,
     /// Whether the locks of a shard are on this node.
     pub(crate) has_locks: bool,
-    /// Whether it is the primary of slots, and so votes on who replaces another.
+    /// Whether the node is a primary that owns slots, and so votes in failover elections.
     pub(crate) is_voter: bool,
     pub(crate) is_online: bool,
-    /// The same number for a primary and its replicas.
+    /// The index of the node's shard, which a primary shares with its replicas.
     pub(crate) shard: usize,
 }
 

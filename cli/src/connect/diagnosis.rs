@@ -1,4 +1,4 @@
-//! Names the cause of a failed connection where the error itself does not.
+//! Adds the likely cause to a connection error that does not explain itself.
 
 use super::environment;
 use crate::failure::{Failure, status};
@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// For each step of a second look at a server that has failed already.
+/// The connect and read timeout of the plain-text probe that follows a failed TLS connection.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
@@ -19,7 +19,8 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
     let password = server.redis_settings().password().unwrap_or_default();
     let needs_login = failure.status == status::REFUSED && password.is_empty();
     let hint = match server.addr() {
-        // It is not dropped, since the server may have got it from the same file.
+        // The line ending is reported but not stripped: the server may have read its password from
+        // the same file.
         _ if failure.status == status::REFUSED && password.ends_with('\r') => {
             "the password ends with a carriage return, as from a file with Windows line endings"
         }
@@ -43,7 +44,10 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
     Failure::new(failure.status, format!("{failure}; {hint}"))
 }
 
-/// A plain port takes the start of TLS for an unfinished line, and waits. This sends no login.
+/// Whether the port replies to a plain-text `PING`. Sends no credentials.
+///
+/// The TLS error does not show this: a plain-text port reads the handshake as an unfinished inline
+/// command, and waits for the rest.
 fn speaks_plainly(host: &str, port: u16) -> bool {
     let ask = |address| -> io::Result<bool> {
         let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;

@@ -1,4 +1,4 @@
-//! The variables that name the servers and their passwords.
+//! Reads server URLs and passwords from environment variables.
 
 use crate::failure::{Failure, Result};
 use std::env;
@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 const OWN_URL: &str = "REDIS_LOCK_URL";
 const SHARED_URL: &str = "REDIS_URL";
 
-/// The name of the variable with the URLs, and its value if it is set. An empty one is a mistake, and must not lead
-/// to another server.
+/// Returns the name of the variable that holds the URLs, and its value if it is set. An empty value
+/// counts as set, so that it causes an error instead of a fallback to another server.
 pub(super) fn urls() -> Result<(&'static str, Option<String>)> {
     for name in [OWN_URL, SHARED_URL] {
         if env::var_os(name).is_some() {
@@ -20,7 +20,8 @@ pub(super) fn urls() -> Result<(&'static str, Option<String>)> {
     Ok((SHARED_URL, None))
 }
 
-/// Beside a URL of our own, the passwords of redis-cli and valkey-cli are for the job's server.
+/// Returns the lock server's password. If `REDIS_LOCK_URL` is set, `REDISCLI_AUTH` and
+/// `VALKEYCLI_AUTH` are ignored, because they belong to the server that the job itself uses.
 pub(super) fn password() -> Result<Option<String>> {
     let own = trimmed(variable("REDIS_LOCK_AUTH")?.as_deref());
     if own.is_some() || env::var_os(OWN_URL).is_some() {
@@ -45,13 +46,14 @@ pub(super) fn variable(name: &str) -> Result<Option<String>> {
     }
 }
 
-/// A value without the carriage return that a file with Windows line endings leaves at its end.
+/// Strips the trailing carriage return left by a file with Windows line endings. Returns `None` if
+/// the result is empty.
 pub(super) fn trimmed(value: Option<&str>) -> Option<String> {
     let value = value?.trim_end_matches('\r');
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-/// The same for the name of a file.
+/// Like [`trimmed`], for a path.
 pub(super) fn trimmed_path(path: Option<&Path>) -> Option<PathBuf> {
     let bytes = path?.as_os_str().as_bytes();
     let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);

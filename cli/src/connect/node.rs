@@ -17,7 +17,7 @@ use std::time::Duration;
 /// How long a server may take to accept a connection, or to reply.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a server listens, as another server names it.
+/// A server's host and port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -67,7 +67,8 @@ impl Node {
         Self(client.get_connection_info().clone())
     }
 
-    /// Another server with the same login and certificates. An empty host stands for this one's.
+    /// Returns the server at `address`, with this node's credentials and certificates. An empty
+    /// host means this node's host.
     pub(crate) fn at(&self, address: &Address) -> Self {
         let mut other = self.0.addr().clone();
         if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
@@ -83,7 +84,7 @@ impl Node {
         Self(self.0.clone().set_addr(other))
     }
 
-    /// `None` for a socket.
+    /// Returns the host and port, or `None` for a Unix socket.
     pub(crate) fn address(&self) -> Option<Address> {
         self.to_string().parse().ok()
     }
@@ -92,7 +93,8 @@ impl Node {
         Self(self.0.clone().set_redis_settings(login.clone()))
     }
 
-    /// The same server for a replica with this `masteruser` and `masterauth`, which may be empty.
+    /// Returns this server with a replica's credentials: its `masteruser` and `masterauth`. With an
+    /// empty password, the connection does not authenticate.
     pub(crate) fn as_replica(&self, user: &str, password: &str) -> Self {
         let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
         if !password.is_empty() {
@@ -124,7 +126,8 @@ impl Node {
         })
     }
 
-    /// Up to 1.8.1 at least, redis-rs takes any error in reply to a login for a wrong password, even a full server's.
+    /// Returns the `maxclients` error, if that is the real cause of an authentication failure.
+    /// redis-rs (up to 1.8.1 at least) reports every error reply to `AUTH` as a wrong password.
     fn reason_behind(&self, error: &RedisError) -> Option<RedisError> {
         if error.kind() != ErrorKind::AuthenticationFailed {
             return None;
@@ -136,7 +139,7 @@ impl Node {
         let mut stream = self.client()?.get_connection_with_timeout(TIMEOUT)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        // Unlike INFO and ROLE, HELLO needs no right. A proxy may not know it.
+        // Unlike INFO and ROLE, HELLO needs no ACL permission. A proxy may not support it.
         let hello = match cmd("HELLO").query(&mut stream) {
             Err(error) if error.code() == Some("ERR") && !is_full(&error) => Value::Nil,
             reply => reply?,
@@ -178,15 +181,15 @@ pub(crate) enum Mode {
 pub(crate) struct Connection {
     pub(crate) node: Node,
     pub(crate) mode: Mode,
-    /// The role when the connection was opened.
+    /// Whether the server was a replica when the connection was opened.
     pub(crate) is_replica: bool,
-    /// Whether it has the coordinator module, which may name no nodes.
+    /// Whether the coordinator module is loaded, even if `quorum.nodes` is empty.
     pub(crate) is_coordinator: bool,
     stream: redis::Connection,
 }
 
 impl Connection {
-    /// Returns the replies to commands, with errors of the server among them.
+    /// Sends a pipeline and returns all replies. Error replies are returned as values.
     pub(crate) fn pipeline(&mut self, commands: &Pipeline) -> Result<Vec<Value>> {
         if commands.is_empty() {
             return Ok(Vec::new());
@@ -196,7 +199,7 @@ impl Connection {
             .map_err(|error| self.node.failure(error))
     }
 
-    /// Returns the reply, which may be an error of the server.
+    /// Sends a command. An error reply is returned as a value, not as `Err`.
     pub(crate) fn send(&mut self, command: &Cmd) -> Result<Value> {
         self.stream
             .req_command(command)
@@ -210,7 +213,7 @@ impl Connection {
             .map_err(|error| self.node.failure(error))
     }
 
-    /// Returns the reply, and fails for an error of the server too.
+    /// Sends a command, and turns an error reply into `Err`.
     pub(crate) fn call(&mut self, command: &Cmd) -> Result<Value> {
         self.send(command)?
             .extract_error()
@@ -218,7 +221,7 @@ impl Connection {
     }
 }
 
-/// Works on all servers at once, so that the timeouts of silent ones do not add up.
+/// Runs `work` for each server in its own thread, so that timeouts do not add up.
 pub(crate) fn in_parallel<S: Send, T: Send>(
     servers: impl IntoIterator<Item = S>,
     work: impl Fn(S) -> T + Sync,

@@ -93,7 +93,7 @@ impl Options {
                 certificates.as_ref(),
             )?);
         }
-        // The first to reply is used, so the database would be left to chance.
+        // We use whichever Sentinel replies first, so all URLs must name the same database.
         let mut databases = nodes.iter().map(|node| node.0.redis_settings().db());
         let first = databases.next();
         if service.is_some() && databases.any(|other| Some(other) != first) {
@@ -114,7 +114,8 @@ impl Options {
         })
     }
 
-    /// The target of `--before-stop`. No variable may choose it, since a host can run several servers.
+    /// Returns the server for `--before-stop`. Its address must come from `--url`, never from the
+    /// environment, because a host can run several servers.
     pub(crate) fn stopping_server(mut self) -> Result<Target> {
         let refusal = || {
             Failure::usage(
@@ -134,7 +135,8 @@ impl Options {
         Ok(target)
     }
 
-    /// An address on the command line replaces that in the environment as a whole.
+    /// Returns the addresses on the command line, or else those in the environment. The two sources
+    /// are never merged.
     fn addresses(&self) -> Result<Addresses> {
         let mut addresses = Addresses::default();
         if self.host.is_some() || self.port.is_some() {
@@ -211,7 +213,8 @@ fn from_environment() -> Result<Addresses> {
     Ok(addresses)
 }
 
-/// A setting for all servers: the option, or else what the URLs say.
+/// Resolves a setting that applies to all servers. The option wins if it is given. Otherwise the
+/// URLs that have the setting must agree.
 fn choose<T: From<String> + PartialEq>(
     name: &str,
     option: Option<T>,

@@ -1,4 +1,4 @@
-//! Finds the server that the user means.
+//! Resolves the user's addresses to a connection: directly, through Sentinel, or in a cluster.
 
 use super::cluster::{self, SlotQuery};
 use super::node::{Address, Connection, Mode, Node};
@@ -9,7 +9,8 @@ use std::thread;
 
 #[derive(Clone)]
 pub(crate) struct Target {
-    /// The addresses in the URLs, each with the login for the servers that have the locks.
+    /// The addresses given by the user. Each carries the credentials for the lock servers, even if
+    /// the address is a Sentinel's.
     pub(crate) seeds: Vec<Node>,
     pub(crate) certificates: Option<TlsCertificates>,
     /// The name of the primary, if the seeds are Sentinels.
@@ -48,7 +49,8 @@ impl Target {
         self.first_to_succeed(|_, seed| seed.open())
     }
 
-    /// Connects to a coordinator that answers for this key. One that is loading or busy accepts connections too.
+    /// Connects to a coordinator that can serve `key`. Probes with `LOCK.QINFO`, because a loading
+    /// or busy server also accepts connections.
     pub(crate) fn connect_to_coordinator_of(&self, key: &[u8]) -> Result<Connection> {
         self.ensure_no_sentinel()?;
         let key = key.to_vec();
@@ -56,7 +58,7 @@ impl Target {
             let mut coordinator = seed.open()?;
             match coordinator.call(cmd("LOCK.QINFO").arg(&key)) {
                 Err(failure) if failure.status == status::UNREACHABLE => Err(failure),
-                // A refusal is for the request itself to report.
+                // The caller's own request will report other errors, such as NOPERM.
                 _ => Ok(coordinator),
             }
         })
@@ -86,7 +88,8 @@ impl Target {
                 "several URLs name independent servers: give one at a time, \
                  or add --quorum to run, show or release if they are a quorum's coordinators",
             )),
-            // A removed node keeps running, and being idle it often replies first.
+            // A node that was removed from the cluster keeps running, and often replies first
+            // because it is idle.
             Mode::Cluster if self.seeds.len() > 1 => {
                 cluster::ensure_slots(&mut server, query)?;
                 Ok(server)
@@ -132,7 +135,8 @@ impl Target {
         Ok(primary)
     }
 
-    /// Tries all seeds at once, so that a silent one delays nothing.
+    /// Tries all seeds in parallel and returns the first success, so that an unresponsive seed
+    /// causes no delay.
     fn first_to_succeed<T: Send + 'static>(
         &self,
         open: impl Fn(&Self, &Node) -> Result<T> + Clone + Send + 'static,

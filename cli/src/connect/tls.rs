@@ -1,4 +1,4 @@
-//! Reads the files of TLS.
+//! Reads the TLS certificate and key files.
 
 use crate::failure::{Failure, Result};
 use redis::{ClientTlsConfig, TlsCertificates};
@@ -26,7 +26,8 @@ pub(super) fn certificates(
     }))
 }
 
-/// rustls would take a file of the wrong kind for an empty list.
+/// Reads a PEM file and checks that it has a `label` block. rustls would treat a file of the wrong
+/// kind as an empty list.
 fn read(path: &Path, label: &str) -> Result<Vec<u8>> {
     let wrong = |cause: String| Failure::usage(cause).context(path.display());
     let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;

@@ -11,11 +11,12 @@ use std::mem;
 pub(crate) struct Collector {
     target: Target,
     search: Search,
-    /// The server that is asked for the others.
+    /// The connection used to discover the other nodes.
     entry: Option<Connection>,
-    /// Whether that server is only a coordinator, so that the locks are on its nodes.
+    /// Whether the entry server is a coordinator without the lock module. If so, the locks are read
+    /// from one of its nodes.
     is_coordinator: bool,
-    /// By address.
+    /// One scanner per node, keyed by address.
     scanners: BTreeMap<String, Scanner>,
 }
 
@@ -67,7 +68,7 @@ impl Collector {
     }
 
     fn find_nodes(&mut self, failures: &mut Vec<Failure>) -> Result<Vec<Node>> {
-        // Only the Sentinels know whether their primary still is one.
+        // Under Sentinel, look the primary up on every refresh, since it may have been replaced.
         let kept = self.entry.take().filter(|_| self.target.service.is_none());
         let mut entry = kept.map_or_else(|| self.connect(), Ok)?;
         if self.is_coordinator {
@@ -107,7 +108,8 @@ impl Collector {
         Ok(entry)
     }
 
-    /// Lets the view outlive the node that the user named.
+    /// Adds discovered nodes to the seeds, so that `top` keeps working if the original node goes
+    /// down.
     fn remember(&mut self, nodes: &[Node]) {
         for node in nodes {
             if self

@@ -12,21 +12,21 @@ use std::collections::BTreeMap;
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Lock {
     pub(crate) key: String,
-    /// The address of its server.
+    /// The address of the server that stores the lock.
     pub(crate) node: String,
-    /// `exclusive` or `shared`; nothing when nobody holds it.
+    /// `exclusive` or `shared`. `None` if the lock is free.
     pub(crate) mode: Option<String>,
-    /// `module`, or the layout of other software.
+    /// The storage format: `module`, or the format of a lock written by other software.
     pub(crate) layout: Option<String>,
     pub(crate) holder_count: i64,
-    /// The first of them.
+    /// The holders that the server listed, which may be fewer than `holder_count`.
     pub(crate) holders: Vec<Holder>,
-    /// Nothing if the server cannot tell.
+    /// The number of waiters, or `None` if it is unknown.
     pub(crate) waiters: Option<i64>,
-    /// The first of them.
+    /// The waiters at the front of the queue, which may be fewer than `waiters`.
     pub(crate) queue: Vec<Waiter>,
     pub(crate) watches: Vec<Watch>,
-    /// Milliseconds left of the longest lease; -1 for ever, -2 when it is free.
+    /// Milliseconds left of the longest lease: -1 if it never expires, -2 if the lock is free.
     pub(crate) ttl: i64,
     /// Milliseconds since the last grant.
     pub(crate) age: Option<i64>,
@@ -45,7 +45,7 @@ pub(crate) struct Holder {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Waiter {
     pub(crate) owner: String,
-    /// Nothing for one that waits at a quorum's coordinator.
+    /// `None` for a client that waits through a quorum coordinator.
     pub(crate) client_id: Option<i64>,
     pub(crate) waited: i64,
     pub(crate) mode: String,
@@ -61,7 +61,7 @@ pub(crate) struct Watch {
 }
 
 impl Lock {
-    /// What `LOCK.INFO` says of a key, or nobody's lock when that is an error.
+    /// Builds a lock from a `LOCK.INFO` reply. An error reply gives a lock without holders.
     pub(crate) fn new(
         node: &Node,
         key: &[u8],
@@ -102,13 +102,13 @@ impl Lock {
         self.waiters > Some(0)
     }
 
-    /// For a node that counts only its own clients, whose 0 says nothing of the quorum's.
+    /// Marks a waiter count of 0 as unknown. Used for nodes that may not see the quorum's waiters.
     pub(crate) fn doubt_waiters(&mut self) {
         self.waiters = self.waiters.filter(|count| *count > 0);
     }
 }
 
-/// The answer of `LOCK.QUEUE`.
+/// Parses a `LOCK.QUEUE` reply.
 pub(crate) fn waiters_of(queue: &Value) -> Vec<Waiter> {
     let number_of = |waiter, name| field(waiter, name).and_then(number).unwrap_or_default();
     let text_of = |waiter, name| field(waiter, name).and_then(text).unwrap_or_default();
@@ -123,7 +123,7 @@ pub(crate) fn waiters_of(queue: &Value) -> Vec<Waiter> {
         .collect()
 }
 
-/// The answer of `LOCK.WATCHED`, by key.
+/// Parses a `LOCK.WATCHED` reply, and groups the watchdogs by key.
 pub(crate) fn watches_of(watched: &Value) -> BTreeMap<Vec<u8>, Vec<Watch>> {
     let number_of = |watch, name| field(watch, name).and_then(number).unwrap_or_default();
     let mut watches: BTreeMap<Vec<u8>, Vec<Watch>> = BTreeMap::new();

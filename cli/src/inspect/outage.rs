@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The start of the line in which `LOCK.DOCTOR` reports an outage.
 const PREFIX: &str = "This server grants no locks now: ";
 
-/// A replica refuses acquires by design, which is no outage.
+/// The cause that a replica reports. Replicas never grant locks, so this is not an outage.
 const REPLICA: &str = "it is a replica";
 
 #[derive(Default)]
@@ -27,7 +27,8 @@ impl OutageCheck {
         server: &mut Connection,
         rates: &BTreeMap<String, f64>,
     ) -> Result<Option<String>> {
-        // `LOCK.DOCTOR` reads the configuration files, so spare a server that is busy granting locks.
+        // `LOCK.DOCTOR` reads the configuration files, so skip it while the server is granting
+        // locks.
         let is_granting = ["grants", "handovers", "votes"]
             .iter()
             .any(|name| rates.get(*name).is_some_and(|rate| *rate > 0.0));

@@ -1,4 +1,5 @@
-//! A quorum's locks are on its nodes. Each node has all queues, so one of them stands for the quorum.
+//! Finds a node from which to read a quorum's locks. Every voting node has all wait queues, so one
+//! node is enough.
 
 use crate::connect::{Address, Connection, Node};
 use crate::deployment::Server;
@@ -10,25 +11,25 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long nodes may take. A firewall can drop what does not come from a coordinator.
+/// How long to wait for a node. A firewall may silently drop all traffic except the coordinators'.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What [`Part::of`] reads.
+/// The `INFO` sections that [`Part::of`] needs.
 pub(super) const SECTIONS: [&str; 2] = ["lock", "quorum"];
 
 const NO_MAJORITY: &str =
     "no majority of the nodes votes, and meanwhile clients wait without a place in a queue";
 
-/// What a server has to do with a quorum.
+/// A server's role in a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// No coordinator has asked it for a vote, or it does not say.
+    /// The server has never been asked for a vote, or its `INFO` does not show it.
     #[default]
     None,
     Node,
-    /// A node whose module leaves the quorum's waiters out of its counts.
+    /// A node whose module is too old to count the quorum's waiters.
     OldNode,
-    /// A node that does not vote yet, and so hears of no grant and no waiter.
+    /// A node that does not vote yet, and so sees no new grants or waiters.
     StartingNode,
     /// A node whose own coordinator finds no majority.
     CutOffNode,
@@ -46,11 +47,12 @@ impl Part {
         Ok(Self::of(&info))
     }
 
-    /// By a reply of `INFO`.
+    /// Derives the role from an `INFO` reply.
     pub(super) fn of(info: &Value) -> Self {
         let number = |name| info_field(info, name)?.parse::<usize>().ok();
         let is_set = |name| number(name) > Some(0);
-        // Any server without a complete file has this wait, so it says something only beside a coordinator.
+        // Any server that starts without a complete append-only file delays its votes, even outside
+        // a quorum. So the delay counts only if `quorum.nodes` is set too.
         if is_set("quorum_nodes") && is_set("lock_quorum_votes_in_ms") {
             Self::StartingNode
         } else if !is_set("lock_votes") && !is_set("lock_refused_votes") {
@@ -66,7 +68,7 @@ impl Part {
         }
     }
 
-    /// Why clients may wait that the server does not count.
+    /// Returns the reason why this server's waiter counts may be too low, if there is one.
     pub(crate) fn doubt(self) -> Option<&'static str> {
         match self {
             Self::OldNode => {
@@ -81,14 +83,15 @@ impl Part {
     }
 }
 
-/// A node of a coordinator, with the same login, and in the database of the quorum's locks.
+/// Returns the node at `address`, with the coordinator's credentials. Selects database 0, which
+/// holds the quorum's locks.
 fn node_at(coordinator: &Node, address: &Address) -> Node {
     let node = coordinator.at(address).0;
     let login = node.redis_settings().clone().set_db(0);
     Node(node.set_redis_settings(login))
 }
 
-/// The nodes that have the queues.
+/// Returns the nodes that vote, and so have the wait queues. Fails unless they are a majority.
 fn voters(coordinator: &Node, listed: &[Listed]) -> Result<Vec<Node>> {
     let voters = listed.iter().filter(|node| node.fault.is_none());
     let voters: Vec<Node> = voters
@@ -100,14 +103,15 @@ fn voters(coordinator: &Node, listed: &[Listed]) -> Result<Vec<Node>> {
     Ok(voters)
 }
 
-/// The first node that gives a coordinator its votes.
+/// Returns the first voting node in the coordinator's list.
 pub(super) fn first_voter(coordinator: &Node) -> Result<Node> {
     let listed = coordinator::nodes(&mut Server::new(coordinator.clone()))?;
     let mut voters = voters(coordinator, &listed)?.into_iter();
     voters.next().ok_or_else(|| Failure::failed(NO_MAJORITY))
 }
 
-/// Connects to a node that knows who waits: the coordinator itself if it is one, or else the quickest of the others.
+/// Connects to a node that knows the quorum's waiters: the coordinator itself if it is also such a
+/// node, or else the first voting node to reply.
 pub(crate) fn connect_to_node(
     mut coordinator: Connection,
     listed: &[Listed],

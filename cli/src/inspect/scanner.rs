@@ -17,10 +17,10 @@ use std::time::Instant;
 /// How many waiters of a lock are shown by name.
 const WAITERS_SHOWN: u32 = 10;
 
-/// How many locks, at most, the server shows that somebody waits for or that it watches.
+/// The maximum `COUNT` that is sent with `LOCK.CONTENDED` and `LOCK.WATCHED`.
 const MOST_SHOWN: u32 = 1_000;
 
-/// How many commands are sent in one go.
+/// The maximum number of commands in one pipeline.
 const BATCH: usize = 500;
 
 /// How many keys one `SCAN` looks at.
@@ -31,22 +31,23 @@ type Key = Vec<u8>;
 /// Which locks to look for.
 pub(crate) struct Search {
     pub(crate) pattern: String,
-    /// How many keys of a node are looked at each time. Without a limit, all are.
+    /// How many keys to scan per node and snapshot. `None` scans all keys.
     pub(crate) limit: Option<u32>,
-    /// Whether locks in the layouts of other software are shown.
+    /// Whether to include locks written by other software.
     pub(crate) foreign: bool,
-    /// Whether to add what `top` shows: figures, the slow log, and all contended and watched locks.
+    /// Whether to also read the data for `top`: statistics, the slow log, and the contended and
+    /// watched locks.
     pub(crate) with_activity: bool,
 }
 
-/// Looks at a server again and again.
+/// Takes repeated snapshots of one server, and resumes the key scan where the last one stopped.
 pub(super) struct Scanner {
     node: Node,
     connection: Option<Connection>,
-    /// Where the scan of the keys goes on.
+    /// The `SCAN` cursor at which the next snapshot resumes.
     cursor: u64,
     is_complete: bool,
-    /// The locks that were held when they were last looked at.
+    /// Locks that were held in the previous snapshot. The next snapshot reads them again.
     held: BTreeSet<Key>,
     previous: Option<(Instant, BTreeMap<String, u64>)>,
     outage_check: OutageCheck,
@@ -65,7 +66,7 @@ impl Scanner {
         }
     }
 
-    /// Takes a snapshot. A connection that failed is opened anew the next time.
+    /// Takes a snapshot. After a connection error, the next call reconnects.
     pub(super) fn collect(&mut self, search: &Search) -> Result<Snapshot> {
         let mut pass = Pass {
             server: self
@@ -110,7 +111,8 @@ impl Scanner {
             let problem = format!("{}: {command} failed: {refusal}", self.node);
             match command {
                 "SCAN" | "LOCK.INFO" => snapshot.add_gap(problem),
-                // Without keys, no LOCK.INFO is sent that would show the module to be missing.
+                // In an empty database no LOCK.INFO is sent, so this error is what reveals a
+                // missing module.
                 "LOCK.WATCHED" if refusal.contains("unknown command") => snapshot.add_gap(problem),
                 _ => snapshot.problems.push(problem),
             }
@@ -118,7 +120,7 @@ impl Scanner {
         Ok(snapshot)
     }
 
-    /// Looks at the next keys page by page, so that only locks stay in memory.
+    /// Continues the key scan. Filters each page as it arrives, so that only locks stay in memory.
     fn scan(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut left = pass.search.limit;
         while left != Some(0) {
@@ -139,7 +141,8 @@ impl Scanner {
         Ok(())
     }
 
-    /// How much each counter rose each second. None does when the server was started anew.
+    /// Returns each counter's increase per second since the previous snapshot. Omits counters that
+    /// have decreased, as after a server restart.
     fn rates(&mut self, figures: &BTreeMap<String, u64>) -> BTreeMap<String, f64> {
         let now = Instant::now();
         let previous = self.previous.replace((now, figures.clone()));
@@ -158,7 +161,7 @@ impl Scanner {
     }
 }
 
-/// A snapshot in the making.
+/// The working state while one snapshot is taken.
 struct Pass<'a> {
     server: Connection,
     search: &'a Search,
@@ -175,7 +178,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Returns the keys of contended and watched locks.
+    /// Reads the statistics and the slow log. Returns the keys of contended and watched locks.
     fn read_activity(&mut self) -> Result<Vec<Key>> {
         let info = self.send("INFO", ("server", &SECTIONS))?;
         self.snapshot.server = server_of(&info);
@@ -197,7 +200,7 @@ impl Pass<'_> {
         self.search.limit.unwrap_or(MOST_SHOWN).min(MOST_SHOWN)
     }
 
-    /// Keeps the locks among keys of every kind.
+    /// Inspects `keys`, which may be of any type, and records those that are locks.
     fn read_locks<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
         let keys: Vec<&[u8]> = keys.filter(|key| !self.locks.contains_key(*key)).collect();
         for keys in keys.chunks(BATCH) {
@@ -235,7 +238,7 @@ impl Pass<'_> {
         }
         let mut replies = BTreeMap::new();
         for (&key, mut reply) in keys.iter().zip(self.server.pipeline(&commands)?) {
-            // A key that is here, in a slot that is not yet, is being imported.
+            // MOVED for a key found on this node means that its slot is still being imported.
             if error_code(&reply) == Some("MOVED") {
                 self.send("ASKING", None::<&str>)?;
                 reply = self.server.send(cmd(name).arg(key).arg(count))?;
@@ -268,7 +271,7 @@ fn error_code(reply: &Value) -> Option<&str> {
     }
 }
 
-/// The numbers of a section of `INFO`.
+/// Returns the numeric `lock_*` fields of an `INFO` reply, without the prefix.
 fn figures_of(info: &Value) -> BTreeMap<String, u64> {
     info_lines(info)
         .filter_map(|(name, value)| Some((name.strip_prefix("lock_")?, value.parse().ok()?)))
@@ -276,7 +279,7 @@ fn figures_of(info: &Value) -> BTreeMap<String, u64> {
         .collect()
 }
 
-/// Its name and version.
+/// Returns the server's product name and version, such as `valkey 9.1.0`.
 fn server_of(info: &Value) -> String {
     let version = |wanted: &str| info_lines(info).find(|(name, _)| *name == wanted);
     let valkey = version("valkey_version").map(|(_, version)| format!("valkey {version}"));

@@ -18,9 +18,9 @@ const END_OF_YEAR_9999: i64 = 253_402_300_799_999;
 
 #[derive(Default, Serialize)]
 pub(crate) struct SlowLog {
-    /// The newest first.
+    /// The entries, newest first.
     pub(crate) entries: Vec<Entry>,
-    /// Why entries may be missing: an older module, or a missing right.
+    /// Why entries may be missing, such as an older module or a missing ACL permission.
     problem: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What is to be seen at one moment.
+//! A point-in-time view of locks and statistics, which can be merged across nodes.
 
 use super::lock::Lock;
 use super::quorum::Part;
@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Snapshot {
-    /// As `INFO server` has it.
+    /// The server's product name and version.
     pub(crate) server: String,
     pub(crate) scan: Scan,
-    /// `INFO lock`, without the `lock_` of each name.
+    /// The numeric fields of `INFO lock`, without their `lock_` prefix.
     pub(crate) figures: BTreeMap<String, u64>,
-    /// How much the figures rose each second since the snapshot before; empty for the first.
+    /// The increase per second of each field in `figures`. Empty in the first snapshot.
     pub(crate) rates: BTreeMap<String, f64>,
-    /// Those with most waiters first, then by key.
+    /// Sorted by number of waiters, highest first, and then by key.
     pub(crate) locks: Vec<Lock>,
-    /// What the server would not tell.
+    /// Errors from failed commands and unreachable nodes.
     pub(crate) problems: Vec<String>,
     /// For each server that refuses all acquires, its address and the cause.
     pub(crate) outages: Vec<String>,
@@ -30,16 +30,16 @@ pub(crate) struct Snapshot {
     pub(crate) part: Part,
 }
 
-/// How far the search for held locks has come. A server has no index of them, so keys are looked at
-/// piece by piece.
+/// The progress of the key scan. A server has no index of held locks, so they are found with
+/// `SCAN`.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Scan {
-    /// Whether all keys have been looked at once at least.
+    /// Whether every key has been scanned at least once.
     pub(crate) is_complete: bool,
-    /// Whether a missing right or a missing server may hide locks.
+    /// Whether locks may be missing, for example because of an ACL error or an unreachable node.
     pub(crate) has_gaps: bool,
-    /// The number of keys of the database, if the server tells it.
+    /// The number of keys in the database, or `None` if it is unknown.
     pub(crate) keys: Option<i64>,
 }
 
@@ -77,7 +77,7 @@ impl Snapshot {
         self.problems.push(problem);
     }
 
-    /// Drops each 0 that a node gives for what it does not know of its quorum.
+    /// Marks waiter counts of 0 as unknown if this node may not see the quorum's waiters.
     pub(super) fn apply_doubt(&mut self) {
         if self.part.doubt().is_none() {
             return;
@@ -97,18 +97,20 @@ impl Snapshot {
         self.locks.iter_mut().for_each(Lock::doubt_waiters);
     }
 
-    /// Why there are question marks for a node. The server has told all it knows, so this is none of the `problems`.
+    /// Explains why a quorum node's counts are shown as `?`. No command has failed, so this is not
+    /// listed in `problems`.
     pub(crate) fn remark(&self) -> Option<String> {
         Some(format!("{}: {}", self.nodes.first()?, self.part.doubt()?))
     }
 
-    /// A line of `INFO lock`.
+    /// Returns a field of `INFO lock`, by its name without the `lock_` prefix.
     pub(crate) fn figure(&self, name: &str) -> Option<u64> {
         self.figures.get(name).copied()
     }
 }
 
-/// Counts add up over nodes. For a time or a percentile, the highest stands for all.
+/// Whether a field is summed across nodes. Durations, maxima and percentiles use the highest value
+/// instead.
 fn is_additive(figure: &str) -> bool {
     !matches!(
         figure.rsplit('_').next(),

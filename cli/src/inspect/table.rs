@@ -1,4 +1,4 @@
-//! Locks as text: a row for each, or one in full.
+//! Formats locks as text: a table with one row per lock, or the details of one lock.
 
 use super::lock::{Holder, Lock};
 use super::quorum::Part;
@@ -11,10 +11,10 @@ pub(crate) const HEADINGS: [&str; 7] = [
     "KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED",
 ];
 
-/// How many names stand in a column.
+/// The maximum number of owners listed in one cell.
 const NAMES: usize = 3;
 
-/// Stands for a number that a server does not tell.
+/// Shown in place of an unknown number.
 const UNKNOWN: &str = "?";
 
 /// A number, or a question mark.
@@ -22,7 +22,7 @@ pub(crate) fn count(count: Option<impl Display>) -> String {
     count.map_or_else(|| UNKNOWN.to_owned(), |count| count.to_string())
 }
 
-/// The line of a lock, a text for each of [`HEADINGS`].
+/// Returns a lock's table row, with one cell for each of [`HEADINGS`].
 pub(crate) fn line(lock: &Lock) -> [String; 7] {
     let holder = |holder: &Holder| match holder.holds {
         1 => holder.owner.clone(),
@@ -52,7 +52,7 @@ pub(crate) fn line(lock: &Lock) -> [String; 7] {
     ]
 }
 
-/// The first names, and how many more there are.
+/// Joins the first few names, and appends `+N` for the rest.
 fn names(names: impl Iterator<Item = String>, count: usize) -> String {
     let mut shown: Vec<String> = names.take(NAMES).collect();
     let more = count.saturating_sub(shown.len());
@@ -78,7 +78,7 @@ pub(crate) fn ttl(ms: i64) -> String {
     }
 }
 
-/// What stands above the table. A figure that the server would not tell is a question mark.
+/// Returns the summary line above the table. Unknown numbers are shown as `?`.
 pub(crate) fn summary(snapshot: &Snapshot) -> String {
     let held = match snapshot
         .locks

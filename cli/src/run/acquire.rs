@@ -1,4 +1,4 @@
-//! Gets the lock, and tells a busy lock from a server that cannot grant it.
+//! Acquires the job's lock, and distinguishes a busy lock from a server outage.
 
 use super::client;
 use super::options::Options;
@@ -12,10 +12,12 @@ use tokio::time::sleep;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Gives up even if the wait has no limit, since a wrong address would hang for ever.
+/// Connects, and retries while the server is unreachable. The retries are bounded even if the wait
+/// for the lock is not, so that a wrong address cannot hang for ever.
 pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
     let start = Instant::now();
-    // Without this, every machine would skip a job that is due during a planned failover.
+    // Retry for at least `--failover-timeout`, even with `-n`. Otherwise every machine would skip a
+    // job that is due during a planned failover.
     let deadline = start
         + options
             .wait()
@@ -38,8 +40,8 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     }
 }
 
-/// Returns the lock and the end of its lease, or `None` if it is busy. That tells cron that another
-/// machine runs the job, so an outage must not pass for it.
+/// Returns the lock and the end of its lease, or `None` if the lock is busy. Users take "busy" to
+/// mean that another machine runs the job, so an outage must be an error instead.
 pub(super) async fn acquire(
     target: &Target,
     locks: &Locks,
@@ -64,7 +66,7 @@ pub(super) async fn acquire(
         let since = *first_refusal.get_or_insert_with(Instant::now);
         match client::probe(target, options).await {
             Ok(client::Probe::Busy) => return Ok(None),
-            // Others may have taken the probe for a job, so this machine must not skip it too.
+            // Other machines may have skipped the job while the probe held the lock, so retry here.
             Ok(client::Probe::Granted) => {}
             Err(failure) => {
                 if failure.status != status::UNREACHABLE
@@ -78,8 +80,8 @@ pub(super) async fn acquire(
     }
 }
 
-/// Returns once the URL has led to a replica for longer than a failover takes. The package would
-/// wait for its promotion, while cron starts more and more jobs.
+/// Returns once the target has been a replica for longer than `--failover-timeout`. The client
+/// library would wait indefinitely for a promotion, while cron starts more and more jobs.
 async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {
@@ -95,8 +97,8 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
     }
 }
 
-/// Waits until the lease leaves time to stop a job. A grant from the queue is shorter than the ttl
-/// until the package has claimed it.
+/// Waits until the lease is long enough to stop a job in time. A lock granted from the queue starts
+/// with a short lease, which the client library then extends to the full TTL.
 async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)> {
     loop {
         let end = lock.expires_at().ok_or_else(expired)?;

@@ -1,4 +1,4 @@
-//! Connects the client package to the servers that the user named.
+//! Connects the client library to the servers that the user named.
 
 use super::options::Options;
 use super::warnings::report_endless_key;
@@ -13,10 +13,12 @@ use redis_lock_client::{Locks, Source};
 use std::io;
 use tokio::task::spawn_blocking;
 
-/// Blocks the runtime while it looks for the server. Nothing else runs yet.
+/// Connects the client library. Finding the server blocks the runtime, which is harmless because no
+/// other task runs yet.
 pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
     if options.quorum {
-        // The package connects lazily, and would retry a wrong address for the whole wait.
+        // Check the address now. The client library connects lazily, and would retry a wrong
+        // address for the whole wait.
         target.connect_to_coordinator()?;
         let coordinators: RedisResult<Vec<Client>> =
             target.seeds.iter().map(Node::client).collect();
@@ -38,7 +40,7 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
             .await
             .unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into()))?);
     }
-    // The package limits the time of each request.
+    // No response timeout is needed: the client library sets its own for each request.
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(TIMEOUT))
         .set_response_timeout(None);
@@ -51,7 +53,8 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     })
 }
 
-/// Each host of a quorum would grant a plain lock of its own. A user without `+info` gets no warning.
+/// Warns of a single-server lock on a quorum host, since each host would grant that lock
+/// independently. A user without `+info` gets no warning.
 fn warn_of_quorum(server: &mut Connection) {
     if server.is_coordinator
         && let Ok(info) = server.call(cmd("INFO").arg("quorum"))
@@ -65,7 +68,7 @@ fn warn_of_quorum(server: &mut Connection) {
     }
 }
 
-/// Only the replicas of a cluster redirect to their primary.
+/// Fails on a replica, except in a cluster, where replicas redirect clients to their primary.
 pub(super) fn ensure_primary(server: &Connection) -> Result<()> {
     if server.is_replica && server.mode != Mode::Cluster {
         let message = format!("{} is a replica: give the URL of its primary", server.node);
@@ -76,12 +79,15 @@ pub(super) fn ensure_primary(server: &Connection) -> Result<()> {
 
 pub(super) enum Probe {
     Busy,
-    /// The probe has held the lock for a millisecond.
+    /// The lock was available, and the probe acquired it with a lease of 1 ms.
     Granted,
 }
 
-/// Fails if the server refuses to grant at all. The package's last request gives up its place, and
-/// gets nil also from a server that is quiet; a plain request gets the reason.
+/// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy, and fails if the server
+/// grants no locks at all.
+///
+/// The client library cannot tell the difference: its last request, which leaves the queue, also
+/// gets nil during a quiet time. A plain request gets the error.
 pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     let mut request = cmd("LOCK.ACQUIRE");
     request
@@ -100,7 +106,8 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     in_thread(target, send).await
 }
 
-/// Any string counts as a lock of other software. A user without `+lock.info` gets no warning.
+/// Warns if the key never expires. The module treats any string as another library's lock, so a
+/// data key would block the job for ever. A user without `+lock.info` gets no warning.
 fn warn_of_endless_key(server: &mut Connection, key: &str) {
     let info = server.call(cmd("LOCK.INFO").arg(key));
     if info.is_ok_and(|info| number_field(&info, "ttl") == Some(-1)) {
@@ -111,7 +118,7 @@ fn warn_of_endless_key(server: &mut Connection, key: &str) {
     }
 }
 
-/// Keeps blocking requests from delaying signals and renewals.
+/// Runs blocking `work` on another thread, so that it cannot delay signals and renewals.
 pub(super) async fn in_thread<T: Send + 'static>(
     target: &Target,
     work: impl FnOnce(&Target) -> Result<T> + Send + 'static,
@@ -122,7 +129,7 @@ pub(super) async fn in_thread<T: Send + 'static>(
         .map_err(io::Error::from)?
 }
 
-/// Asks the Sentinels again for each new connection, in the same way as for the first.
+/// A connection source that asks the Sentinels for the current primary on every reconnect.
 struct Sentinels(Target);
 
 impl Sentinels {

@@ -1,8 +1,9 @@
-//! A second process that kills the job's process group when the wrapper cannot: after the wrapper
-//! was killed, or while it is stopped. Linux's parent-death signal would spare the job's children.
+//! The guard: a second process that kills the job's process group if the wrapper (`redis-lock run`)
+//! has been killed or suspended. Linux's parent-death signal is not enough, because it does not
+//! reach the job's children.
 //!
-//! The wrapper sends orders through a pipe. The guard kills at the deadline of the last order, or
-//! when the pipe closes.
+//! The wrapper sends deadlines through a pipe. The guard kills the job when the most recent
+//! deadline passes, or when the pipe closes.
 
 use super::signals::{TERMINATING, USER, ignore};
 use nix::sys::signal::{Signal, killpg};
@@ -15,14 +16,15 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-/// The program name under which `redis-lock` is the guard.
+/// The `argv[0]` that makes `redis-lock` run as the guard.
 pub(crate) const NAME: &str = "redis-lock-guard";
 
 #[derive(Clone, Copy, Default)]
 struct Order {
-    /// 0 if there is nothing to kill.
+    /// The process group to kill, or 0 for none.
     group: i32,
-    /// Milliseconds on the monotonic clock, so that a guard that reads late does not kill late.
+    /// When to kill, in milliseconds on the monotonic clock. The time is absolute, so a delay in
+    /// reading the pipe does not postpone the kill.
     deadline: u64,
 }
 
@@ -71,7 +73,7 @@ impl Guard {
             .stdin(reader)
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        // A service manager sends its signals to all processes of a service.
+        // The guard must survive signals that a service manager sends to the whole service.
         let ignore_signals = || {
             for signal in TERMINATING.into_iter().chain(USER) {
                 ignore(signal)?;
@@ -83,7 +85,8 @@ impl Guard {
         Ok(Self(Arc::new(writer)))
     }
 
-    /// Async-signal-safe: it only reads the clock and writes to the pipe.
+    /// Tells the guard to kill `group` at `deadline`. Async-signal-safe: it only reads the clock
+    /// and writes to the pipe.
     pub(super) fn kill_at(&self, group: Pid, deadline: Instant) -> io::Result<()> {
         let deadline = monotonic()? + deadline.saturating_duration_since(Instant::now());
         let deadline = u64::try_from(deadline.as_millis() + 1).unwrap_or(u64::MAX);
@@ -94,9 +97,9 @@ impl Guard {
         .write(&self.0)
     }
 
-    /// Cancels the last order, since the id of an empty group can be reused.
+    /// Cancels the pending kill, because the id of an empty process group can be reused.
     pub(super) fn dismiss(&self) {
-        // A guard that has killed is gone.
+        // The write fails if the guard has already killed the job and exited.
         let _ = Order::default().write(&self.0);
     }
 }

@@ -17,7 +17,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::time::Instant;
 
-/// How `run` ends.
+/// The outcome of `run`, which decides how the process exits.
 pub(super) struct Ending {
     pub(super) status: u8,
     /// Whether the command got INT while it ran.
@@ -43,28 +43,32 @@ pub(super) struct Job {
     status: Option<u8>,
     wants_terminal: bool,
     terminal: Option<Loan>,
-    /// Only while the command runs, since it keeps the group from being empty.
+    /// Detects signals sent to the job's group. It is a member of that group, so it is killed when
+    /// the command exits, or the group would never become empty.
     witness: Option<Witness>,
-    /// When each signal was last seen to reach the job from somebody else.
+    /// When each signal was last seen to reach the job directly, rather than through the wrapper.
     direct: HashMap<Signal, Instant>,
     got_interrupt: bool,
 }
 
 impl Job {
-    /// Must be called on the main thread, since Linux ties the job's life to the calling thread.
+    /// Starts the job and its guard. Must be called on the main thread, because Linux sends the
+    /// parent-death signal when the spawning thread exits.
     pub(super) fn start(mut command: Command, deadline: Instant) -> Result<Self> {
-        // Orphans that nobody reaps, as in many containers, would keep the group from ever being empty.
+        // Adopt and reap the job's orphans. Many containers have no init process to do that, and
+        // zombies would keep the process group alive.
         #[cfg(target_os = "linux")]
         let _ = prctl::set_child_subreaper(true);
         let guard = Guard::start()
             .map_err(|error| Failure::from(error).context("cannot start the job's guard"))?;
 
-        // The job reports to the guard itself, so that it never runs unguarded.
+        // The child registers with the guard before `exec`, so that the job never runs unguarded.
         let inherited = guard.clone();
         let prepare = move || {
             #[cfg(target_os = "linux")]
             prctl::set_pdeathsig(Signal::SIGKILL)?;
-            // A job asks for the terminal by being stopped, and tmux starts commands with these ignored.
+            // We learn that the job needs the terminal when TTIN or TTOU stops it. tmux starts
+            // commands with both signals ignored, so restore their defaults.
             restore_default(Signal::SIGTTIN)?;
             restore_default(Signal::SIGTTOU)?;
             inherited.kill_at(Pid::this(), deadline)
@@ -82,7 +86,8 @@ impl Job {
                 Failure::new(status, error).context(command.get_program().display())
             })?;
 
-        // A suspended wrapper cannot renew. Ignoring these earlier would pass that on to the job.
+        // Ignore stop signals, since a suspended wrapper cannot renew the lease. Do so only after
+        // the spawn, or the job would inherit the setting.
         for signal in [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU] {
             ignore(signal)?;
         }
@@ -107,7 +112,7 @@ impl Job {
     pub(super) fn set_deadline(&mut self, deadline: Instant) {
         if deadline != self.deadline {
             self.deadline = deadline;
-            // Without its guard, the wrapper still keeps the deadline itself.
+            // If the guard has died, the wrapper still enforces the deadline itself.
             let _ = self.guard.kill_at(self.group, deadline);
         }
     }
@@ -123,14 +128,15 @@ impl Job {
         }
     }
 
-    /// Whether somebody else has sent the job this signal since then. Each counts once.
+    /// Whether the job received `signal` directly at or after `since`. Clears the record, so that
+    /// each delivery counts once.
     pub(super) fn take_direct(&mut self, signal: Signal, since: Instant) -> bool {
         self.ask_witness(None);
         self.direct.remove(&signal).is_some_and(|at| at >= since)
     }
 
-    /// Notes the signals that the group got, apart from our own. Pending signals cannot be cleared,
-    /// so a new witness takes over.
+    /// Records the signals that the job's group has received, except `own`, which the wrapper sent.
+    /// The witness's pending signals cannot be cleared, so it is replaced with a new process.
     fn ask_witness(&mut self, own: Option<Signal>) {
         let seen = |witness: &Witness| witness.seen(TERMINATING.into_iter().chain(USER));
         let Some(witness) = self.witness.take_if(|witness| !seen(witness).is_empty()) else {
@@ -159,7 +165,8 @@ impl Job {
         while let Some((process, change)) = next_child_event() {
             match change.stopped_signal() {
                 Some(libc::SIGTTIN | libc::SIGTTOU) => self.wants_terminal = true,
-                // No shell knows of this group, so nobody else could resume it after Ctrl-Z.
+                // Resume the job after Ctrl-Z. No shell knows its process group, so `fg` would not
+                // work.
                 Some(libc::SIGTSTP) => self.signal(Signal::SIGCONT),
                 None if process == self.group => {
                     let code = change.code().and_then(|code| code.try_into().ok());
@@ -189,7 +196,7 @@ impl Job {
     }
 
     fn lend_terminal(&mut self) {
-        // An earlier loan must end before the next begins.
+        // Give the terminal back first, if the job has borrowed it before.
         self.terminal = None;
         self.terminal = Loan::to(self.group);
         if self.terminal.is_some() {

@@ -1,4 +1,7 @@
 //! `redis-lock run`: acquires a lock, runs a job under it, and releases it.
+//!
+//! In these modules, "the wrapper" is the `redis-lock run` process, and "the job" is the user's
+//! command with its process group.
 
 mod acquire;
 mod client;
@@ -38,7 +41,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         let start = Instant::now();
         let locks = acquire::connect(target, options).await?;
         let outcome = run_locked(target, &locks, options, timing, start, &mut signals).await;
-        // Gives up the place in the queue, or the lock, after an early return.
+        // If `run_locked` returned early, this leaves the queue or releases the lock.
         locks.close().await;
         signals.note_arrivals().await;
         outcome
@@ -50,13 +53,14 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         report(&failure);
         Ending::without_job(failure.status)
     });
-    // Bash goes on after Ctrl-C unless its child dies of it. A job may choose to, by handling it.
+    // After Ctrl-C, bash aborts a script only if its child died of INT. So re-raise INT, unless the
+    // job handled the signal and chose another exit status.
     let is_handled =
         ending.got_interrupt && ending.status != signals::exit_status(Signal::SIGINT as i32);
     if signals.was_interrupted() && !is_handled {
         signals::die_of(Signal::SIGINT);
     }
-    // systemd takes death by TERM for a clean stop, but the status 143 for a failure.
+    // systemd treats death by TERM as a clean stop, but exit status 143 as a failure.
     if signals.was_terminated() && ending.status == signals::exit_status(Signal::SIGTERM as i32) {
         signals::die_of(Signal::SIGTERM);
     }
@@ -120,7 +124,8 @@ fn command(options: &Options, lock: &LockGuard) -> Result<Command> {
     Ok(command)
 }
 
-/// The job has ended within its lease, so only the server's word makes this a loss, not its silence.
+/// Releases the lock after the job has ended within its lease. Fails only if the lock is known to
+/// be lost. A timeout or another error is just a warning.
 async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<()> {
     let lost = || Failure::new(status::LOST, "the lock was lost while the job ran");
     let end = lock.expires_at().ok_or_else(lost)?;
@@ -128,7 +133,8 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
         .within(lock.ttl())
         .kill_at(end)
         .min(Instant::now() + TIMEOUT);
-    // After an operator's release without REQID, the server would confirm ours as a copy.
+    // Renew first to detect a lost lock. If an operator released it without REQID, the server would
+    // treat our release as a duplicate and report success.
     if !options.quorum
         && let Ok(Err(Error::Lost)) = timeout_at(deadline.into(), lock.extend(lock.ttl())).await
     {

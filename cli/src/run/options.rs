@@ -11,7 +11,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 use std::{env, fs};
 
-/// That of the client package.
+/// The same as the client library's default lease.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -81,8 +81,9 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Refuses a command line in which something else would pass for the key or the job: a value of
-    /// redis-cli's `-n`, `-s` or `-c`, or the job's first word after an empty variable.
+    /// Rejects a command line in which the wrong word would become the key or the job. That happens
+    /// when `-n`, `-s` or `-c` is used as in redis-cli, or when the key was an empty shell
+    /// variable.
     pub(crate) fn ensure_unambiguous(&self, words: &[OsString]) -> Result<(), &'static str> {
         let own = words.iter().take(words.len() - self.job.len());
         let is_separator = |word: &OsString| word == "--";
@@ -124,7 +125,7 @@ impl Options {
         ]
     }
 
-    /// `None` stands for no limit.
+    /// How long to wait for the lock. `None` means no limit.
     pub(super) fn wait(&self) -> Option<Duration> {
         self.wait.or(self.nonblock.then_some(Duration::ZERO))
     }
@@ -142,7 +143,7 @@ impl Options {
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
         let mut lock = Lock::new(&self.key).failover_timeout(self.failover_timeout);
-        // Left alone, the package follows the server's limit.
+        // Set a TTL only when needed. Without one, the client library adapts to the server's limit.
         if self.ttl.is_some() || self.lease() > DEFAULT_TTL {
             lock = lock.ttl(self.lease());
         }
@@ -162,7 +163,8 @@ impl Options {
         }
     }
 
-    /// The first lease covers the minimum hold, so that it holds even if this machine crashes.
+    /// Returns the lease to request. It covers `--at-least`, so that the minimum hold applies even
+    /// if this machine crashes.
     fn lease(&self) -> Duration {
         self.ttl
             .unwrap_or(DEFAULT_TTL)

@@ -54,9 +54,9 @@ impl Signals {
         signal
     }
 
-    /// Reads the signals that nobody has waited for.
+    /// Drains pending signals, so that `was_interrupted` and `was_terminated` are up to date.
     pub(super) async fn note_arrivals(&mut self) {
-        // The runtime looks for signals when it has nothing else to do.
+        // Wait briefly, because Tokio polls for signals when the runtime is idle.
         while timeout(Duration::from_millis(1), self.next()).await.is_ok() {}
     }
 
@@ -81,7 +81,8 @@ pub(super) fn restore_default(signal: Signal) -> nix::Result<()> {
     unsafe { signal::signal(signal, SigHandler::SigDfl) }.map(drop)
 }
 
-/// Returns only in the first process of a container, which the kernel protects.
+/// Kills this process with `signal`. Returns only when running as PID 1, as in a container, where
+/// the kernel ignores the signal.
 pub(super) fn die_of(signal: Signal) {
     let _ = restore_default(signal).and_then(|()| signal::raise(signal));
 }

@@ -1,4 +1,4 @@
-//! Keeps a job within its lease.
+//! Supervises a running job: forwards signals, and stops the job before its lease ends.
 
 use super::job::{Ending, Job};
 use super::signals::{Signals, TERMINATING};
@@ -10,29 +10,32 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
-/// Nothing announces a renewal, or the end of a process that is not a child.
+/// Polling is needed because no event reports a renewal, or the exit of a process that is not our
+/// child.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a signal waits before it is forwarded. Its sender may be about to signal the job too.
 const FORWARDING_DELAY: Duration = Duration::from_millis(200);
 
-/// How long before the wrapper such a sender may have signalled the job.
+/// A signal is not forwarded if the job received it directly up to this long before the wrapper
+/// did.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// How long after KILL the wrapper says that the job is still there.
+/// How long after KILL the wrapper warns that the job is still running.
 const SURVIVAL_WARNING: Duration = Duration::from_secs(5);
 
 pub(super) struct Supervisor<'a> {
     job: Job,
     lock: &'a LockGuard,
     timing: Timing,
-    /// When `--at-most` is over. The package ends the lease by then, so this only names the cause.
+    /// The deadline of `--at-most`. The client library enforces it, so this field only selects the
+    /// error message.
     limit: Option<Instant>,
     /// The signals that are yet to be forwarded, and when they came.
     arrivals: VecDeque<(Signal, Instant)>,
-    /// Whether a terminating signal has come, and reached the job.
+    /// Whether a terminating signal has reached both the wrapper and the job.
     is_interrupted: bool,
-    /// Whether one of those was TERM.
+    /// Whether TERM has reached both the wrapper and the job.
     has_got_term: bool,
 }
 
@@ -90,14 +93,15 @@ impl<'a> Supervisor<'a> {
     /// Moves the job's deadline along with the lease, and returns when TERM is due.
     fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
         let now = Instant::now();
-        // The package's limit is a little earlier, above all over a quorum.
+        // Allow a margin: the client library's `--at-most` deadline is slightly earlier than ours,
+        // especially with a quorum.
         let is_over = |limit| now + self.timing.margin >= self.timing.term_at(limit);
         let not_renewed = if self.limit.is_some_and(is_over) {
             "the time of --at-most is over"
         } else {
             "the lease could not be renewed in time"
         };
-        // The guard has killed the job, even if a renewal has succeeded since.
+        // Past the deadline, the guard kills the job, even if a renewal has succeeded since.
         if now >= self.job.deadline() {
             return Err(not_renewed);
         }
@@ -112,7 +116,8 @@ impl<'a> Supervisor<'a> {
             .ok_or(not_renewed)
     }
 
-    /// Sends TERM unless the job has had it, and KILL after the grace or at the job's deadline.
+    /// Stops the job. Sends TERM unless the job has already received it, and then KILL after the
+    /// grace period or at the job's deadline, whichever comes first.
     async fn stop(&mut self, signals: &mut Signals) -> Ending {
         let kill_at = self.job.deadline().min(Instant::now() + self.timing.grace);
         self.job.set_deadline(kill_at);
@@ -138,7 +143,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Waits until something may have changed, and forwards the signals that are due.
+    /// Waits for a signal, the next poll or `until`, and then forwards the signals that are due.
     async fn wait(&mut self, signals: &mut Signals, until: Option<Instant>) {
         let next_poll = Instant::now() + POLL_INTERVAL.min(self.timing.margin);
         let until = until.map_or(next_poll, |until| until.min(next_poll));

@@ -1,22 +1,25 @@
-//! Lends the terminal to a job that asks for it, as for a password.
+//! Lends the terminal to a job that needs it, for example to prompt for a password.
 //!
-//! The job's process group starts in the background, so that a pager behind the wrapper keeps its
-//! keyboard. The kernel stops the job when it first reads from the terminal.
+//! The job's process group starts in the background, so that the pager in
+//! `redis-lock run ... | less` keeps the keyboard. The kernel stops the job when it first reads
+//! from the terminal, and the wrapper then moves it to the foreground.
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use std::env;
 use std::fs::File;
 
-/// Tells a nested wrapper the process groups of those around it.
+/// The variable that passes the process groups of enclosing wrappers to a nested `redis-lock run`.
 pub(super) const LENDERS: &str = "REDIS_LOCK_TERMINAL_GROUPS";
 
-/// The process groups whose terminal the job may have: that of this wrapper, and of those around it.
+/// Lists the process groups from which the job may borrow the terminal: this wrapper's, and those
+/// of all enclosing wrappers.
 pub(super) fn lenders() -> String {
     format!("{} {}", getpgrp(), env::var(LENDERS).unwrap_or_default())
 }
 
-/// Returns the terminal when it is dropped. Both steps need TTOU to be ignored.
+/// Keeps the job in the terminal's foreground, and restores the previous group when dropped. TTOU
+/// must be ignored during both switches.
 pub(super) struct Loan {
     terminal: File,
     lender: Pid,
@@ -24,7 +27,8 @@ pub(super) struct Loan {
 }
 
 impl Loan {
-    /// Returns `None` while no wrapper of the job is in the foreground.
+    /// Moves `borrower` to the foreground. Returns `None` unless one of the job's wrappers is in
+    /// the foreground now.
     pub(super) fn to(borrower: Pid) -> Option<Self> {
         let terminal = File::open("/dev/tty").ok()?;
         let lender = tcgetpgrp(&terminal).ok()?;
@@ -42,7 +46,7 @@ impl Loan {
         })
     }
 
-    /// Passes Ctrl-C on to the calling scripts, which would have got it without the wrappers.
+    /// Forwards Ctrl-C to the calling scripts, which miss it while the job has the terminal.
     pub(super) fn interrupt_lenders(&self) {
         for group in lenders().split(' ').filter_map(|group| group.parse().ok()) {
             let _ = killpg(Pid::from_raw(group), Signal::SIGINT);

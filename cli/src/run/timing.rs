@@ -1,4 +1,4 @@
-//! When a job whose lease is not renewed gets TERM and KILL.
+//! Computes when to send TERM and KILL to a job whose lease is running out.
 
 use crate::failure::{Failure, Result};
 use std::time::{Duration, Instant};
@@ -8,15 +8,16 @@ const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
-    /// From TERM to KILL.
+    /// The time between TERM and KILL.
     pub(super) grace: Duration,
-    /// From KILL to the end of the lease: for late timers, clock drift, and the job's exit.
+    /// The time between KILL and the end of the lease. It allows for late timers, clock drift, and
+    /// the job's exit.
     pub(super) margin: Duration,
     is_grace_chosen: bool,
 }
 
 impl Timing {
-    /// `option` is the one that has set the `ttl`.
+    /// `option` names the command-line option that set `ttl`, for error messages.
     pub(super) fn new(ttl: Duration, option: &str, grace: Option<Duration>) -> Result<Self> {
         if ttl < MIN_TTL {
             return Err(Failure::usage(format!("{option} must be at least 100ms")));
@@ -36,8 +37,8 @@ impl Timing {
         })
     }
 
-    /// Shortens the times for a lease that the server has limited. They never grow again, since the
-    /// present lease may still be a short one.
+    /// Shrinks the grace period and the margin to fit a lease that the server has capped. They
+    /// never grow back, since the current lease may still be a short one.
     pub(super) fn within(self, ttl: Duration) -> Self {
         if ttl / 10 >= self.margin {
             return self;

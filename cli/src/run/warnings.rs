@@ -1,4 +1,4 @@
-//! Shows the warnings of the client package, such as an outage during a wait.
+//! Prints the client library's warnings, such as an outage during a wait.
 
 use crate::failure::report;
 use log::{LevelFilter, Log, Metadata, Record};
@@ -12,7 +12,8 @@ struct Warnings;
 impl Log for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target();
-        // `run` asks again and again in a quiet time, and reports it once by itself.
+        // Drop quiet-time warnings, which would repeat on every retry. `run` reports the quiet time
+        // itself, once.
         target.starts_with("redis_lock_client") && target != "redis_lock_client::quiet"
     }
 
@@ -34,14 +35,14 @@ pub(super) fn show() {
     }
 }
 
-/// The package finds a key without an expiry during a long wait, and `run` finds it after any wait.
-/// Only the first of the two warnings is shown.
+/// Warns of a key that never expires, at most once. Both the client library (during a long wait)
+/// and `run` (when it gives up) can detect such a key.
 pub(super) fn report_endless_key(warning: impl Display) {
     static REPORTED: Once = Once::new();
     REPORTED.call_once(|| report(warning));
 }
 
-/// Rewords the package's outage warning if its cause is an error reply, since the server was reached.
+/// Rewords the client library's "cannot reach the server" warning if its cause is an error reply.
 fn as_refusal(warning: &str) -> Option<String> {
     let (label, detail) = warning.strip_prefix(OUTAGE)?.split_once(": ")?;
     // redis-rs prints its own name for a code that it knows, and quotes any other code.

@@ -1,9 +1,10 @@
-//! Finds out which signals reach the job without the wrapper: systemd signals every process of a
-//! service, and a terminal that the job has borrowed signals only the job.
+//! Detects signals that reach the job directly, so that the wrapper does not deliver them twice.
+//! systemd signals every process of a service, and a terminal that the job has borrowed signals
+//! only the job.
 //!
 //! The witness is an idle `cat` in the job's process group. It blocks all signals, so Linux shows
-//! them as pending. It is not `redis-lock` itself, which `pkill` or `pidof` would find along with the
-//! wrapper. Without `cat` or `/proc` there is no witness, and every signal is forwarded.
+//! them as pending. A second `redis-lock` process would not work, because `pkill` and `pidof` would
+//! match it along with the wrapper. Without `cat` or `/proc`, every signal is forwarded.
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
@@ -11,13 +12,13 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
-/// The job reaps the process, as it does all children.
+/// The `cat` process. `Job::poll` reaps it along with all other children.
 pub(super) struct Witness(Child);
 
 impl Witness {
     pub(super) fn join(group: Pid) -> Option<Self> {
         let mut command = Command::new("cat");
-        // It ends with its input, also if the wrapper is killed.
+        // `cat` exits when its input pipe closes, which also happens if the wrapper is killed.
         command
             .process_group(group.as_raw())
             .stdin(Stdio::piped())
@@ -32,7 +33,7 @@ impl Witness {
         Pid::from_raw(self.0.id().cast_signed())
     }
 
-    /// Which of these signals it has got.
+    /// Returns those of `signals` that the witness has received.
     pub(super) fn seen(&self, signals: impl IntoIterator<Item = Signal>) -> Vec<Signal> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
@@ -41,7 +42,8 @@ impl Witness {
         signals.into_iter().filter(is_pending).collect()
     }
 
-    /// Must not be called once it is reaped, since its id can be reused.
+    /// Kills the witness. Must not be called after it was reaped, since its process id can be
+    /// reused.
     pub(super) fn dismiss(mut self) {
         let _ = self.0.kill();
     }

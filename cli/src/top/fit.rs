@@ -2,11 +2,11 @@
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// The columns of names, which give way on a narrow screen.
+/// The columns that may be truncated on a narrow screen.
 const NAMES: [&str; 4] = ["KEY", "HOLDERS", "WAITERS", "NODE"];
 
-/// Gives each column what its text needs, and then takes from the widest column of names until the
-/// table fits. The key counts half, since it says the most.
+/// Sizes each column to its content, and then shrinks the widest of the [`NAMES`] columns until the
+/// table fits. The key matters most, so it may stay twice as wide as the others.
 pub(super) fn column_widths(headings: &[&str], rows: &[Vec<String>], screen: u16) -> Vec<u16> {
     let screen = usize::from(screen);
     let mut columns: Vec<(&str, usize)> =
@@ -30,8 +30,8 @@ pub(super) fn column_widths(headings: &[&str], rows: &[Vec<String>], screen: u16
     columns.into_iter().map(narrow).collect()
 }
 
-/// Cuts owners at the end, since the packages' owners begin with host and process id and end in a random id.
-/// A final count, such as `+2` or `x2`, is kept.
+/// Truncates a cell to `width`. Owners are cut at the end, since the client libraries put the host
+/// and process id first and a random id last. A trailing count, such as `+2` or `x2`, is kept.
 pub(super) fn shorten_cell(heading: &str, text: &str, width: u16) -> String {
     if !matches!(heading, "HOLDERS" | "WAITERS") || text.width() <= width.into() {
         return shorten(text, width);
@@ -46,7 +46,7 @@ pub(super) fn shorten_cell(heading: &str, text: &str, width: u16) -> String {
     format!("{start}…{count}")
 }
 
-/// Leaves out the middle, since names mostly differ at their ends.
+/// Replaces the middle of a long text with `…`, since names mostly differ at the start or the end.
 fn shorten(text: &str, width: u16) -> String {
     let width = usize::from(width);
     if text.width() <= width {
@@ -66,7 +66,8 @@ fn fitting(chars: impl Iterator<Item = char>, width: usize) -> Vec<char> {
     chars.take_while(fits).collect()
 }
 
-/// Breaks between items, which two spaces separate, and between the words of an item that is too long.
+/// Wraps text whose items are separated by two spaces. An item is split between its words only if
+/// it is wider than a line.
 pub(super) fn wrap(text: &str, width: u16) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut add = |gap: &str, part: &str| match lines.last_mut() {

@@ -1,4 +1,4 @@
-//! `redis-lock top`: which locks are held, contended and watched, and what happens each second.
+//! `redis-lock top`: a live view of held, contended and watched locks, with rates per second.
 
 mod fit;
 mod view;
@@ -91,7 +91,8 @@ fn title(target: &Target) -> String {
     format!("redis-lock-top  {}", place.unwrap_or_default())
 }
 
-/// Collects in a thread, so that the keys work while a server is silent.
+/// Takes snapshots on a background thread, so that an unresponsive server cannot block the
+/// keyboard.
 fn keep_collecting(mut collector: Collector, interval: Duration) -> Receiver<Result<Snapshot>> {
     let (sender, snapshots) = mpsc::sync_channel(0);
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! The live screen: what it shows, and what the keys do.
+//! Draws the live screen and handles key presses.
 
 use super::fit::{column_widths, shorten_cell, wrap};
 use crate::failure::Result;
@@ -28,7 +28,8 @@ const RATES: [&str; 9] = [
     "lost",
 ];
 
-/// Those that a quorum's locks raise on a node. Its stale releases include the locks that only a majority had.
+/// The counters shown for a quorum node. `stale_releases` is left out, because it also rises on the
+/// normal release of a lock that only the other nodes had granted.
 const RATES_OF_NODE: [&str; 4] = ["votes", "refused_votes", "releases", "renewals"];
 
 /// Which locks are shown.
@@ -49,7 +50,7 @@ impl Filter {
     }
 }
 
-/// What fills the middle of the screen.
+/// The content of the screen's main area.
 enum Page {
     Locks,
     /// The lock with this key, in full.
@@ -57,11 +58,11 @@ enum Page {
     SlowLog,
 }
 
-/// What is on the screen.
+/// The state of the live screen.
 pub(super) struct View {
     title: String,
     snapshot: Option<Snapshot>,
-    /// Why there is no newer one.
+    /// The error of the last refresh, if it failed.
     failure: Option<String>,
     page: Page,
     filter: Filter,
@@ -97,7 +98,7 @@ impl View {
         }
     }
 
-    /// Does what a key stands for. Returns whether that is to quit.
+    /// Handles a key press. Returns `true` to quit.
     pub(super) fn press(&mut self, key: KeyEvent) -> bool {
         let is_table = matches!(self.page, Page::Locks);
         match key.code {
@@ -224,7 +225,8 @@ impl View {
         frame.render_stateful_widget(table, area, &mut self.table);
     }
 
-    /// Only the first outage is spelled out, since those of a large cluster would fill the screen.
+    /// Returns the first outage and a count of the others. A full list could fill the screen in a
+    /// large cluster.
     fn outage(&self) -> Option<String> {
         let (first, others) = self.snapshot.as_ref()?.outages.split_first()?;
         Some(match others.len() {
@@ -233,7 +235,7 @@ impl View {
         })
     }
 
-    /// What happens each second.
+    /// Formats the line of per-second rates.
     fn rates(&self) -> String {
         let mut text = "per second".to_owned();
         let rates = self.snapshot.as_ref().map(|snapshot| &snapshot.rates);
@@ -248,7 +250,7 @@ impl View {
         text
     }
 
-    /// The last line: what is wrong, or which keys there are.
+    /// Returns the bottom line: the first problem if there is one, or else the key bindings.
     fn help(&self) -> String {
         let problems = self.snapshot.iter().flat_map(|snapshot| &snapshot.problems);
         let remark = self.snapshot.as_ref().and_then(Snapshot::remark);
@@ -262,7 +264,8 @@ impl View {
     }
 }
 
-/// The counters that say something of this server. A node shows those of its own locks only if it has granted one.
+/// Selects the counters to show. A quorum node shows the single-server counters only if it has also
+/// granted a single-server lock.
 fn counters(snapshot: &Snapshot) -> Vec<&'static str> {
     if snapshot.part == Part::None {
         return RATES.to_vec();

@@ -1,4 +1,4 @@
-//! A certificate that is refused is explained, and the remedy works.
+//! Each rejected TLS certificate gets an explanation, and the suggested fix works.
 
 use crate::support::{Expect, redis_lock_at};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Every subcommand in every layout, as the ACL users of docs/operations.md.
+//! Runs the subcommands in every kind of deployment, as the ACL users of docs/operations.md.
 
 use crate::support::{
     Expect, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
@@ -17,7 +17,7 @@ fn add_users(server: &Server) {
     }
 }
 
-/// Frees a stuck lock on `primary`, for which a job waits.
+/// Queues a job behind a stuck lock on `primary`, inspects the lock, and releases it.
 fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
     let by = |user, arguments: &str| {
         let mut command = connect(arguments);
@@ -33,7 +33,7 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
             assert!(text.contains("stuck"), "{text}");
         }
     }
-    // The servers of tests store nothing.
+    // The doctor exits with 1, because test servers have no persistence.
     let report = by("operator", "doctor --json").json(1);
     assert!(
         report["nodes"]
@@ -46,7 +46,7 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
     by("operator", &format!("release job:1 --token {token}")).succeeds();
     assert_eq!(waiter.status(), Some(3));
     for denial in primary.call("ACL LOG").items() {
-        // The cluster client of redis-rs announces its name, and ignores the reply.
+        // The cluster client of redis-rs always sends CLIENT SETINFO, and ignores the reply.
         assert_eq!(*denial.field("object"), "client|setinfo");
     }
 }
@@ -57,7 +57,7 @@ fn fail_over_under_a_job(new: &Server, connect: impl Fn(&str) -> Command) {
     connect("failover --timeout 30s")
         .envs(login("maintainer"))
         .succeeds();
-    // Sentinel has closed the earlier connections.
+    // Reconnect, because Sentinel closes client connections in a failover.
     let mut new = new.raw();
     assert_eq!(new.call("ROLE").items()[0], "master");
     assert_eq!(new.call("EXISTS job:1"), 1);
@@ -93,7 +93,7 @@ on_servers! {
 
         fail_over_under_a_job(&cluster.nodes[MASTERS + home], |arguments| redis_lock(&cluster.nodes[home], arguments));
 
-        // A lock that has moved ahead of its slot.
+        // Migrate a lock, but leave the migration of its slot unfinished.
         let third = (home + 2) % MASTERS;
         let (key, _) = homes.into_iter().find(|(key, _)| cluster.slot_of(key).1 == third).unwrap();
         let (slot, _) = cluster.slot_of(key);

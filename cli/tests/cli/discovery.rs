@@ -6,7 +6,7 @@ use crate::support::{
 use testkit::access::documented_rules;
 use testkit::{Flavour, Raw, Sentinels, Server, ServerBuilder, address, on_servers, wait_until};
 
-/// The users that the manual of 0.1.3 gave to the two subcommands.
+/// The ACL users that the manual of 0.1.3 recommended for `doctor` and `failover`.
 const FORMER_USERS: [&str; 2] = [
     "operator on >secret ~* +info +scan +dbsize +lock.info +lock.queue +lock.contended +lock.watched +lock.slowlog \
      +select +asking +cluster|shards +lock.release +lock.doctor +pubsub|numsub +subscribe &__sentinel__:hello",
@@ -29,7 +29,8 @@ fn await_replicas(primary: &Server, count: u64) {
     assert_eq!(primary.call("LOCK.QUIET END"), "OK");
 }
 
-/// The doctor's lines, which have to be the same from all these ports.
+/// Runs `doctor` against each port, and asserts that all runs report the same servers and problem
+/// count. Returns the first output.
 #[track_caller]
 fn verdict(ports: &[u16], status: i32) -> String {
     let texts: Vec<String> = std::thread::scope(|scope| {
@@ -162,7 +163,8 @@ on_servers! {
         assert!(has_line(&text, &[&address(&closed), "Sentinel cannot promote this replica, unless"]), "{text}");
         assert!(!text.contains("has promoted"), "{text}");
 
-        // A server that the Sentinels have not reached since its start looks the same.
+        // Without named Sentinel connections, the doctor cannot tell a missing permission from a
+        // server that has just started, so it mentions both.
         replicas[0].call("ACL SETUSER default -client|setname");
         replicas[0].call("CLIENT KILL TYPE normal");
         let text = doctor();

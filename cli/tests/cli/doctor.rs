@@ -137,7 +137,7 @@ on_servers! {
         last.call("SENTINEL RESET locks");
         wait_until("only the replica to be found", || {
             let has_replica = !last.call("SENTINEL REPLICAS locks").items().is_empty();
-            // A last announcement of the others may arrive late.
+            // A late hello message can add a stopped Sentinel again, which needs another reset.
             let has_peers = !last.call("SENTINEL SENTINELS locks").items().is_empty();
             if has_peers {
                 last.call("SENTINEL RESET locks");

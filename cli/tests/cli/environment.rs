@@ -1,4 +1,4 @@
-//! The variables that name the lock server, beside those of a job.
+//! The `REDIS_LOCK_*` variables, and how they coexist with a job's own Redis variables.
 
 use crate::support::{Expect, add_documented_user, redis_lock};
 use testkit::{Server, cli, on_servers};
@@ -20,7 +20,7 @@ on_servers! {
         add_documented_user(&locks, "job");
         run("run --user job job:1 -- true").env("REDISCLI_AUTH", "secret").fails(77, "only REDIS_LOCK_AUTH counts");
         run("run --user job job:1 -- true").env("REDIS_LOCK_AUTH", "secret").succeeds();
-        // A template that left it empty must not send the lock to the job's server.
+        // An empty REDIS_LOCK_URL, as from a broken template, must not fall back to REDIS_URL.
         run("run job:1 -- true").env("REDIS_LOCK_URL", "").fails(64, "REDIS_LOCK_URL");
         assert_eq!([&own, &locks].map(|server| server.info_number("lock", "lock_grants")), [0, 3]);
     }

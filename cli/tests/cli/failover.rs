@@ -25,14 +25,14 @@ fn protected(flavour: Flavour) -> [Server; 3] {
     servers
 }
 
-/// Takes the right from the maintainer that the check of the replication login needs.
+/// Revokes the maintainer's `CONFIG GET`, so that `failover` cannot check replication credentials.
 fn hide_logins(servers: &[Server]) {
     for server in servers {
         server.call("ACL SETUSER maintainer -config|get");
     }
 }
 
-/// The roles and the configuration files.
+/// Returns each server's role and the content of its configuration file.
 fn state(servers: &[Server]) -> Vec<(String, String)> {
     let file = |server: &Server| fs::read_to_string(server.dir().join("server.conf")).unwrap();
     let role = |server: &Server| server.info("replication")["role"].clone();
@@ -40,7 +40,7 @@ fn state(servers: &[Server]) -> Vec<(String, String)> {
     servers.iter().map(both).collect()
 }
 
-/// As the documented user, from the first server to the second.
+/// Builds the command that fails over from the first server to the second, as `maintainer`.
 fn fail_over(servers: &[Server], options: &str) -> Command {
     let arguments = format!("failover --to {} {options}", address(&servers[1]));
     let mut command = redis_lock(&servers[0], &arguments);
@@ -48,7 +48,7 @@ fn fail_over(servers: &[Server], options: &str) -> Command {
     command
 }
 
-/// The `replicaof` line in the configuration file.
+/// Returns the port in the `replicaof` line of the server's configuration file.
 fn saved_primary(server: &Server) -> Option<u16> {
     let file = fs::read_to_string(server.dir().join("server.conf")).unwrap();
     file.lines()
@@ -145,14 +145,15 @@ on_servers! {
         redis_lock(&primary, "failover").fails(1, "has not loaded");
         redis_lock(&primary, "failover --to").arg(address(&primary)).fails(1, "is not a replica");
         redis_lock(&bare, "failover").fails(1, &format!("its primary is {}", address(&primary)));
-        // Just after a failover, Sentinels may listen only on the replicas.
+        // Just after a failover, Sentinels may be subscribed only on the replicas.
         let mut sentinel = bare.raw();
         sentinel.call("SUBSCRIBE __sentinel__:hello");
         redis_lock(&primary, "failover").fails(64, "--sentinel");
         assert_eq!(primary.call("SET a 1"), "OK");
     }
 
-    /// Like an earlier release, a server without the module has no proof to give.
+    /// The primary without the module stands in for an old release: neither can issue the proof
+    /// that ends a quiet time.
     fn a_foreseeable_quiet_time_has_to_be_accepted(flavour) needs(replicaof, own_config) {
         let old = Server::build(flavour).without_module().without_follower().start();
         let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();

@@ -1,4 +1,4 @@
-//! What users of redis-cli, flock and the client libraries type.
+//! Options and URLs that users bring from redis-cli, flock and the client libraries.
 
 use crate::support::{Expect, Wrapper, redis_lock, redis_lock_at};
 use std::os::unix::net::UnixListener;
@@ -22,7 +22,7 @@ fn only_a_last_h_asks_for_help() {
             .succeeds()
             .contains("Usage:")
     );
-    // A variable with the host was empty.
+    // These lines result from `-h $HOST` with an empty variable.
     for line in [
         "-h doctor",
         "-h -p 1 doctor",

@@ -1,4 +1,4 @@
-//! Real servers from the entry point and the configuration files of the images, without a container.
+//! Starts real servers with the Docker images' entry point and configuration, without a container.
 
 use crate::support::{Expect, Wrapper, redis_lock_at, urls};
 use std::fs;
@@ -11,7 +11,8 @@ use testkit::{
 
 const OPERATOR: &str = "a&b/$c#";
 
-/// The files of an image, in a folder that is also its volume. Only the paths in them differ.
+/// A temporary directory that stands in for a Docker image and its volume. It holds the image's
+/// files, with only their paths adjusted.
 struct Image {
     dir: TempDir,
     port: u16,
@@ -32,7 +33,7 @@ impl Image {
             path(&dir, "entrypoint"),
         )
         .unwrap();
-        // The stock entry point also changes the user.
+        // `env` stands in for the base image's entry point, which would also switch the user.
         symlink("/usr/bin/env", path(&dir, "docker-entrypoint.sh")).unwrap();
         symlink(
             fs::canonicalize(flavour.binary()).unwrap(),
@@ -46,7 +47,7 @@ impl Image {
         }
     }
 
-    /// `docker run` with these arguments.
+    /// Builds the equivalent of `docker run` with these arguments.
     fn run(&self, arguments: &str) -> Command {
         let folders = format!(
             "{}:{}",
@@ -99,7 +100,7 @@ impl Image {
     }
 
     fn as_node(&self, ports: [u16; 3]) -> Command {
-        // Times that a busy machine does not exceed.
+        // Generous limits, so that the test also passes on a busy machine.
         let mut command = self.run("--lock.quorum-max-ttl 600000 --quorum.node-timeout 1000");
         command.envs([
             (
@@ -139,7 +140,8 @@ fn log_in(mut server: Raw, password: &str) -> Raw {
     server
 }
 
-/// Also checks the file's name, by which a server finds the data on the volumes of earlier releases.
+/// Asserts that a transaction survives a restart. Also checks the append-only file's name, which
+/// must not change, or servers would miss the data on volumes from earlier releases.
 fn assert_keeps_a_transaction(
     image: &mut Image,
     mut server: Raw,
@@ -148,7 +150,7 @@ fn assert_keeps_a_transaction(
     server.pipeline(["MULTI", "SET a 1", "SET b 2", "EXEC"]);
     assert!(fs::exists(path(&image.dir, "appendonlydir/appendonly.aof.manifest")).unwrap());
     let mut server = image.start(command(image));
-    // A server without a password refuses this, and needs no login.
+    // Ignore the reply: AUTH fails harmlessly on a server without a password.
     server.call(("AUTH", OPERATOR));
     wait_until("the data to load", || server.call("PING") == "PONG");
     assert_eq!(server.call("EXISTS a b"), 2);
@@ -185,7 +187,7 @@ fn the_manifests_set_what_these_tests_do() {
     }
 }
 
-/// The lines of the server's configuration in values for Helm.
+/// Extracts the server configuration from a Helm values file.
 fn in_values(file: &str) -> String {
     let values = packaged(file);
     let (_, block) = values.split_once(": |").unwrap();
@@ -319,7 +321,8 @@ on_servers! {
         becomes(saved, 0);
         becomes(other, 0);
 
-        // Its coordinator gets a majority now, but no coordinator gets its vote.
+        // Fix only the outgoing password. The stale host's coordinator then reaches a majority, but
+        // its node still rejects every coordinator.
         call(stale.port, "CONFIG SET quorum.password new");
         wait_until("a majority", || call(stale.port, "LOCK.QINFO job").field("voting").as_int() == 2);
         stale.readiness().fails(1, &format!("{} refuses the login", stale.port));

@@ -1,4 +1,4 @@
-//! `list`, `show`, `release` and `doctor` on one server, and what they and `top` see of a quorum.
+//! `list`, `show`, `release` and `doctor` on one server, and the inspection of a quorum.
 
 use crate::support::{EVIL, EVIL_SHOWN, Expect, add_documented_user, has_line, login, redis_lock};
 use std::ffi::OsStr;
@@ -103,14 +103,15 @@ on_servers! {
                 }
                 asked.call("LOCK.QRENEW k alice 60000");
                 asked.call("LOCK.QACQUIRE k alice 60000 BLOCK 5000");
-                // A write returns when the pause is over.
+                // Wait for the pause to end, by sending a write that it blocks.
                 for node in slow {
                     node.call("DEL none");
                 }
                 asked.info_number("quorum", "quorum_slow_nodes") == slow.len() as u64
             });
             wait_until("all nodes to vote", || *asked.call("LOCK.QINFO k").field("voting") == 3);
-            // Another coordinator knows nothing of those votes, and the doctor asks them all.
+            // Start from a coordinator that saw no slow votes, to show that the doctor asks all of
+            // them.
             let (text, _) = redis_lock(&quorum[1], "doctor").exits(status);
             for node in slow {
                 let finding = format!("slow votes from {}", address(node));
@@ -129,7 +130,7 @@ on_servers! {
         assert_eq!(release("a", token).json(1)["released"], false);
         assert_eq!(server.dbsize(), 1);
 
-        // It asks for one holder, however many there are.
+        // `release` looks up one holder by its token, instead of listing all holders.
         let shares = (1_000..2_001).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
         let tokens = server.raw().pipeline(shares);
         assert_eq!(release("b", tokens[1_000].as_int()).json(0)["owner"], "r2000");

@@ -1,6 +1,6 @@
 //! The `redis-lock` command against real servers.
 
-// A test says what it expects by panicking when it does not get it.
+// Tests report failures by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -43,13 +43,14 @@ fn the_manual_has_every_option_and_no_other() {
     }
 }
 
-/// They are on file because a build for another machine cannot run the program.
+/// The completions are checked in, because a cross-compiled program cannot be run to generate them.
 #[test]
 fn the_completions_are_current() {
     for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut Arguments::command(), "redis-lock", &mut script);
-        // For bash, clap_complete spells a name with a hyphen in two ways, and no subcommand would match.
+        // In the bash script, clap_complete encodes the hyphen of `redis-lock` inconsistently, so
+        // no subcommand would match.
         let script = String::from_utf8(script)
             .unwrap()
             .replace("redis__subcmd__lock", "redis__lock");

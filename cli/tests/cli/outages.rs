@@ -1,4 +1,4 @@
-//! `redis-lock run` on a server that cannot grant, for a moment or for good.
+//! The subcommands, mainly `run`, during temporary and permanent server outages.
 
 use crate::support::{
     Expect, Terminal, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at,
@@ -10,7 +10,7 @@ use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 on_servers! {
     [redis_8_8]
 
-    /// With -E 0, the job would be skipped everywhere, unnoticed.
+    /// If an outage counted as a busy lock, `-E 0` would silently skip the job on every machine.
     fn an_outage_does_not_pass_for_busy(flavour) needs(own_config) {
         thread::scope(|scope| {
             for (setting, value, cause) in [
@@ -55,7 +55,7 @@ on_servers! {
         for (role, arguments) in [("job", "run -n job:1 echo alice"), ("viewer", "list"), ("viewer", "show job:held")] {
             add_documented_user(&removed, role);
             add_documented_user(&member, role);
-            // The removed node replies first.
+            // Pause the member, so that the removed node replies first.
             member.call("CLIENT PAUSE 300");
             assert!(redis_lock_at(&both, arguments).envs(login(role)).succeeds().contains("alice"));
         }
@@ -156,7 +156,8 @@ on_servers! {
         assert_eq!(job.status(), Some(3));
     }
 
-    /// The first request meets a quiet server, and the probe after it a free lock.
+    /// The first request reaches a server in its quiet time. The probe that follows finds the lock
+    /// free.
     fn a_granted_probe_does_not_skip_the_job(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
         let free = Server::start(flavour);

@@ -1,17 +1,18 @@
 //! No two jobs overlap, under `redis-lock run` and under the example `with-lock`.
 //!
-//! The kernel is the witness: all processes of a job inherit an `flock` on one file, so the next job
-//! cannot lock that file while any of them lives.
+//! The kernel detects any overlap: all processes of a job inherit an `flock` on one file, so the
+//! next job cannot lock that file while any of them is alive.
 
 use crate::support::{Wrapper, redis_lock_at, urls, wait_for_waiters};
 use nix::sys::signal::Signal::{self, SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM};
 use std::thread;
 use testkit::{Flavour, Proxy, Server, cli, on_servers, root};
 
-/// Long enough that a tenth of it covers the delays of a busy machine.
+/// The lease. A tenth of it is the margin after KILL, which must cover the delays of a busy
+/// machine.
 const TTL_MS: u32 = 10_000;
 
-/// A job with a child that only KILL ends.
+/// A job whose child ignores TERM and INT.
 const STUBBORN: &str = "trap 'echo TERM; exit 3' TERM; trap 'echo INT; exit 3' INT
     (trap '' TERM INT; echo started; exec sleep 90) & wait";
 
@@ -51,7 +52,8 @@ impl Scene {
         self.start_via(self.server.port(), script)
     }
 
-    /// Causes a fault while one job runs and another waits. Returns the first after the second has run.
+    /// Injects `fault` while one job runs and a second waits, and asserts that they do not overlap.
+    /// Returns the first job's wrapper.
     fn hand_over(&self, fault: impl FnOnce(&Wrapper, &Proxy)) -> Wrapper {
         let network = Proxy::start();
         network.lead_to(self.server.port());

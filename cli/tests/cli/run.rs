@@ -1,4 +1,4 @@
-//! `redis-lock run`: its options, what the job gets, and the exit status.
+//! `redis-lock run`: its options, the job's arguments and environment, and the exit status.
 
 use crate::support::{
     Expect, Terminal, Wrapper, redis_lock, redis_lock_at, urls, wait_for_waiters,
@@ -163,7 +163,7 @@ on_servers! {
             wait_until("two seconds to pass", || server.call("PTTL job").as_int() < left);
             assert_eq!(start().exits(75).0, "");
         }
-        // The lock ends with the minimum hold, not with the lease.
+        // After the job, the lock expires at the end of `--at-least`, not of `--ttl`.
         redis_lock(&server, "run --ttl 1h --at-least 10m other -- true").succeeds();
         assert!((500_000..700_000).contains(&server.call("PTTL other").as_int()));
     }
@@ -174,7 +174,8 @@ on_servers! {
         redis_lock(&server, "run --ttl 30s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 20s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 10s other -- true").succeeds();
-        // Under the times of a lease of 30 s, TERM would be due at once under this limit.
+        // The grace period and margin of a 30 s lease add up to 9 s. Unless they shrink with the
+        // limit, an 8 s lease would trigger TERM at once.
         let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
         server.call("CONFIG SET lock.max-ttl 8000");
         let renewals = || server.info_number("lock", "lock_renewals");
@@ -191,7 +192,8 @@ on_servers! {
         }
     }
 
-    /// Such a grant is at first much shorter than the margin of this lease.
+    /// A lock granted from the queue starts with a short lease, far below the safety margin of
+    /// `--ttl 1h`.
     fn a_long_lease_can_be_granted_from_the_queue(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE job other 600000");

@@ -1,4 +1,4 @@
-//! Signals around `redis-lock run`: what reaches the job, and the script that called it.
+//! How signals reach the job of `redis-lock run`, and the calling script.
 
 use crate::support::{Terminal, Wrapper, redis_lock, wait_for_waiters};
 use nix::sys::signal::Signal::{
@@ -78,7 +78,8 @@ on_servers! {
             let group = Pid::from_raw(wrapper.next_line().parse().unwrap());
             wrapper.signal(SIGWINCH);
             wrapper.prints("WINCH");
-            // To all processes, as by systemd. For the wrapper that is one moment, however slow this test is.
+            // Signal both the wrapper and the job, as systemd does. The wrapper is suspended
+            // meanwhile, so it sees the two signals as simultaneous however slowly this test runs.
             wrapper.signal(SIGSTOP);
             wrapper.signal(signal);
             killpg(group, signal).unwrap();
@@ -108,7 +109,7 @@ on_servers! {
         assert_eq!(wrapper.status(), None);
     }
 
-    /// systemd takes death by TERM for a clean stop, and any status but 0 for a failure.
+    /// systemd treats death by TERM as a clean stop, and any non-zero exit status as a failure.
     fn term_ends_the_wrapper_as_it_ends_a_program(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
@@ -132,7 +133,7 @@ on_servers! {
     fn a_failure_is_no_clean_stop(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
-        // Nobody has asked the wrapper to stop.
+        // Only the job gets TERM, so the wrapper exits with 143 instead of dying of the signal.
         assert_eq!(start("kill $$").status(), Some(143));
 
         let mut wrapper = start("echo started; exec sleep 90");

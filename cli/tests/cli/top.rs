@@ -1,4 +1,4 @@
-//! `redis-lock-top`: the live screen, in a real terminal, and what it prints once.
+//! `redis-lock-top`: the live screen in a real terminal, and the output of `--once` and `--json`.
 
 use std::process::Output;
 
@@ -10,7 +10,7 @@ use testkit::{Raw, Reply, Server, on_every_server, on_servers};
 #[cfg(target_os = "linux")]
 use testkit::{certify, free_port, path};
 
-/// Runs the program to its end.
+/// Runs `redis-lock-top` until it exits.
 fn run(password: &str, arguments: &[&str]) -> Output {
     command("redis-lock-top")
         .args(arguments)
@@ -19,7 +19,7 @@ fn run(password: &str, arguments: &[&str]) -> Output {
         .unwrap()
 }
 
-/// What it printed, after it ended well.
+/// Runs `redis-lock-top`, asserts that it succeeds, and returns its output.
 fn printed(server: &Server, arguments: &[&str]) -> String {
     let url = url(server);
     let output = run("", &[&[url.as_str()], arguments].concat());
@@ -31,19 +31,19 @@ fn printed(server: &Server, arguments: &[&str]) -> String {
     text
 }
 
-/// What it printed as JSON.
+/// Runs `redis-lock-top --json`, and parses its output.
 fn json(server: &Server, arguments: &[&str]) -> Value {
     let text = printed(server, &[&["--json"], arguments].concat());
     serde_json::from_str(&text).unwrap()
 }
 
-/// The lock of this name in the JSON.
+/// Finds the lock with this key in the JSON output.
 fn lock<'j>(json: &'j Value, key: &str) -> Option<&'j Value> {
     let locks = json["locks"].as_array().unwrap();
     locks.iter().find(|lock| lock["key"] == key)
 }
 
-/// Locks of every kind, and the clients that wait for one of them.
+/// Creates locks of every kind, and two waiters. Returns the connections, which must stay open.
 fn fill(server: &Server) -> Vec<Raw> {
     let mut client = server.raw();
     let replies = client.pipeline([
@@ -85,7 +85,7 @@ on_every_server! {
         let screen = terminal.screen();
         assert!(!has_line(&screen, &["old"]) && !has_line(&screen, &["list"]), "{screen}");
 
-        // Each lock that comes and goes is counted.
+        // The rates also count locks that are acquired and released between two refreshes.
         let mut worker = server.raw();
         terminal.wait_until("grants and releases each second", |screen| {
             worker.pipeline(["LOCK.ACQUIRE w w 60000", "LOCK.RELEASE w w"]);
@@ -120,7 +120,7 @@ on_every_server! {
         drop(clients);
     }
 
-    /// It says so, and goes on when the server is back.
+    /// `top` shows the connection error, and resumes when the server is back.
     fn the_screen_outlives_the_server(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE order:17 alice 600000");
@@ -136,7 +136,8 @@ on_every_server! {
         terminal.wait_for_line(&["ended with 0"]);
     }
 
-    /// Each refresh looks at so many keys and goes on from there; what is contended is known anyway.
+    /// Each refresh scans the next `--limit` keys. Contended locks are shown even before the scan
+    /// reaches them.
     fn a_large_database_is_looked_at_piece_by_piece(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -191,7 +192,8 @@ on_every_server! {
             lines[1].split_whitespace().collect::<Vec<_>>(),
             ["KEY", "MODE", "HOLDERS", "WAITERS", "TTL", "HELD", "WATCHED"]
         );
-        // The longest queue first, then by key; each text below its heading.
+        // Rows are sorted by queue length and then by key, and cells are aligned with their
+        // headings.
         let keys: Vec<&str> = lines[2..].iter().map(|line| line.split(' ').next().unwrap()).collect();
         assert_eq!(keys, ["order:17", "cron:1", EVIL_SHOWN, "report"], "{text}");
         let column = |line: &str, heading: &str| {
@@ -233,7 +235,7 @@ on_every_server! {
         let queue = order["queue"].as_array().unwrap();
         let owners: Vec<&Value> = queue.iter().map(|waiter| &waiter["owner"]).collect();
         assert_eq!(owners, ["bob", "carol"]);
-        // Those who wait cannot be asked.
+        // Blocked clients cannot run CLIENT ID, so take their ids from LOCK.QUEUE.
         let shown = server.call("LOCK.QUEUE order:17");
         for (waiter, shown) in queue.iter().zip(shown.items()) {
             assert_eq!(waiter["client-id"], shown.field("client-id").as_int());
@@ -259,7 +261,8 @@ on_every_server! {
         assert_eq!(json["problems"], Value::Array(Vec::new()));
     }
 
-    /// For how long the server grants nothing stands before all else, and not when it does.
+    /// The summary shows the remaining quiet time before the counts, and omits it once it has
+    /// ended.
     fn the_quiet_time_is_shown(flavour) {
         let server = Server::build(flavour).config("lock.max-ttl", "3600000").start();
         let text = printed(&server, &["--once"]);
@@ -269,7 +272,7 @@ on_every_server! {
         assert!(!text.contains("quiet"), "{text}");
     }
 
-    /// A password is not taken from where everybody sees it, and what the user may not see is said.
+    /// A password on the command line is rejected, and commands that the ACL denies are reported.
     fn it_logs_in_and_says_what_it_may_not_see(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE order:17 alice 600000");
@@ -285,7 +288,7 @@ on_every_server! {
         let output = run("word", &[&viewer, "--once"]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(has_line(&text, &["order:17", "alice"]), "{text}");
-        // Not every server writes it alike.
+        // The letter case of this error differs between servers.
         assert!(has_line(&text.to_lowercase(), &["noperm", "lock.watched"]), "{text}");
 
         let gone = Server::start(flavour);

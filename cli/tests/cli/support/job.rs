@@ -1,4 +1,5 @@
-//! A wrapper in the background, with a shell script as its job.
+//! Runs a lock wrapper, such as `redis-lock run`, in the background, with a shell script as its
+//! job.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -10,10 +11,10 @@ use std::thread;
 use std::time::Duration;
 use testkit::{Server, wait_at_most, wait_until};
 
-/// Outlasts the leases that tests wait out, but not their jobs.
+/// Longer than the leases whose expiry tests wait for, but shorter than the jobs' `sleep 90`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Dropping it kills the wrapper, and closes the job's input.
+/// A running wrapper process. Dropping it kills the wrapper, and closes the job's input.
 pub(crate) struct Wrapper {
     process: Child,
     lines: Receiver<String>,
@@ -21,10 +22,11 @@ pub(crate) struct Wrapper {
 
 impl Wrapper {
     pub(crate) fn start(wrapper: &mut Command, script: &str) -> Self {
-        // Tests inherit an ignored HUP from nohup, and an ignored INT and QUIT from a shell that starts them in the background.
+        // Restore signals that the test process may have inherited as ignored: HUP under nohup, and
+        // INT and QUIT in a shell's background job.
         let restore_signals = || {
             for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT] {
-                // SAFETY: it installs no handler.
+                // SAFETY: `SIG_DFL` installs no handler.
                 unsafe { nix::libc::signal(signal as i32, nix::libc::SIG_DFL) };
             }
             Ok(())
@@ -47,7 +49,7 @@ impl Wrapper {
         Self { process, lines }
     }
 
-    /// Returns once a job runs that ends with [`Self::finish`].
+    /// Starts a job that holds the lock until [`Self::finish`], and waits until it is running.
     #[track_caller]
     pub(crate) fn holding(wrapper: &mut Command) -> Self {
         let wrapper = Self::start(wrapper, "echo started; cat");
@@ -65,7 +67,7 @@ impl Wrapper {
         self.lines.recv_timeout(TIMEOUT).unwrap()
     }
 
-    /// Waits until no process has the output open.
+    /// Waits until all processes have closed the output, and asserts that no further line came.
     #[track_caller]
     pub(crate) fn prints_nothing_more(&self) {
         assert_eq!(

@@ -1,4 +1,4 @@
-//! What the tests of the subcommands share.
+//! Shared test utilities.
 
 mod job;
 mod terminal;
@@ -10,10 +10,10 @@ use std::process::Command;
 use testkit::access::documented_rules;
 use testkit::{Server, cli};
 
-/// A key that clears a screen and rings a bell, if a terminal gets it as it is.
+/// A key that clears the screen and rings the bell if it is printed unescaped.
 pub(crate) const EVIL: &[u8] = b"evil\x1b[2J\x07";
 
-/// How it is to be shown.
+/// The escaped form of [`EVIL`].
 pub(crate) const EVIL_SHOWN: &str = "evil\\u{1b}[2J\\u{7}";
 
 /// `redis-lock` with arguments that are separated by spaces.
@@ -39,7 +39,8 @@ pub(crate) fn urls(ports: impl IntoIterator<Item = u16>) -> String {
 }
 
 pub(crate) trait Expect {
-    /// Runs to the end, and returns the standard output and error. Neither may control a terminal.
+    /// Runs the command, and returns its standard output and error. Asserts the exit status, and
+    /// that the output has no control characters except newlines.
     fn exits(&mut self, status: i32) -> (String, String);
 
     #[track_caller]
@@ -76,7 +77,8 @@ impl Expect for Command {
     }
 }
 
-/// Gives the user with the name of a role the rights that docs/operations.md lists for it, and the password `secret`.
+/// Creates the ACL user `role`, with the password `secret` and the permissions that
+/// docs/operations.md lists for that role.
 pub(crate) fn add_documented_user(server: &Server, role: &str) {
     let has = |command| !server.call(("COMMAND", "INFO", command)).items()[0].is_nil();
     for (command, on) in [("lock.info", "server"), ("lock.qinfo", "coordinator")] {

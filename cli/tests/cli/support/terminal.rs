@@ -1,15 +1,15 @@
-//! A real terminal, by tmux.
+//! Runs commands in a real terminal, using tmux.
 
 use tempfile::TempDir;
 use testkit::{cli, deadline, wait_at_most};
 
-/// A terminal of its own, in which the program runs.
+/// A private tmux server with one session.
 pub(crate) struct Terminal {
     dir: TempDir,
 }
 
 impl Terminal {
-    /// Starts a command. The terminal outlives it, and then shows how it ended.
+    /// Starts a command. When it exits, the terminal stays open and prints `ended with STATUS`.
     pub(crate) fn start(arguments: &[&str]) -> Self {
         Self::with_width(150, arguments)
     }
@@ -49,7 +49,7 @@ impl Terminal {
         self.tmux(&["capture-pane", "-p"])
     }
 
-    /// Waits until the screen is as it should be.
+    /// Waits until the screen's content satisfies `is_right`.
     pub(crate) fn wait_until(&self, what: &str, mut is_right: impl FnMut(&str) -> bool) {
         let mut last = String::new();
         let done = wait_at_most(deadline(), || {
@@ -59,7 +59,7 @@ impl Terminal {
         assert!(done.is_some(), "the screen does not show {what}:\n{last}");
     }
 
-    /// Waits until a line has all of these in this order.
+    /// Waits until one line contains all `parts`, in order.
     pub(crate) fn wait_for_line(&self, parts: &[&str]) {
         self.wait_until(&format!("{parts:?}"), |screen| has_line(screen, parts));
     }
@@ -67,7 +67,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // The program may have ended the terminal already.
+        // Ignore errors: the tmux server may have exited already.
         let _ = cli::command("tmux")
             .arg("-S")
             .arg(self.dir.path().join("socket"))
@@ -76,7 +76,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Whether a line has all of these in this order.
+/// Whether one line of `text` contains all `parts`, in order.
 pub(crate) fn has_line(text: &str, parts: &[&str]) -> bool {
     text.lines().any(|line| {
         let rest = parts
