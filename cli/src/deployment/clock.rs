@@ -5,12 +5,14 @@ use crate::reply::info_field;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// Beyond this a server refuses another's proof, and ends its leases noticeably early.
+/// With more clock skew than this, a new primary rejects the old primary's failover proof, and ends
+/// inherited leases noticeably early.
 const MAX_SKEW_MS: i64 = 500;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// The bounds, in milliseconds, of what a server's clock showed at one moment that is the same for all servers.
+/// Lower and upper bounds, in Unix milliseconds, for a server's clock at the instant [`START`]. The
+/// common instant makes readings from different servers comparable.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock {
     earliest: i64,
@@ -31,7 +33,8 @@ impl Clock {
         })
     }
 
-    /// How many milliseconds two clocks are apart at least, if that is too much. A slow reply is no skew.
+    /// Returns the smallest possible skew in milliseconds, if it exceeds [`MAX_SKEW_MS`]. A slow
+    /// reply only widens the bounds, so it is never mistaken for skew.
     pub(crate) fn skew(self, other: Self) -> Option<i64> {
         let ms = (self.earliest - other.latest).max(other.earliest - self.latest);
         (ms > MAX_SKEW_MS).then_some(ms)

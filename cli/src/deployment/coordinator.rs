@@ -1,4 +1,4 @@
-//! What a coordinator knows of the nodes of its quorum.
+//! Reads the state of a quorum's nodes from a coordinator.
 
 use super::server::Server;
 use crate::connect::Address;
@@ -12,9 +12,9 @@ const PROBE_KEY: &str = "redis-lock:doctor";
 /// A node in the coordinator's list.
 pub(crate) struct Listed {
     pub(crate) address: Address,
-    /// Why the coordinator gets no vote from it.
+    /// The error that keeps this node from voting, if any.
     pub(crate) fault: Option<String>,
-    /// What its last slow vote took, while the coordinator counts it as slow.
+    /// The duration of the node's last slow vote. `None` unless the coordinator considers it slow.
     pub(crate) slow_vote_ms: Option<i64>,
 }
 
@@ -25,12 +25,12 @@ impl Listed {
     }
 }
 
-/// Whether a reply of `INFO quorum` is that of a coordinator with a list of nodes.
+/// Whether an `INFO quorum` reply shows that `quorum.nodes` is set.
 pub(crate) fn has_nodes(info: &Value) -> bool {
     info_field(info, "quorum_nodes").is_some_and(|count| count != "0")
 }
 
-/// Has the coordinator ask each of its nodes afresh.
+/// Makes the coordinator query all its nodes, and returns their current state.
 pub(crate) fn nodes(coordinator: &mut Server) -> Result<Vec<Listed>> {
     Ok(listed(&coordinator.call(("LOCK.QINFO", PROBE_KEY))?))
 }
@@ -40,7 +40,7 @@ pub(crate) fn listed(reply: &Value) -> Vec<Listed> {
     let listed = |node| {
         Some(Listed {
             address: text_field(node, "node")?.parse().ok()?,
-            // The coordinator's user may be limited to other keys.
+            // NOPERM is not a fault: the coordinator's ACL user may just lack access to this key.
             fault: ["error", "vote-error"]
                 .into_iter()
                 .filter_map(|name| text_field(node, name))

@@ -1,4 +1,4 @@
-//! What the subcommands learn from servers and Sentinels.
+//! Reads a deployment's topology, clocks and ACL permissions from its servers and Sentinels.
 
 mod clock;
 pub(crate) mod coordinator;
@@ -15,13 +15,14 @@ pub(crate) use server::{Info, Server, wait_for};
 use crate::connect::Address;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// Begins a line of `LOCK.DOCTOR` that is no problem.
+/// The prefix of a `LOCK.DOCTOR` line that is a note rather than a problem.
 pub(crate) const NOTE: &str = "Note: ";
 
-/// Begins the note for a server that could not start after its next failover.
+/// The start of the `LOCK.DOCTOR` note for a server that could not restart after `CONFIG REWRITE`,
+/// which a failover runs.
 pub(crate) const REWRITE_BREAKS_START: &str = "CONFIG REWRITE would keep this server from starting";
 
-/// Whether two addresses, of which either may be a host name, are those of one server.
+/// Whether two addresses are equal, or resolve to a common IP address and port.
 pub(crate) fn is_same(one: &Address, other: &Address) -> bool {
     let resolve = |address: &Address| -> Vec<SocketAddr> {
         (address.host.as_str(), address.port)

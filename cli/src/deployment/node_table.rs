@@ -1,4 +1,4 @@
-//! What a node of a cluster says in `CLUSTER NODES`: of itself, of the others, and of the slots that it has open.
+//! Parses `CLUSTER NODES`, including the node's open (migrating or importing) slots.
 
 use super::server::Server;
 use crate::connect::Address;
@@ -15,13 +15,13 @@ pub(crate) struct NodeTable {
 
 pub(crate) struct Line {
     pub(crate) id: String,
-    /// With its host name, if it announces one and names are in use.
+    /// Uses the node's announced host name, if it has one and we connected by host name too.
     address: Option<Address>,
     flags: String,
-    /// The id of the node that it follows, or `-`.
+    /// The id of this node's primary, or `-` if it has none.
     pub(crate) primary: String,
     slots: Vec<RangeInclusive<u16>>,
-    /// A node shows only its own.
+    /// Migrating and importing slots. `CLUSTER NODES` shows them only on the `myself` line.
     pub(crate) open_slots: Vec<OpenSlot>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Line {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct OpenSlot {
     pub(crate) number: u16,
-    /// The id of the node that gets it, or `None` on that node itself.
+    /// The id of the destination node if the slot is migrating, or `None` if it is being imported.
     target: Option<String>,
 }
 
@@ -113,17 +113,19 @@ impl NodeTable {
         lines.find(|line| matches(line))
     }
 
-    /// The node itself, unless it is a replica. Only primaries accept `CLUSTER SETSLOT`.
+    /// Returns the primary of `node`, or `node` itself if it is not a replica. Only primaries
+    /// accept `CLUSTER SETSLOT`.
     fn primary_of<'t>(&'t self, node: &'t Line) -> &'t Line {
         self.find(|line| line.id == node.primary).unwrap_or(node)
     }
 
-    /// The commands that close one of this node's open slots. After each of them, only one node serves each lock.
+    /// Returns instructions for closing one of this node's open slots. The steps are ordered so
+    /// that no lock is ever served by two nodes.
     pub(crate) fn remedy(&self, slot: &OpenSlot) -> String {
         let number = slot.number;
         let source = self.find(|line| line.slots.iter().any(|range| range.contains(&number)));
         let named = slot.target.as_ref().unwrap_or(&self.own.id);
-        // A replica may have taken over from the node that was named.
+        // The destination node may have been replaced by its replica since the migration began.
         let target = self.find(|line| line.id == *named);
         let target = target.map(|node| self.primary_of(node));
         let steps = match source.zip(target) {

@@ -1,4 +1,4 @@
-//! Finds out whether a user may send commands, without carrying them out.
+//! Checks a user's ACL permissions for commands, without side effects.
 
 use super::server::Server;
 use crate::failure::{Failure, Result, status};
@@ -18,8 +18,8 @@ impl Probe {
     }
 }
 
-// A server checks the right to a command before its arguments. So these, whose arguments are wrong, get NOPERM or
-// a syntax error. Unlike ACL DRYRUN, that takes no further right.
+// These probes have invalid arguments on purpose. The server checks permissions first, so each gets
+// either NOPERM or an argument error. Unlike ACL DRYRUN, this needs no extra permission.
 pub(crate) const FAILOVER: Probe = Probe::new("failover", &["FAILOVER", "-"]);
 pub(crate) const REPLICAOF: Probe = Probe::new("replicaof", &["REPLICAOF", "-", "-"]);
 pub(crate) const CLUSTER_FAILOVER: Probe =
@@ -33,11 +33,12 @@ pub(crate) const KILL: Probe = Probe::new("client|kill", &["CLIENT", "KILL", "TY
 pub(crate) const REPLCONF: Probe = Probe::new("replconf", &["REPLCONF", "-"]);
 pub(crate) const PSYNC: Probe = Probe::new("psync", &["PSYNC", "?", "-"]);
 
-// These take no arguments, so they are only for `denied_to`.
+// These commands take no arguments, so sending them would run them. Use them only with `denied_to`.
 pub(crate) const REWRITE: Probe = Probe::new("config|rewrite", &["CONFIG", "REWRITE"]);
 pub(crate) const UNPAUSE: Probe = Probe::new("client|unpause", &["CLIENT", "UNPAUSE"]);
 
-/// Sends harmless commands, and says which of them this program's user may not send.
+/// Sends the probes. Returns a failure that names the commands that our user may not run, or a
+/// command that is disabled.
 pub(crate) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failure>> {
     let mut denied = Vec::new();
     for probe in probes {
@@ -56,7 +57,7 @@ pub(crate) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failu
     Ok(refusal(server, server.node.user(), &denied))
 }
 
-/// Asks which of these commands a user may not send. Fails if the server does not tell.
+/// Returns the probes that `user` may not run. Fails if `ACL DRYRUN` itself fails.
 pub(crate) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Result<Vec<Probe>> {
     let mut denied = Vec::new();
     for probe in probes {
@@ -67,7 +68,8 @@ pub(crate) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Re
     Ok(denied)
 }
 
-/// The command that would allow what was denied, if anything was.
+/// Builds an error with the `ACL SETUSER` command that allows `denied`. `None` if `denied` is
+/// empty.
 pub(crate) fn refusal(server: &Server, user: &str, denied: &[Probe]) -> Option<Failure> {
     let rules: Vec<String> = denied
         .iter()

@@ -1,4 +1,5 @@
-//! Whether a server would carry out what its Sentinels send. They ignore its replies, and wait for minutes.
+//! Checks that a server accepts the commands that Sentinel sends in a failover. Sentinel ignores
+//! error replies, so a rejected command stalls the failover for minutes.
 
 use super::rights::{self, KILL, Probe, REWRITE};
 use super::sentinels::CHANNEL;
@@ -15,7 +16,7 @@ pub(crate) const PROMOTION: [Probe; 4] = [
     KILL,
 ];
 
-/// What else Sentinel sends in any failover.
+/// The other commands that Sentinel needs in every failover.
 pub(crate) const SUPERVISION: [Probe; 4] = [
     Probe::new("multi", &["MULTI"]),
     Probe::new("info", &["INFO"]),
@@ -23,9 +24,10 @@ pub(crate) const SUPERVISION: [Probe; 4] = [
     Probe::new("subscribe &__sentinel__:hello", &["SUBSCRIBE", CHANNEL]),
 ];
 
-/// A command of the promotion that the server does not know by that name.
+/// Returns the first command needed for a promotion that is disabled or renamed on this server.
 pub(crate) fn hidden_command(server: &mut Server) -> Result<Option<&'static str>> {
-    // A server counts the arguments before it checks rights, so these need none, and do nothing.
+    // These probes have the wrong number of arguments. The server checks that before the ACL, so
+    // they need no permission and have no effect.
     let probes: [&[&str]; 4] = [&["CONFIG"], &["SLAVEOF"], &["CLIENT"], &["EXEC", "-"]];
     for words in probes {
         let refusal = error(&server.send(words)?).unwrap_or_default();
@@ -36,7 +38,8 @@ pub(crate) fn hidden_command(server: &mut Server) -> Result<Option<&'static str>
     Ok(None)
 }
 
-/// The rights that the Sentinels' users lack on a server. Fails if it does not tell.
+/// Returns an error for each Sentinel user that lacks one of `needs` on this server. Fails if the
+/// permissions cannot be checked.
 pub(crate) fn lacks(server: &mut Server, needs: &[Probe]) -> Result<Vec<Failure>> {
     let mut lacks = Vec::new();
     for user in users(server)? {
@@ -46,7 +49,8 @@ pub(crate) fn lacks(server: &mut Server, needs: &[Probe]) -> Result<Vec<Failure>
     Ok(lacks)
 }
 
-/// No Sentinel shows its login, but it names its connections.
+/// Finds the Sentinels' ACL users in `CLIENT LIST`. Sentinel does not report its credentials, but
+/// its connections have recognisable names.
 fn users(server: &mut Server) -> Result<BTreeSet<String>> {
     let clients = server.call(("CLIENT", "LIST"))?;
     let users: BTreeSet<String> = String::from_utf8_lossy(bytes(&clients).unwrap_or_default())

@@ -1,4 +1,4 @@
-//! What a Sentinel knows of a primary, its replicas and the other Sentinels.
+//! Reads a Sentinel's view of a primary, its replicas and the other Sentinels.
 
 use super::server::Server;
 use crate::connect::{Address, Node};
@@ -9,10 +9,12 @@ use redis::{Value, cmd};
 /// Every Sentinel subscribes to this on the servers that it monitors, and announces itself there.
 pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 
-/// The replies to one `PING` are timed a moment apart, and those to two a second.
+/// If `last-ping-reply` and `last-ok-ping-reply` differ by at most this, they refer to the same
+/// `PING`. Consecutive pings are a second apart.
 const SAME_PING_MS: u64 = 300;
 
-/// A Sentinel sends `PING` every second. Its link to a replaced host can be dead long before a flag shows that.
+/// A link counts as live if its last valid `PING` reply is newer than this. Sentinel pings every
+/// second, and its link to a replaced host can be dead long before a flag shows that.
 const LIVE_LINK_MS: u64 = 2_000;
 
 pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
@@ -20,7 +22,8 @@ pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
     Ok(number_field(&subscribers, CHANNEL) > Some(0))
 }
 
-/// Waits for the next announcement, which takes up to two seconds. Returns the Sentinel, and its name for the primary.
+/// Waits for the next Sentinel hello message, which takes up to two seconds. Returns the sender's
+/// address and its name for the primary.
 pub(crate) fn overhear(node: &Node) -> Result<(Address, String)> {
     let mut connection = node.open()?;
     connection.call(cmd("SUBSCRIBE").arg(CHANNEL))?;
@@ -58,7 +61,8 @@ impl Instance {
         }
     }
 
-    /// Whether its last reply to `PING` was an error, as for a wrong password. That shows long before it counts as down.
+    /// Whether the instance's last reply to `PING` was an error, as for a wrong password. This is
+    /// visible long before Sentinel marks the instance as down.
     fn turns_away(&self) -> bool {
         self.number("last-ok-ping-reply") > self.number("last-ping-reply") + SAME_PING_MS
     }
@@ -108,7 +112,8 @@ impl View {
         self.replicas.iter().any(is_fit)
     }
 
-    /// Whether it would promote a replica right now. It takes a moment to reconnect to one that was restarted.
+    /// Whether this Sentinel could promote a replica right now. It needs a moment to reconnect to a
+    /// restarted replica.
     pub(crate) fn is_ready(&self) -> bool {
         self.knows_replica()
             && self
@@ -117,7 +122,7 @@ impl View {
                 .all(|replica| replica.is_down() || !replica.has_flag("disconnected"))
     }
 
-    /// What keeps this Sentinel from replacing the primary, with the remedies.
+    /// Lists the problems that keep this Sentinel from replacing the primary, each with its fix.
     pub(crate) fn faults(&self) -> Vec<String> {
         let service = &self.service;
         let mut faults = Vec::new();
@@ -141,13 +146,13 @@ impl View {
         faults
     }
 
-    /// The fault of a Sentinel that would not be elected to replace the primary.
+    /// Returns a problem if this Sentinel reaches too few peers to be elected failover leader.
     pub(crate) fn lack_of_peers(&self) -> Option<String> {
         let all = self.peers.len() as u64 + 1;
         let usable = self.peers.iter().filter(|peer| !peer.is_down()).count() as u64 + 1;
         let quorum = self.primary.number("quorum");
         let needed = quorum.max(all / 2 + 1);
-        // Forgetting Sentinels lowers the majority, but not the quorum.
+        // SENTINEL RESET drops dead peers, which lowers the majority but not the configured quorum.
         let remedy = if usable < quorum {
             "Start the others, or new ones in their place.".to_owned()
         } else {
@@ -161,7 +166,7 @@ impl View {
         })
     }
 
-    /// The fault of a Sentinel that does not [know a replica](Self::knows_replica).
+    /// The message to report when [`Self::knows_replica`] is false.
     pub(crate) fn lack_of_replica(&self) -> String {
         format!(
             "This Sentinel knows no replica that it could promote. It finds a new one within 10 seconds, if it can \
@@ -170,7 +175,7 @@ impl View {
         )
     }
 
-    /// The servers and Sentinels that do not reply to it.
+    /// The servers and peers that do not reply to this Sentinel.
     pub(crate) fn unreachable(&self) -> impl Iterator<Item = Address> {
         let all = [&self.primary].into_iter().chain(&self.replicas);
         all.chain(&self.peers)

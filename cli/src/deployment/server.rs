@@ -23,7 +23,7 @@ impl Server {
         }
     }
 
-    /// Sends a command once, and returns the reply, which may be an error of the server.
+    /// Sends a command without retrying. An error reply is returned as a value, not as `Err`.
     pub(crate) fn send(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         let mut connection = self
             .connection
@@ -34,14 +34,14 @@ impl Server {
         Ok(reply)
     }
 
-    /// Sends a command once, and fails for an error of the server too.
+    /// Sends a command without retrying, and turns an error reply into `Err`.
     pub(crate) fn call(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         self.send(command)?
             .extract_error()
             .map_err(|error| self.node.failure(error))
     }
 
-    /// Sends a command that may be repeated, over a new connection if the old one was closed.
+    /// Like [`Self::call`], but retries once on a new connection if the existing one fails.
     pub(crate) fn call_idempotent(&mut self, command: impl ToRedisArgs) -> Result<Value> {
         let was_connected = self.connection.is_some();
         match self.call(&command) {
@@ -87,7 +87,8 @@ impl Info {
         versions.next()?.split(',').next()
     }
 
-    /// This field came with the proofs.
+    /// Whether the module supports failover proofs. `lock_quiet_reason` was added together with
+    /// them.
     pub(crate) fn knows_proofs(&self) -> bool {
         !self.field("lock_quiet_reason").is_empty()
     }
@@ -110,7 +111,7 @@ impl Info {
         let lines = info_lines(&self.0).filter(|(name, _)| name.starts_with("slave"));
         lines.filter_map(|(_, line)| {
             let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
-            // Backup tools replicate without listening.
+            // Skip backup tools, which replicate without a listening port.
             Address::new(part("ip=")?, part("port=")?).filter(|address| address.port != 0)
         })
     }

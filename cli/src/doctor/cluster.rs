@@ -1,11 +1,12 @@
-//! What keeps a cluster from replacing the primary of a shard.
+//! Checks whether a cluster could replace the primary of a shard.
 
 use super::forecast::Replacement;
 use super::member::Member;
 use crate::deployment::discovery::{Electorate, Link};
 use crate::deployment::node_table::{Line, NodeTable};
 
-/// The first member is the primary.
+/// Reports chained replicas, and returns how the primary would be replaced. The first member is the
+/// primary.
 pub(super) fn judge(members: &mut [Member], electorate: &Electorate) -> Replacement {
     let Some((primary, replicas)) = members.split_first_mut() else {
         return Replacement::ByHand;

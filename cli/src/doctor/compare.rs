@@ -1,9 +1,9 @@
-//! What servers that share locks must have in common, in any layout.
+//! Compares the clocks, versions and settings of servers that share locks.
 
 use super::member::Member;
 use crate::text::duration;
 
-/// Compares each clock with those before it. Returns whether they agree.
+/// Reports clock skew between any two members. Returns whether all clocks agree.
 pub(super) fn clocks(members: &mut [Member]) -> bool {
     let mut earlier = Vec::new();
     let mut agree = true;
@@ -25,7 +25,7 @@ pub(super) fn clocks(members: &mut [Member]) -> bool {
     agree
 }
 
-/// Releases work together, so a difference is only a warning.
+/// Reports differing module and server versions. Mixed versions work together, so this only warns.
 pub(super) fn versions(members: &mut [Member]) {
     let Some((first, others)) = members.split_first_mut() else {
         return;
@@ -56,7 +56,8 @@ pub(super) fn versions(members: &mut [Member]) {
     }
 }
 
-/// Gives each server the highest value that any has, or `usual` if all have 0. Returns whether they had it.
+/// Reports each server whose setting `name` is below the highest value among `members`, or below
+/// `usual` if all have 0. Returns `true` if no server needs a change.
 pub(super) fn raise(members: &mut [Member], name: &str, usual: u64, why: &str) -> bool {
     let highest = members
         .iter()

@@ -1,31 +1,33 @@
-//! What a crash would cost.
+//! The consequences of a crash: whether a lock could get two holders, and how long grants would
+//! stop.
 
 use super::member::Member;
 use crate::deployment::discovery::Link;
 use crate::text::duration;
 use serde::Serialize;
 
-/// Begins the module's note on settings that are in force, but not in the configuration.
+/// The start of the `LOCK.DOCTOR` note about settings that are active but not saved.
 const UNSAVED: &str = "A restart would undo";
 
 #[derive(Serialize)]
 pub(super) struct Cost {
-    /// `None` if a server could not be examined or replicas form a chain, and nothing else decides it.
+    /// Whether a crash could give a lock two holders. `None` if no fault was found, but checks were
+    /// skipped or replicas form a chain.
     pub(super) two_holders: Option<bool>,
-    /// For how long nothing is granted, besides the time that a restart or a person takes.
+    /// How long no locks are granted, not counting the time for a restart or a manual step.
     no_grants_ms: Option<u64>,
     pub(super) summary: Vec<String>,
 }
 
-/// The time without grants.
+/// The period after a crash in which no locks are granted.
 pub(super) struct Pause {
     pub(super) ms: Option<u64>,
-    /// Ends a sentence.
+    /// The description for the summary, without a final full stop.
     pub(super) words: String,
 }
 
 impl Cost {
-    /// `victim` is who crashes.
+    /// `victim` names the server that is assumed to crash.
     pub(super) fn new(
         victim: &str,
         members: &[Member],
@@ -51,7 +53,7 @@ impl Cost {
         }
     }
 
-    /// Continues the summary's line.
+    /// Appends a sentence to the last line of the summary.
     pub(super) fn and(mut self, sentence: Option<String>) -> Self {
         if let Some((line, sentence)) = self.summary.last_mut().zip(sentence) {
             line.push(' ');
@@ -74,7 +76,8 @@ impl Cost {
     }
 }
 
-/// One fault decides that two holders are possible, but ruling them out takes every check.
+/// Returns `Some(true)` if a fault was found, `Some(false)` if all checks ran and found none, and
+/// `None` otherwise.
 pub(super) fn verdict(has_fault: bool, is_complete: bool) -> Option<bool> {
     (has_fault || is_complete).then_some(has_fault)
 }

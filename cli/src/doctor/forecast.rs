@@ -1,4 +1,4 @@
-//! For how long nothing is granted after a primary has crashed, and what its restart loses.
+//! Estimates how long grants stop after a primary crashes, and which data its restart loses.
 
 use super::cost::{Pause, time};
 use super::member::Member;
@@ -7,16 +7,18 @@ use crate::deployment::discovery::Link;
 
 const LOSS: &str = "loses all writes since its last snapshot, or all data if it has none";
 
-/// Who replaces a crashed primary.
+/// How a crashed primary is replaced.
 #[derive(Clone, Copy)]
 pub(super) enum Replacement {
     ByHand,
     ByCluster,
-    /// With the lowest and the highest `down-after-milliseconds`.
+    /// Sentinel failover. The times are the Sentinels' lowest and highest
+    /// `down-after-milliseconds`.
     BySentinel {
         earliest_ms: u64,
         latest_ms: u64,
-        /// Whether one of them has the votes for it, and a replica. `None` if it depends on what they do not show.
+        /// Whether some Sentinel has enough votes and a replica to promote. `None` if that depends
+        /// on Sentinel's `rename-command` settings, which cannot be read.
         can_promote: Option<bool>,
     },
     /// There may be Sentinels, which could not be asked.
@@ -57,7 +59,8 @@ pub(super) fn restart_pause(server: &Member) -> Pause {
     Pause { ms, words }
 }
 
-/// The data that a crash loses for want of an append-only file. The first member is the primary.
+/// Describes the data that a crash would lose on servers without an append-only file. The first
+/// member is the primary.
 pub(super) fn restart_loss(members: &[Member]) -> Option<String> {
     let (primary, replicas) = members.split_first()?;
     let names = without_append_only_file(members)?;
@@ -77,7 +80,7 @@ pub(super) fn restart_loss(members: &[Member]) -> Option<String> {
     ))
 }
 
-/// The same for the nodes of a quorum.
+/// Like [`restart_loss`], for the nodes of a quorum.
 pub(super) fn node_restart_loss(nodes: &[Member]) -> Option<String> {
     let names = without_append_only_file(nodes)?;
     Some(format!(
@@ -85,7 +88,8 @@ pub(super) fn node_restart_loss(nodes: &[Member]) -> Option<String> {
     ))
 }
 
-/// Their names, in an order that does not depend on where the search began.
+/// Lists the members without an append-only file. Sorted, so that the output does not depend on
+/// where discovery started.
 fn without_append_only_file(members: &[Member]) -> Option<String> {
     let lacking = members
         .iter()
@@ -114,7 +118,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
     let node_timeout = alive
         .iter()
         .find_map(|replica| replica.number("cluster-node-timeout"));
-    // While the primary is down, no replica is connected to it.
+    // If the primary is already down, no replica is in sync, so do not require that.
     let has_heir = alive.iter().any(|replica| {
         !replica.is_barred
             && (primary.is_down || replica.is_in_sync() && replica.link != Link::Indirect)
@@ -126,7 +130,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
         )
     };
     let (waiting, until) = match (replacement, node_timeout) {
-        // The successor has one replica less.
+        // The new primary would have one replica fewer, too few for `min-replicas-to-write`.
         _ if needed.max() >= Some(alive.len() as u64) => (
             Some(0),
             "until it is back, since its successor lacks the replicas to write".to_owned(),

@@ -9,17 +9,18 @@ use crate::failure::{Result, status};
 use crate::reply::{items, text, text_field};
 use redis::Value;
 
-/// No problem, since the doctor goes on to the primary.
+/// This `LOCK.DOCTOR` line is ignored, since the doctor also examines the replica's primary.
 const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 
 /// Older modules do not mark this line as a note.
 const OLD_VALKEY: &str = "This version of Valkey";
 
-/// Older modules advise this without the set-up's checks.
+/// Advice from older modules that omits the safety checks. It is replaced with [`CHECKED_ADVICE`].
 const UNCHECKED_ADVICE: &str = "Send CONFIG SET appendonly yes";
 const CHECKED_ADVICE: &str = "Run the first block of step 2 in the manual's setup.md. Only if it succeeds, set appendonly yes";
 
-/// What `LOCK.DOCTOR SETTINGS` has, for a server whose module is too old for that, or only a coordinator.
+/// The `CONFIG GET` patterns to use if `LOCK.DOCTOR SETTINGS` is unavailable, as with an older
+/// module or on a server that is only a coordinator.
 const SETTINGS: [&str; 6] = [
     "lock.*max-ttl",
     "append*",
@@ -31,9 +32,9 @@ const SETTINGS: [&str; 6] = [
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
-    /// The user named it, or its cluster.
+    /// The user named this server, or another node of its cluster.
     Named,
-    /// Another server pointed to it, so the user may have no login there.
+    /// Found through another server, so the user's credentials may not work on it.
     Discovered,
 }
 
@@ -43,14 +44,14 @@ pub(super) struct Member {
     pub(super) info: Option<Info>,
     pub(super) clock: Option<Clock>,
     pub(super) link: Link,
-    /// Whether it does not reply at all.
+    /// Whether the server is unreachable.
     pub(super) is_down: bool,
-    /// Whether whoever replaces a crashed primary would pass this replica over.
+    /// Whether this replica is configured never to be promoted by Sentinel or the cluster.
     pub(super) is_barred: bool,
-    /// The slots that stay half moved away from this primary, and that one of its replicas does not know of.
+    /// Slots whose migration away from this primary is stuck, and unknown to at least one replica.
     pub(super) unshared_moves: Vec<u16>,
     settings: Value,
-    /// Whether its module knows `LOCK.DOCTOR SETTINGS`.
+    /// Whether the server's module supports `LOCK.DOCTOR SETTINGS`.
     is_recent: bool,
 }
 
@@ -72,7 +73,7 @@ impl Member {
         }
     }
 
-    /// Does not wait a second time for a server that was silent in the search.
+    /// Examines a discovered server. Skips one that was unreachable, to avoid a second timeout.
     pub(super) fn examine_known(known: &Known, found: Found) -> Self {
         let mut member = match known.outage() {
             Some(failure) => {
@@ -187,14 +188,16 @@ impl Member {
         !self.field("run_id").is_empty() && self.field("run_id") == other.field("run_id")
     }
 
-    /// The module's version, and what tells apart the releases that share one.
+    /// Returns a key that orders module releases: the version, and two feature flags that
+    /// distinguish releases with the same version number.
     pub(super) fn release(&self) -> Option<(u64, bool, bool)> {
         let info = self.info.as_ref().filter(|_| self.report.was_examined)?;
         let version = info.module_version("lock")?.parse().ok()?;
         Some((version, info.knows_proofs(), self.is_recent))
     }
 
-    /// Whether it has the data, as far as that is known.
+    /// Whether this replica is in sync. A reachable server whose `INFO` is unavailable counts as in
+    /// sync.
     pub(super) fn is_in_sync(&self) -> bool {
         !self.is_down
             && self.field("master_link_status") != "down"
@@ -224,7 +227,8 @@ impl Member {
         )
     }
 
-    /// Asks for settings. What the module says of the first is dropped: it does not know the other servers' values.
+    /// Reports a problem that asks for these setting values. Drops the module's own advice on the
+    /// first setting, because the module does not know the other servers' values.
     pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
         if let Some((first, _)) = settings.first() {
             let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));

@@ -1,5 +1,5 @@
-//! `redis-lock doctor`: finds a deployment from one address, asks each server's `LOCK.DOCTOR`, compares the servers,
-//! and says what a crash would cost.
+//! `redis-lock doctor`: discovers a deployment from one address, runs `LOCK.DOCTOR` on each server,
+//! compares the servers, and reports the consequences of a crash.
 
 mod append_only;
 mod cluster;
@@ -24,7 +24,7 @@ use member::{Found, Member};
 use report::{NextStart, Report};
 use serde_json::json;
 
-/// docs/setup.md looks for this line before it saves anything.
+/// The script in docs/setup.md matches this line before it saves the configuration.
 const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
 
 #[derive(Args)]
@@ -40,7 +40,7 @@ pub(crate) struct Options {
 #[derive(Default)]
 struct Findings {
     reports: Vec<Report>,
-    /// One for each primary or quorum.
+    /// The consequences of a crash, for each primary or quorum.
     costs: Vec<Cost>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let Findings { reports, costs } = findings;
     let cost = Cost::worst(costs);
     let problems: usize = reports.iter().map(Report::problem_count).sum();
-    // A possible second holder counts by itself only if no listed problem explains it.
+    // If two holders are possible, count at least one problem, even if no server reported any.
     let problems = problems.max(usize::from(cost.two_holders == Some(true)));
     let starts = || reports.iter().filter_map(|report| report.next_start);
     let would_start = verdict(

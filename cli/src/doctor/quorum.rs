@@ -1,4 +1,4 @@
-//! The nodes of a quorum, as one of its coordinators names them.
+//! Examines the nodes of a quorum, starting from one of its coordinators.
 
 use super::compare;
 use super::cost::{Cost, Pause, time, verdict};
@@ -29,7 +29,8 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     in_parallel(others, |node| check_as_coordinator(node, &listed));
 
     compare::versions(&mut nodes);
-    // Nodes end leases by their own monotonic clocks, so this concerns only the order of tokens and waiters.
+    // Clock skew cannot cause two holders here, since nodes expire leases by their monotonic
+    // clocks. It affects only the order of tokens and waiters.
     compare::clocks(&mut nodes);
     let why = "This node refuses leases that the other nodes allow.";
     compare::raise(&mut nodes, MAX_TTL, 0, why);
@@ -73,7 +74,8 @@ fn no_vote(address: &Address, fault: &str) -> String {
     format!("This coordinator gets no vote from {address}: {fault}{remedy}")
 }
 
-/// A node that is a coordinator too has its own login and its own way to the others.
+/// Checks a node that is also a coordinator, since it has its own credentials and network path to
+/// the other nodes. Skips nodes that already have a fault in `known`.
 fn check_as_coordinator(node: &mut Member, known: &[Listed]) {
     let listed = list(node);
     check_speed(node, &listed);
@@ -85,7 +87,8 @@ fn check_as_coordinator(node: &mut Member, known: &[Listed]) {
     }
 }
 
-/// A coordinator times the votes for its own clients, so each may know of other slow nodes.
+/// Reports the nodes that this coordinator finds slow. Each coordinator times only its own
+/// requests, so their findings can differ.
 fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
     let is_quick = |node: &&Listed| node.fault.is_none() && node.slow_vote_ms.is_none();
     let report = &mut coordinator.report;
@@ -100,7 +103,7 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
             "Locks are slow, since no majority is quick",
         )
     };
-    // The others are reported as not voting.
+    // Nodes with a fault are reported elsewhere, as not voting.
     let voting = listed.iter().filter(|node| node.fault.is_none());
     lines.extend(voting.filter_map(|node| {
         Some(format!(
@@ -112,10 +115,12 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
     }));
 }
 
-/// Returns the milliseconds until another node may be stopped, if that is not yet.
+/// Warns if this node started recently, and returns the milliseconds until another node may be
+/// stopped.
 ///
-/// What a node has reloaded, or may have forgotten, has expired after one longest lease. Within a second one, every
-/// holder renews and so gives it the lock. The margin is that of the runbook.
+/// The wait is twice the maximum lease, plus the runbook's margin. In the first half, all leases
+/// that the node reloaded or forgot expire. In the second half, every holder renews, which restores
+/// its lock on this node.
 fn note_recent_start(node: &mut Member) -> Option<u64> {
     let wait_s = node.number(MAX_TTL)?.saturating_mul(2) / 990 + 2;
     let uptime_s: u64 = node.field("uptime_in_seconds").parse().ok()?;
@@ -129,7 +134,7 @@ fn note_recent_start(node: &mut Member) -> Option<u64> {
     Some(left_ms)
 }
 
-/// Empty for a server that is no coordinator.
+/// Returns the coordinator's nodes, or an empty list if the server is not a coordinator.
 fn list(coordinator: &mut Member) -> Vec<Listed> {
     if !coordinator.is_coordinator() || coordinator.setting(NODES).as_deref() == Some("") {
         return Vec::new();
@@ -157,7 +162,8 @@ fn addresses(coordinator: &Member) -> BTreeSet<Address> {
     entries.filter_map(|entry| entry.parse().ok()).collect()
 }
 
-/// Returns whether the node keeps the promises that a quorum rests on.
+/// Checks that the node takes no part in replication, and that its `quorum.nodes`, if set, matches
+/// the coordinator's. Returns whether both hold.
 fn check_node(node: &mut Member, coordinator: &Member) -> bool {
     let (own, other) = (addresses(node), addresses(coordinator));
     let is_replicated =
@@ -176,7 +182,8 @@ fn check_node(node: &mut Member, coordinator: &Member) -> bool {
     false
 }
 
-/// `wait_ms` is the time until all nodes have caught up after their starts.
+/// Describes whether grants would continue after a node crashes. `wait_ms` is the time until all
+/// recently started nodes have caught up.
 fn pause(voters: usize, all: usize, wait_ms: Option<u64>) -> Pause {
     let exception = wait_ms.map_or_else(String::new, |ms| {
         let time = time(ms);

@@ -1,10 +1,10 @@
-//! What was found on one server or Sentinel.
+//! The doctor's findings for one server or Sentinel.
 
 use crate::connect::Node;
 use serde::Serialize;
 use std::fmt::Display;
 
-/// What `LOCK.DOCTOR` says of a server without a problem.
+/// The reply of `LOCK.DOCTOR` on a healthy server.
 pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
 /// Whether a server would start again, with its data, after `CONFIG REWRITE`.
@@ -12,7 +12,7 @@ pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 pub(super) enum NextStart {
     Works,
     Fails,
-    /// Its append-only file would not bring all data back.
+    /// The server's append-only file would not restore all data.
     LosesData,
     Unknown,
 }
@@ -21,11 +21,11 @@ pub(super) enum NextStart {
 pub(super) struct Report {
     pub(super) node: String,
     pub(super) problems: Vec<String>,
-    /// These change no exit status.
+    /// Warnings do not affect the exit status.
     pub(super) warnings: Vec<String>,
     /// Why the node could not be examined.
     pub(super) error: Option<String>,
-    /// A node that the user's rights keep closed gets no clean bill.
+    /// Whether the checks ran. A node that the user may not examine is not reported as healthy.
     #[serde(skip)]
     pub(super) was_examined: bool,
     /// `None` for a Sentinel, and for a replica that may be gone for good.
@@ -45,19 +45,21 @@ impl Report {
         }
     }
 
-    /// Says that a check was not possible.
+    /// Adds a warning that a check was skipped.
     pub(super) fn skip(&mut self, what: &str, cause: impl Display) {
         let cause = self.without_own_name(cause);
         self.warnings.push(format!("Cannot {what}: {cause}"));
     }
 
-    /// Each line of the report begins with that name anyway.
+    /// Strips this node's address from the start of `message`, since each report line begins with
+    /// it.
     pub(super) fn without_own_name(&self, message: impl Display) -> String {
         let name = format!("{}: ", self.node);
         message.to_string().trim_start_matches(&name).to_owned()
     }
 
-    /// For a server that was reached at two addresses.
+    /// Merges these findings into `other`, without duplicates. Used when a server was examined
+    /// twice.
     pub(super) fn merge_into(self, other: &mut Self) {
         for (lines, known) in [
             (self.problems, &mut other.problems),

@@ -1,4 +1,4 @@
-//! A primary and its replicas: judges whether a successor would be safe.
+//! Checks whether a failover from a primary to one of its replicas would be safe.
 
 use super::compare;
 use super::cost::{Cost, verdict};
@@ -15,14 +15,17 @@ pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 pub(super) const USUAL_LAG_S: u64 = 2;
 
-/// How long Sentinel has to leave a primary that is cut off, so that it refuses writes before it is replaced.
+/// The lowest safe `down-after-milliseconds`. An isolated primary must have begun to refuse writes
+/// before Sentinel replaces it.
 pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
 
-/// Returns the primary and then all replicas, and who supervises them.
+/// Examines every server of the group. Returns the members, primary first, and the group's
+/// supervisor.
 pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
-    // The nodes of a cluster share their users, since any of them sends clients to the others.
+    // Expect the credentials to work on every cluster node, since nodes redirect clients to each
+    // other.
     let found = match group.supervisor {
         Supervisor::Cluster(_) => Found::Named,
         _ => Found::Discovered,
@@ -30,14 +33,15 @@ pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
     let examine_all =
         |found| in_parallel(&group.servers, |known| Member::examine_known(known, found));
     let mut members = examine_all(found);
-    // Missing rights are a warning on some servers, but on all of them they leave nothing to approve.
+    // Denied access to some servers is a warning. If no server could be examined, make it an error.
     if found == Found::Discovered && members.iter().all(|member| !member.report.was_examined) {
         members = examine_all(Found::Named);
     }
     (members, group.supervisor)
 }
 
-/// Adds what only a comparison shows. The first member is the primary.
+/// Runs the checks that compare servers, and returns the consequences of a crash of the primary,
+/// which is the first member.
 pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
     let mut has_fault = members.iter().any(Member::may_evict);
     let mut is_complete = members.iter().all(|member| member.info.is_some());
@@ -47,7 +51,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
             known => known.map(|_| true),
         };
         has_fault |= is_safe == Some(false);
-        // A server that trusts its file starts without a quiet time.
+        // A server that syncs every write trusts its append-only file, and restarts without a quiet
+        // time. It could then at once grant a lock that the restart lost.
         has_fault |= only.restart_loses_data() && only.is_durable() == Some(true);
         is_complete &= is_safe.is_some();
         restart_pause(only)
@@ -81,9 +86,11 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
     Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause).and(restart_loss(members))
 }
 
-/// Outside a cluster, which has another remedy. The first member is the primary.
+/// Warns of replicas that follow another replica. Not for clusters, which need a different fix. The
+/// first member is the primary.
 pub(super) fn warn_of_chains(members: &mut [Member]) {
-    // The address at which the doctor reached the primary may be a socket, or a loopback address.
+    // Take the primary's address from a direct replica. The address that the doctor used may be a
+    // socket or a loopback address.
     let primary = members
         .iter()
         .filter(|member| matches!(member.link, Link::Direct(_)))
@@ -113,14 +120,16 @@ fn check_links(members: &mut [Member]) {
     }
 }
 
-/// A successor waits for the longest lease that it would grant itself.
+/// Checks that all servers have the same non-zero `lock.max-ttl`. A new primary bases its quiet
+/// time on its own value, which must cover the old primary's leases.
 fn check_max_ttl(members: &mut [Member]) -> bool {
     let why = "A promoted replica may lack recent locks, and grant them a second time, unless all servers have the \
                same lock.max-ttl. Longer leases are then refused.";
     compare::raise(members, MAX_TTL, USUAL_MAX_TTL_MS, why)
 }
 
-/// Each server has to need half of the replicas, and to give up on them after the same time.
+/// Checks that each server's `min-replicas-to-write` is at least half of the replicas, and that all
+/// have the same `min-replicas-max-lag`.
 fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool {
     let replicas = members.len().saturating_sub(1) as u64;
     let half = replicas.div_ceil(2);
@@ -159,7 +168,7 @@ fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool 
             Some((_, lag)) if lag != wanted_lag => why_lag.to_owned(),
             _ => continue,
         };
-        // More is safe, and may be meant for replicas that are down.
+        // Keep a higher value: it is safe, and may allow for replicas that are down.
         let needed = half.max(member.number(MIN_REPLICAS).unwrap_or(0));
         member.demand(&why, &[(MIN_REPLICAS, needed), (MAX_LAG, wanted_lag)]);
         is_safe = false;

@@ -1,4 +1,4 @@
-//! Finds the slots that an interrupted move has left open.
+//! Finds cluster slots that an interrupted migration has left open (migrating or importing).
 
 use super::member::Member;
 use crate::connect::in_parallel;
@@ -12,14 +12,15 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(3);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
-/// The slots that one node has kept open.
+/// The slots that stayed open on one node for as long as it was watched.
 struct Kept {
     table: NodeTable,
     slots: Vec<OpenSlot>,
     has_moved_keys: bool,
 }
 
-/// The first member of each shard is its primary. A slot is named once, although two primaries have it open.
+/// Reports each open slot once, although both its source and its destination list it. The first
+/// member of each shard is its primary.
 pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
     let kept = in_parallel(&mut shards, |members| watch(members.first_mut()?));
     let moving = kept.iter().flatten().filter(|kept| kept.has_moved_keys);
@@ -77,7 +78,8 @@ fn judge_replica(primary: &mut Member, replica: &mut Member, named: &mut BTreeSe
     }
 }
 
-/// The replica's table, with the open slots that are not yet `named`, and that replication will not close.
+/// Returns the replica's node table, keeping only the open slots that are not yet reported
+/// (`named`) and that replication will not close.
 fn open_only_on_replica(
     primary: &mut Member,
     replica: &mut Member,
@@ -92,7 +94,7 @@ fn open_only_on_replica(
     }
     let kept = watch(replica)?.slots;
     let on_primary = look(primary)?.own.open_slots;
-    // If the primary has closed a slot, that command lies before this offset.
+    // Once the replica reaches this offset, it has closed every slot that the primary has closed.
     let offset = primary.server.info().ok()?.offset();
     let caught_up = wait_for("the replica to catch up", PATIENCE, || {
         let info = replica.server.info()?;
@@ -137,7 +139,8 @@ fn look(member: &mut Member) -> Option<NodeTable> {
     table.ok()
 }
 
-/// A replica that cannot be asked is reported for that, and decides nothing here.
+/// Whether the replica also has `slot` open. Returns `true` if the replica cannot be queried, which
+/// is reported separately.
 fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
     look(replica).is_none_or(|table| table.own.open_slots.contains(slot))
 }

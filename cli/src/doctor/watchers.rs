@@ -1,4 +1,4 @@
-//! The Sentinels of a primary.
+//! Checks the Sentinels that monitor a primary.
 
 use super::forecast::Replacement;
 use super::member::Member;
@@ -10,7 +10,7 @@ use crate::deployment::sentinels::View;
 use crate::deployment::{REWRITE_BREAKS_START, is_same};
 use crate::failure::Failure;
 
-/// For Sentinels that could not be asked. The first member is the primary.
+/// Warns, in the primary's report, that the Sentinels could not be queried.
 pub(super) fn unknown(members: &mut [Member], failure: &Failure) -> Replacement {
     if let Some(primary) = members.first_mut() {
         let what = "look for Sentinels, or ask them";
@@ -19,7 +19,8 @@ pub(super) fn unknown(members: &mut [Member], failure: &Failure) -> Replacement 
     Replacement::Unknown
 }
 
-/// Returns the reports on the Sentinels, and on the replicas that it takes out of `members`.
+/// Checks the Sentinels, and removes lost replicas from `members`. Returns how the primary would be
+/// replaced, and the reports on the Sentinels and the removed replicas.
 pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Vec<Report>) {
     let Watch { service, sentinels } = watch;
     let named = match sentinels.first() {
@@ -28,7 +29,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
         None => return (Replacement::Unknown, Vec::new()),
     };
     let lags = members.iter().filter_map(|member| member.number(MAX_LAG));
-    // A longer one is for the servers to shorten.
+    // Cap the lag at the usual value. A longer lag is reported on the servers, not on the
+    // Sentinels.
     let lag_s = lags.filter(|lag| *lag > 0).fold(USUAL_LAG_S, u64::min);
 
     let (mut reports, mut times, mut can_promote) = (Vec::new(), Vec::new(), false);
@@ -47,7 +49,7 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
                 times.push(view.down_after_ms());
                 can_promote |= view.knows_replica() && view.lack_of_peers().is_none();
             }
-            // The others say whether enough are left.
+            // Only a warning: the other Sentinels' views show whether enough of them remain.
             Err(failure) => report.skip("examine this Sentinel", failure),
         }
         reports.push(report);
@@ -56,7 +58,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
     reports.extend(take_lost_replicas(members, &service));
     check_roles(members);
 
-    // Sentinel chooses without asking whether a replica would obey, and chooses the same one again.
+    // One replica that rejects promotion can block every failover: Sentinel does not check for
+    // that, and picks the same replica again.
     let mut can_promote = Some(can_promote);
     for replica in members.iter_mut().skip(1) {
         replica.is_barred = replica.field("slave_priority") == "0";
@@ -67,7 +70,7 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
             };
         }
     }
-    // Sentinel rewrites the files in every failover, and asks nobody.
+    // Sentinel runs CONFIG REWRITE in every failover, so this warning becomes a problem.
     for Member { report, .. } in members {
         let is_fatal = |line: &mut String| line.starts_with(REWRITE_BREAKS_START);
         report
@@ -82,8 +85,9 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
     (replacement, reports)
 }
 
-/// Sentinels remember replicas that are gone for good. Counting those would ask for a `min-replicas-to-write` that
-/// the others cannot meet.
+/// Removes unreachable, disconnected replicas from `members`, and returns their reports. Sentinel
+/// remembers replicas that are gone for good, and counting them would make the doctor recommend a
+/// `min-replicas-to-write` that cannot be met.
 fn take_lost_replicas(members: &mut Vec<Member>, service: &str) -> Vec<Report> {
     let is_lost = |member: &mut Member| member.is_down && member.link == Link::None;
     let lost = members.extract_if(members.len().min(1).., is_lost);

@@ -1,4 +1,4 @@
-//! Collects what the checks before a failover find, so that one run names every obstacle.
+//! Collects the results of the checks before a failover, so that one run reports every problem.
 
 use crate::failure::{Failure, Result, report};
 use std::fmt::Display;
@@ -25,7 +25,8 @@ impl Checks {
         }
     }
 
-    /// A check that the user's rights or an older module do not allow stops nothing.
+    /// Warns that a check could not run, as with missing rights or an older module. This does not
+    /// block the failover.
     pub(super) fn skip(&mut self, what: &str, cause: impl Display) {
         self.warn(format!("cannot check {what}: {cause}"));
     }

@@ -1,4 +1,4 @@
-//! Failovers that the servers carry out among themselves. None is forced, so none loses a write.
+//! Failovers with `FAILOVER` or `CLUSTER FAILOVER`. Neither is forced, so no write is lost.
 
 use super::shard::Shard;
 use crate::connect::Address;
@@ -29,7 +29,7 @@ pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
     }
 }
 
-/// Ends a failover that hangs with writes paused, and says how that went.
+/// Aborts a failover that hangs with writes paused. Returns a message that describes the result.
 pub(super) fn abort(shard: &mut Shard) -> String {
     // If a replica has taken over, aborting would make two primaries.
     let aborted = shard

@@ -1,7 +1,7 @@
-//! Sends a cluster's stray replicas to the new primary.
+//! Makes all replicas of a cluster shard follow the new primary.
 //!
-//! In Redis, a replica that hears of a failover from the old primary first can go on following that one. It then does
-//! not count for `min-replicas-to-write`, and cannot take over.
+//! In Redis, a replica that learns of a failover from the old primary first can keep following the
+//! old primary. It then does not count for `min-replicas-to-write`, and cannot take over.
 
 use super::shard::{Shard, announce};
 use crate::connect::{Address, in_parallel};
@@ -11,7 +11,8 @@ use crate::failure::{Failure, Result, report, status};
 use crate::reply::{error, text};
 use std::time::Duration;
 
-/// Most replicas follow by themselves, and being told as well can cost them a full copy of the data.
+/// How long a replica gets to switch by itself. Most do, and a needless `CLUSTER REPLICATE` can
+/// cause a full resync.
 const GRACE: Duration = Duration::from_secs(2);
 
 pub(super) fn gather(shard: &mut Shard, new: &Address) {
@@ -55,7 +56,7 @@ fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()
             Some(refusal) if refusal.starts_with("NOPERM") => {
                 Err(Failure::new(status::REFUSED, refusal))
             }
-            // It refuses until it has heard that the node is a primary.
+            // Retry: the replica refuses until it has learned that the new node is a primary.
             Some(refusal) => Err(Failure::new(status::UNREACHABLE, refusal)),
         }
     })?;
@@ -63,7 +64,8 @@ fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()
     Ok(())
 }
 
-/// A replica may reach its primary at another address than clients do.
+/// Whether `replica` follows `new`, going by node id. Replicas and clients may reach a primary at
+/// different addresses.
 fn follows_by_id(replica: &mut Server, new: &Address) -> bool {
     let primary = NodeTable::read(&mut Server::new(replica.node.at(new)));
     let tables = primary.ok().zip(NodeTable::read(replica).ok());

@@ -31,7 +31,8 @@ pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Chec
     for new in candidates.iter().map(|address| old.at(address)) {
         let successor = logins.iter().find(|login| is_at(login, &new));
         for login in &logins {
-            // The successor's link may date from before a change of the password, and it needs one to fail back.
+            // Test the successor's login on the old primary too, since a failback needs it. Its
+            // current link proves nothing, as it may predate a password change.
             let primary = if is_at(login, &new) { old } else { &new };
             login.try_at(primary, checks)?;
             if !login.uses_tls && successor.is_some_and(|successor| successor.uses_tls) {

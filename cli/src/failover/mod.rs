@@ -1,5 +1,8 @@
-//! `redis-lock failover`: moves the primary on purpose, and carries the proof that ends the new
-//! primary's quiet time. The servers judge the proof; nothing here ends a quiet time without one.
+//! `redis-lock failover`: a planned switch of the primary.
+//!
+//! A new primary normally grants no locks during a quiet time. This command ends that time early by
+//! passing on the old primary's proof (`LOCK.QUIET PROOF`). The servers verify the proof, and
+//! nothing here ends a quiet time without one.
 
 mod before_stop;
 mod checks;

@@ -1,4 +1,4 @@
-//! A failover from its checks to the saved roles.
+//! The steps of a failover: check, promote, pass on the proof, and save the roles.
 
 use super::checks::Checks;
 use super::options::{Options, SENTINEL_CHOOSES};
@@ -11,7 +11,7 @@ use crate::deployment::rights::{self, CLUSTER_FAILOVER, FAILOVER, REPLICAOF};
 use crate::failure::{Failure, Result};
 use nix::sys::signal::{SigSet, Signal};
 
-/// Who changes the roles, and whom they promote.
+/// The failover mechanism, with the replica to promote unless Sentinel chooses it.
 enum Plan {
     Plain(Address),
     Cluster(Address),
@@ -36,7 +36,7 @@ impl Checked {
         ));
     }
 
-    /// For a caller that has waited since the checks: a reshard may have begun.
+    /// Repeats the check for open slots, since a reshard may have begun while the caller waited.
     pub(super) fn check_slots_again(&mut self) -> Result<()> {
         let mut checks = Checks::default();
         if let Plan::Cluster(new) = &self.plan {
@@ -64,7 +64,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     if !options.accept_quiet_time {
         proof::check(&mut shard, &candidates, is_cluster, &mut checks)?;
     }
-    // Sentinel rewrites the files in any case.
+    // Sentinel runs CONFIG REWRITE even with `--no-rewrite`.
     if saves_roles || matches!(plan, Plan::Sentinel(..)) {
         saving::check_start(&mut shard, &mut checks)?;
     }
@@ -91,7 +91,8 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
         saves_roles,
         ..
     } = checked;
-    // Stopping halfway would leave writes paused or roles unsaved, and every step has a timeout.
+    // Block signals, since stopping halfway would leave writes paused or roles unsaved. Every step
+    // has a timeout, so this cannot hang.
     interruptions().thread_block()?;
     if saves_roles {
         saving::rehearse(&mut shard)?;
@@ -130,7 +131,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     proved
 }
 
-/// Finds the primary that is meant, with all its replicas.
+/// Discovers the primary to replace, and all its replicas.
 fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group> {
     let Ok([entry]) = <[_; 1]>::try_from(discovery::entries(target)?) else {
         return Err(Failure::usage(
@@ -139,7 +140,8 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
     };
     let named = entry.node.clone();
     let group = entry.group();
-    // A command line that is repeated by mistake must not move the primary again.
+    // Refuse a replica's address, so that repeating a command by mistake does not move the primary
+    // again.
     if let Some(primary) = group.servers.first().filter(|primary| !primary.is_entry) {
         let fact = format!("{named} is a replica: its primary is {}", primary.node);
         match options.to {
@@ -152,7 +154,8 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
     Ok(group)
 }
 
-/// Returns a plan, whose rights it checks, and the replicas that may be promoted by it.
+/// Chooses the failover mechanism and checks the rights that it needs. Also returns the replicas
+/// that may be promoted.
 fn plan(
     supervisor: Supervisor,
     options: &Options,

@@ -1,4 +1,4 @@
-//! Carries the old primary's proof to the new one.
+//! Passes the old primary's proof (`LOCK.QUIET PROOF`) to the new primary, to end its quiet time.
 
 use super::checks::Checks;
 use super::shard::{Shard, announce};
@@ -45,7 +45,7 @@ fn has_no_quiet_time(server: &mut Server) -> Result<bool> {
     Ok(text_field(&settings, MAX_TTL).as_deref() == Some("0"))
 }
 
-/// Why the proof would not get from one server to the other, and the remedy.
+/// Returns the reason why `new` would get no valid proof from `old`, if any, with the fix.
 fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Option<Failure>> {
     for (server, probe) in [(&mut *old, GIVE), (&mut *new, TAKE)] {
         if !server.info()?.knows_proofs() {
@@ -54,7 +54,7 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
                 server.node
             ))));
         }
-        // In a cluster the servers carry it themselves.
+        // Cluster nodes exchange the proof themselves, so our user needs no rights for it.
         if !is_cluster && let Some(lack) = rights::lack(server, &[probe])? {
             return Ok(Some(lack));
         }
@@ -76,12 +76,12 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
     }))
 }
 
-/// Fails with the status `BUSY` if the new primary stays quiet.
+/// Passes the proof to the new primary. Fails with the status `BUSY` if its quiet time continues.
 pub(super) fn carry(shard: &mut Shard, address: &Address) -> Result<()> {
     let mut new = shard.server_at(address);
     let outcome = wait_for("the proof to be accepted", shard.timeout, || {
         if new.info()?.quiet_ms() > 0 {
-            // A proof has the time in it, so each attempt needs a new one.
+            // A proof contains a timestamp, so each attempt needs a new one.
             let proof = exchange(&mut shard.old, ("LOCK.QUIET", "PROOF"))?;
             exchange(&mut new, ("LOCK.QUIET", "END", "PROOF", bytes(&proof)))?;
         }
@@ -97,7 +97,7 @@ pub(super) fn carry(shard: &mut Shard, address: &Address) -> Result<()> {
     Ok(())
 }
 
-/// Tells the errors that are worth another attempt from the final ones.
+/// Sends a command. Transient errors get the status `UNREACHABLE`, so that `wait_for` retries them.
 fn exchange(server: &mut Server, command: impl ToRedisArgs) -> Result<Value> {
     let reply = server.send(command)?;
     let Some(refusal) = error(&reply) else {

@@ -10,7 +10,7 @@ use crate::reply::{error, items, text};
 const RISK: &str = "a restart in its old role can make two primaries";
 const START: &str = "whether the server starts after CONFIG REWRITE";
 
-/// Begin the notes of `LOCK.DOCTOR` on a start that goes wrong whether or not the file is rewritten.
+/// Prefixes of the `LOCK.DOCTOR` notes about restart problems that exist with or without a rewrite.
 const DOUBTS: [&str; 4] = [
     "replicaof is set",
     "the loadmodule line",
@@ -22,14 +22,15 @@ fn has_file(server: &mut Server) -> Result<bool> {
     Ok(!server.info()?.field("config_file").is_empty())
 }
 
-/// Asks the module, which alone can read the server's files and command line.
+/// Checks that each server would start after `CONFIG REWRITE`. Uses `LOCK.DOCTOR`, since only the
+/// module can read the server's files and command line.
 pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> {
     for server in shard.servers() {
         if !has_file(server)? {
             continue;
         }
         let node = server.node.clone();
-        // The option came with these notes.
+        // A module without `SETTINGS` is also too old to report restart problems.
         match error(&server.send(("LOCK.DOCTOR", "SETTINGS"))?) {
             None => {}
             Some(refusal) if refusal.starts_with("ERR") => {
@@ -53,7 +54,8 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
     Ok(())
 }
 
-/// A real run needs no answer here, since it [rehearses](rehearse).
+/// Checks the right to run `CONFIG REWRITE`. If the check is impossible, only a dry run warns,
+/// since a real run finds out in [`rehearse`].
 pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Checks) -> Result<()> {
     for server in shard.servers() {
         if !has_file(server)? {
@@ -73,7 +75,8 @@ pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Chec
     Ok(())
 }
 
-/// Saves the present roles. Nothing else shows whether a server can replace its file.
+/// Runs `CONFIG REWRITE` before any role changes. That is the only way to learn whether a server
+/// can replace its configuration file.
 pub(super) fn rehearse(shard: &mut Shard) -> Result<()> {
     for server in shard.servers() {
         if has_file(server)? {

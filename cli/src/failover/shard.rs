@@ -11,10 +11,10 @@ use std::iter;
 use std::time::Duration;
 
 pub(super) struct Replica {
-    /// As the primary names it, or the cluster.
+    /// The replica's address as the primary lists it, or as the cluster announces it.
     pub(super) address: Address,
     pub(super) server: Server,
-    /// From before the failover.
+    /// The replica's `INFO` from before the failover.
     pub(super) info: Info,
 }
 
@@ -102,7 +102,8 @@ impl Shard {
         })
     }
 
-    /// The address that a cluster announces for the replica at this one, which may be the one that its primary shows.
+    /// Maps any address of a replica, such as the one in `INFO replication`, to the address that
+    /// the cluster announces for it.
     pub(super) fn announced(&self, address: &Address) -> Address {
         let mut replicas = self.replicas.iter();
         let replica = replicas.find(|replica| is_same(&replica.address, address));
@@ -132,7 +133,8 @@ impl Shard {
         Ok(replica.address.clone())
     }
 
-    /// Returns the replicas among which Sentinel chooses. Each has to be fit.
+    /// Returns the replicas that Sentinel may promote. Fails if any is out of sync or lacks the
+    /// module.
     pub(super) fn candidates(&self) -> Result<Vec<Address>> {
         self.choose(None)?;
         let candidates = self
@@ -164,7 +166,8 @@ impl Shard {
         Server::new(self.old.node.at(address))
     }
 
-    /// A primary that has stepped down in vain counts as promoted.
+    /// Warns if a failed failover has left the old primary in a quiet time. A primary that steps
+    /// down and then resumes its role counts as newly promoted.
     pub(super) fn report_quiet_time(&mut self) {
         if let Ok(info) = self.old.info()
             && info.is_primary()
@@ -178,7 +181,7 @@ impl Shard {
         }
     }
 
-    /// After `FAILOVER`, the other replicas still follow the old primary.
+    /// Points the other replicas at `new`. After `FAILOVER`, they still follow the old primary.
     pub(super) fn repoint_replicas(&mut self, new: &Address) {
         for replica in self
             .replicas

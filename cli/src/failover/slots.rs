@@ -1,6 +1,6 @@
-//! Refuses a failover that would forget a slot's move.
+//! Refuses a failover to a replica that does not know of a running slot migration.
 //!
-//! A successor that does not know of the move takes each lock that has moved for a free one, and grants it again.
+//! Once promoted, that replica would treat each migrated lock as free, and grant it again.
 
 use super::checks::Checks;
 use super::shard::Shard;
@@ -11,7 +11,7 @@ use crate::failure::{Failure, Result};
 use std::thread;
 use std::time::Duration;
 
-/// A running reshard opens one slot after the other, so a single look can fall between two.
+/// How many times to poll. A reshard opens one slot after another, so a single poll can miss it.
 const LOOKS: usize = 10;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
 
@@ -33,7 +33,8 @@ pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks)
 
 /// The primary's open slots that the replica does not know of, each with its remedy.
 fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, String)>> {
-    // Valkey tells its replicas, though not at the same instant. So there a slot counts only if it stays unknown.
+    // Valkey replicates slot migrations, with a small delay. So on Valkey, a slot counts only if
+    // the replica lacks it in every poll.
     let tells_replicas = !primary.info()?.field("valkey_version").is_empty();
     let (mut table, mut unknown) = look(replica, primary)?;
     for _ in 1..LOOKS {

@@ -1,6 +1,7 @@
-//! Finds a deployment from any one of its addresses: all that its primaries, Sentinels or cluster know.
+//! Discovers all servers of a deployment from one address, through replication, Sentinel and
+//! cluster metadata.
 //!
-//! It judges nothing, and a server that does not reply is found like any other.
+//! Unreachable servers are included. Deciding what is a problem is left to the caller.
 
 mod shard;
 
@@ -12,16 +13,16 @@ use crate::failure::{Failure, Result, status};
 use crate::reply::{items, text_field};
 use redis::cmd;
 
-/// Where the search begins.
+/// The starting point of discovery.
 pub(crate) struct Entry {
     target: Target,
-    /// The server at the user's address, or the primary that a Sentinel there names.
+    /// The server at the user's address or, if that is a Sentinel, its primary.
     pub(crate) node: Node,
     /// `None` for a primary that is down.
     connection: Option<Connection>,
 }
 
-/// A primary, and all servers that copy it or are meant to.
+/// A primary and all its replicas, including disconnected ones.
 #[derive(Default)]
 pub(crate) struct Group {
     /// The primary comes first.
@@ -33,37 +34,39 @@ pub(crate) struct Known {
     pub(crate) node: Node,
     pub(crate) info: Result<Info>,
     pub(crate) link: Link,
-    /// Whether the search began here.
+    /// Whether discovery started at this server.
     pub(crate) is_entry: bool,
 }
 
-/// Which server lists a replica as connected.
+/// How a replica is connected, according to its upstream server's `INFO replication`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The primary, which lists it at this address. In a cluster, this is the address that the replica announces.
+    /// Connected to the primary, which lists the replica at this address. In a cluster, this is the
+    /// address that the replica announces.
     Direct(Address),
-    /// Another replica.
+    /// Connected to another replica.
     Indirect,
     None,
 }
 
-/// Who replaces a primary that has crashed.
+/// The mechanism that replaces a crashed primary.
 #[derive(Default)]
 pub(crate) enum Supervisor {
     #[default]
     Nobody,
-    /// The error says why its list of nodes is unknown, or of no use.
+    /// Cluster failover. Holds an error if the cluster's node list is unavailable or unusable.
     Cluster(Result<Electorate>),
     Sentinels(Watch),
     /// There may be Sentinels, which could not be asked.
     Unknown {
         failure: Failure,
-        /// Whether somebody listens on their channel.
+        /// Whether Sentinels are known to exist: the user named one, or their hello channel has
+        /// subscribers.
         is_watched: bool,
     },
 }
 
-/// The other primaries of a cluster that have slots, and so a vote.
+/// Counts the primaries of the other shards that own slots, and so vote in a failover election.
 pub(crate) struct Electorate {
     voters: usize,
     online: usize,
@@ -77,13 +80,15 @@ impl Electorate {
 }
 
 pub(crate) struct Watch {
-    /// Their name for the primary.
+    /// The name under which the Sentinels monitor the primary.
     pub(crate) service: String,
-    /// The one that the user named or a server heard comes first.
+    /// Each Sentinel with its view. The first is the one that the user named, or that was
+    /// discovered first.
     pub(crate) sentinels: Vec<(Node, Result<View>)>,
 }
 
-/// One entry, or one for each primary if the address is that of a Sentinel and no name was given.
+/// Returns the starting points for discovery. There is one, except that a Sentinel's address
+/// without `--sentinel` gives one per monitored primary.
 pub(crate) fn entries(target: &Target) -> Result<Vec<Entry>> {
     match Entry::open(target.clone()) {
         Ok(entry) => Ok(vec![entry]),
@@ -138,7 +143,7 @@ impl Entry {
         (server.mode == Mode::Cluster).then(|| cluster::members(server))
     }
 
-    /// The group of this server.
+    /// Discovers the primary and the replicas of this server's group.
     pub(crate) fn group(mut self) -> Group {
         let Some(members) = self.cluster() else {
             let mut group = Group::around(self.node);
@@ -151,7 +156,8 @@ impl Entry {
         };
         match members.and_then(|members| shard::around_entry(&self.node, &members)) {
             Err(failure) => by_replication(failure),
-            // The user may work inside a network whose nodes announce addresses for the outside.
+            // The announced addresses may be reachable only from outside this network. If one
+            // fails, try the replication addresses instead.
             Ok(group) => {
                 let inside = group.first_failure().map(by_replication);
                 let inside = inside.filter(|inside| inside.first_failure().is_none());
@@ -190,7 +196,8 @@ impl Known {
         }
     }
 
-    /// The failure, if the server does not reply. One that refuses the user is up.
+    /// Returns the error if the server is unreachable. An authentication or ACL error is not an
+    /// outage.
     pub(crate) fn outage(&self) -> Option<&Failure> {
         let failure = self.info.as_ref().err();
         failure.filter(|failure| failure.status == status::UNREACHABLE)
@@ -208,7 +215,8 @@ impl Known {
                 .is_some_and(|(own, other)| is_same(&own, &other))
     }
 
-    /// A server can have several addresses.
+    /// Whether both are the same server. Prefers `run_id`, since a server can have several
+    /// addresses.
     fn is(&self, other: &Self) -> bool {
         match (&self.info, &other.info) {
             (Ok(own), Ok(info)) if !own.field("run_id").is_empty() => {
@@ -220,14 +228,16 @@ impl Known {
 }
 
 impl Group {
-    /// What replication alone shows: the servers above this one, and all below those.
+    /// Discovers a group from `INFO replication` alone: up to the primary, then down to all
+    /// replicas.
     fn around(node: Node) -> Self {
         let mut group = Self::above(node, |replica, address| replica.node.at(address));
         group.add_replicas();
         group
     }
 
-    /// This server and those above it. `locate` says where to reach the server that a replica follows at an address.
+    /// Follows the replication chain from `node` up to its primary. `locate` maps the upstream
+    /// address that a replica reports to the node to connect to.
     fn above(node: Node, locate: impl Fn(&Known, &Address) -> Node) -> Self {
         let mut entry = Known::read(node);
         entry.is_entry = true;
@@ -238,7 +248,7 @@ impl Group {
         {
             let count = group.servers.len();
             group.add([locate(top, &address)]);
-            // Replicas can form a ring.
+            // Stop at a server that is already known, since replicas can form a cycle.
             if group.servers.len() == count {
                 break;
             }
@@ -247,7 +257,7 @@ impl Group {
         group
     }
 
-    /// Why the primary, or a replica that is connected to it, could not be asked.
+    /// Returns the first error from querying the primary and its direct replicas.
     fn first_failure(&self) -> Option<Failure> {
         let is_direct = |known: &&Known| matches!(known.link, Link::Direct(_));
         let replicas = self.servers.iter().filter(is_direct);
@@ -260,7 +270,7 @@ impl Group {
         self.servers.iter().position(|known| known.is_at(node))
     }
 
-    /// Asks the servers that are new, and returns the position of each.
+    /// Queries and adds the nodes that are not yet known. Returns each node's index in `servers`.
     fn add(&mut self, nodes: impl IntoIterator<Item = Node>) -> Vec<usize> {
         let outcomes = in_parallel(nodes, |node| {
             self.position(&node)
@@ -299,7 +309,8 @@ impl Group {
         }
     }
 
-    /// Adds the Sentinels, and the servers that any of them knows. The primary is the one that the first names.
+    /// Adds the Sentinels and every server that they know. The first Sentinel decides which server
+    /// is the primary.
     fn add_sentinels(&mut self, target: &Target) {
         self.supervisor = match self.find_sentinel(target) {
             Ok((first, service)) => Supervisor::Sentinels(Watch::read(first, service)),
@@ -325,19 +336,21 @@ impl Group {
         self.add_replicas();
     }
 
-    /// A server on which Sentinels listen. The primary alone would not do: a failover closes their connections there.
+    /// Finds a server whose Sentinel hello channel has subscribers. Checks the replicas too,
+    /// because a failover closes the Sentinels' connections to the primary.
     fn watched_server(&self) -> Result<Option<&Node>> {
         let reachable = self.servers.iter().filter(|known| known.outage().is_none());
         let mut answers = in_parallel(reachable, |known| {
             let is_watched = sentinels::are_watching(&mut Server::new(known.node.clone()))?;
             Ok(is_watched.then_some(&known.node))
         });
-        // Without a yes, the primary's answer counts.
+        // Prefer a server with subscribers. Otherwise use the first result, normally the primary's.
         answers.sort_by_key(|answer| !matches!(answer, Ok(Some(_))));
         answers.into_iter().next().unwrap_or(Ok(None))
     }
 
-    /// The Sentinel that the user named, or any that a server hears, and its name for the primary.
+    /// Returns a Sentinel and its name for the primary. Without `--sentinel`, both are taken from
+    /// the next hello message on one of the servers.
     fn find_sentinel(&self, target: &Target) -> std::result::Result<(Node, String), Supervisor> {
         let unknown = |is_watched| {
             move |failure| Supervisor::Unknown {
@@ -361,7 +374,8 @@ impl Group {
 }
 
 impl Watch {
-    /// Asks one Sentinel, and each that it knows. They all hear each other on the primary.
+    /// Queries `first` and all its peers. One peer list is enough, since all Sentinels announce
+    /// themselves on the primary.
     fn read(first: Node, service: String) -> Self {
         let ask = |node: Node| {
             let view = View::read(&mut Server::new(node.clone()), &service);

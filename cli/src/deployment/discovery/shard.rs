@@ -1,7 +1,8 @@
-//! Finds the servers of a cluster's shard at the addresses that the cluster announces to clients.
+//! Finds the servers of a cluster shard, at the addresses that the cluster announces to clients.
 //!
-//! `INFO replication` has other addresses for them: IP addresses that a certificate may lack, and ports behind a
-//! mapping. Those only say who follows whom, and are dialled only for a replica that the cluster does not list.
+//! The addresses in `INFO replication` may be unusable: a certificate may not cover the IP address,
+//! or the port may be mapped. So they only establish the replication topology, and we connect to
+//! one only if the cluster does not list that server.
 
 use super::{Electorate, Group, Known, Link, Supervisor};
 use crate::connect::cluster::Member;
@@ -10,7 +11,7 @@ use crate::deployment::node_table::NodeTable;
 use crate::deployment::server::{Info, Server};
 use crate::failure::{Failure, Result};
 
-/// The shard of this member.
+/// Discovers the shard that contains `start`.
 pub(super) fn around(start: &Member, members: &[Member]) -> Group {
     let mut group = Group::above(start.node.clone(), |replica, address| {
         let in_shard = || {
@@ -38,7 +39,8 @@ pub(super) fn around(start: &Member, members: &[Member]) -> Group {
 /// The shard of the server at the user's address.
 pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
     let mut group = around(identify(entry, members)?, members);
-    // From here, the announced address may lead to another server, which must not be failed over in its place.
+    // From this host, the announced address may reach a different server. Check that, so that the
+    // wrong server is never failed over.
     let own = Known::read(entry.clone());
     let is_other = |known: &&Known| known.is_entry && known.info.is_ok() && !known.is(&own);
     if let Some(other) = group.servers.iter().find(is_other) {
@@ -47,14 +49,16 @@ pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
             other.node
         )));
     }
-    // The user's address is known to work, also where a host cannot reach its own announced one.
+    // Prefer the user's address, which is known to work. A host may be unable to reach its own
+    // announced address.
     if let Some(primary) = group.servers.first_mut().filter(|first| first.is_entry) {
         primary.node = entry.clone();
     }
     Ok(group)
 }
 
-/// The user's address may be a socket, a loopback address or a load balancer.
+/// Finds the cluster member at the user's address. Falls back to the node id, since the address may
+/// be a socket, a loopback address or a load balancer.
 fn identify<'m>(entry: &Node, members: &'m [Member]) -> Result<&'m Member> {
     let name = entry.to_string();
     if let Some(member) = members.iter().find(|one| one.node.to_string() == name) {
@@ -69,7 +73,8 @@ fn member_of<'m>(known: &Known, members: &'m [Member]) -> Option<&'m Member> {
     members.iter().find(|one| known.is_named(&one.node))
 }
 
-/// The member that an address in `INFO replication` stands for. A failed one may have left its address to a new one.
+/// Maps an address from `INFO replication` to a cluster member. Prefers an online member, since a
+/// new node may have reused a failed node's address.
 fn member_at<'m>(address: &Address, members: &'m [Member]) -> Option<&'m Member> {
     let matching = members
         .iter()
@@ -92,7 +97,8 @@ fn link_replicas(group: &mut Group, members: &[Member]) {
     }
 }
 
-/// The positions of the replicas that the server at this position lists as connected. Adds those that are new.
+/// Returns the indexes of the replicas that are connected to the server at `position`. Adds unknown
+/// replicas to `group`.
 fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<usize> {
     let Some(upstream) = group.servers.get(position) else {
         return Vec::new();
@@ -105,7 +111,7 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
     };
     let is_listed = |known: &Known| listed.iter().any(|address| stands_for(address, known));
 
-    // A node that has missed a failover may count a replica to another shard.
+    // A node that has missed a failover may list a replica under another shard.
     let outsiders = listed.iter().filter_map(|one| member_at(one, members));
     let outsiders =
         outsiders.filter(|one| !group.servers.iter().any(|known| known.is_named(&one.node)));
@@ -120,7 +126,8 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
             && known.link == Link::None
             && (is_silent || may_follow(known, &node, members))
     });
-    // Behind a mapping no address matches, and only the number of replicas is sure. The likeliest come first.
+    // Behind a port mapping no address matches, and only the number of replicas is reliable. Keep
+    // that many candidates, the likeliest first.
     found.sort_by_key(|(_, known)| {
         let info = known.info.as_ref().ok();
         let is_linked = info.is_some_and(Info::is_linked);
@@ -138,7 +145,8 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
     positions
 }
 
-/// Whether this is a replica that follows `upstream`, or a server whose inner address the cluster does not show.
+/// Whether `replica` may be replicating from `upstream`: its primary's address either belongs to
+/// `upstream`, or matches no cluster member.
 fn may_follow(replica: &Known, upstream: &Node, members: &[Member]) -> bool {
     let followed = replica.info.as_ref().ok().and_then(Info::primary);
     followed.is_some_and(|address| {

@@ -1,4 +1,4 @@
-//! Finds servers that overwrite each other's append-only file, or would.
+//! Detects servers that share an append-only file, or would share one once it is enabled.
 
 use super::host::{self, Process};
 use super::{CHECK_FOLDER, Risk, is_on};
@@ -21,12 +21,13 @@ fn serious(fault: Option<String>) -> Vec<Risk> {
     risk.into_iter().collect()
 }
 
-/// Only a warning: in a container, even root may not inspect another user's process.
+/// Reports a skipped check as a warning only: in a container, even root may be unable to inspect
+/// another user's process.
 fn unchecked(cause: impl Display) -> Vec<Risk> {
     vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {cause}."))]
 }
 
-/// For a server whose file is on. It sends no command, and so needs no ACL rights.
+/// Checks a server whose append-only file is enabled. Sends no command, and so needs no ACL rights.
 pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
     let process = Process::of(node, info).ok_or_else(|| Failure::failed(NEEDS_ROOT))?;
     let own = process
@@ -48,7 +49,7 @@ pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
     }))
 }
 
-/// For the set-up, where the file may be on or off.
+/// The check for `--before-aof`, where the append-only file may be enabled or not.
 pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>> {
     if !host::is_local(&server.node) {
         return Err(Failure::failed(NEEDS_ROOT));
@@ -73,7 +74,7 @@ pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>
         return Ok(unchecked(NEEDS_ROOT));
     };
     let mut neighbours = process.neighbours().into_iter();
-    // A neighbour without a file probably has the default name for it.
+    // Assume that a server without an append-only file would use the default name.
     let rival = neighbours.find(|other| match other.append_only_file() {
         Some(file) => file.name == name,
         None => name == Path::new(DEFAULT_NAME),

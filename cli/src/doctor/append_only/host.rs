@@ -15,12 +15,12 @@ pub(super) struct Process {
 /// An append-only file that a process has open.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct OpenFile {
-    /// `appenddirname/appendfilename`
+    /// The relative path `appenddirname/appendfilename`.
     pub(super) name: PathBuf,
     pub(super) is_deleted: bool,
 }
 
-/// Whether the server's address belongs to this host. Only such an address can be bound.
+/// Whether the server's address belongs to this host, which is tested by binding a socket to it.
 pub(super) fn is_local(node: &Node) -> bool {
     node.address()
         .is_none_or(|address| UdpSocket::bind((address.host.as_str(), 0)).is_ok())
@@ -32,12 +32,14 @@ impl Process {
         let process = Self {
             id: info.field("process_id").parse().ok()?,
         };
-        // Behind a tunnel or a container's port, the ID is that of an unrelated process.
+        // If the server is behind a tunnel or in a container, its process id may belong to an
+        // unrelated process here.
         let is_server = process.runs(Path::new(info.field("executable")));
         (is_server && is_local(node) && process.folder().is_some()).then_some(process)
     }
 
-    /// The title can be customised, and the executable can have been replaced, so either sign is enough.
+    /// Whether this process runs `executable`, going by its title or its memory maps. Either match
+    /// is enough, since the title can be customised and the executable can have been replaced.
     fn runs(&self, executable: &Path) -> bool {
         let mentions = |entry, path: &Path| {
             let name = path.file_name().and_then(OsStr::to_str);
@@ -56,7 +58,7 @@ impl Process {
         PathBuf::from(format!("/proc/{}/{entry}", self.id))
     }
 
-    /// Empty if the process has exited.
+    /// Reads `/proc/PID/entry`. Returns an empty string on failure, as when the process has exited.
     fn read(&self, entry: &str) -> String {
         fs::read_to_string(self.path(entry)).unwrap_or_default()
     }

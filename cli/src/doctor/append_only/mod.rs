@@ -1,7 +1,7 @@
 //! Checks that a server gets its data back from its append-only file (AOF).
 //!
-//! These checks are in the command because they must work before the module is loaded, and before the restart that
-//! upgrades it.
+//! These checks are in the CLI rather than the module, because they must work before the module is
+//! loaded, and before the restart that upgrades it.
 
 mod folder;
 mod host;
@@ -27,7 +27,8 @@ enum Risk {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
-    /// The AOF is in use, and a healthy deployment must not fail on a suspicion.
+    /// A normal `doctor` run with the AOF in use. An unconfirmed risk must not fail a healthy
+    /// deployment.
     Routine,
     /// The operator is about to switch the AOF on, and then to add users.
     SetUp,

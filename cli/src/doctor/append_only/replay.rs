@@ -1,7 +1,8 @@
-//! Checks that a server can run the commands in its append-only file when it starts.
+//! Checks that a server can replay its append-only file when it starts.
 //!
-//! A command that is renamed stops the start. Most versions also replay transactions with the default user's rights,
-//! and skip the commands that it may not run (redis/redis#14541, valkey-io/valkey#3983).
+//! A renamed command in the file aborts the start. Most versions also replay transactions with the
+//! default user's rights, and skip the commands that this user may not run (redis/redis#14541,
+//! valkey-io/valkey#3983).
 
 use super::host::Process;
 use super::{Occasion, Risk, saved_user};
@@ -13,7 +14,7 @@ use redis::Value;
 // Arguments for ACL DRYRUN, which needs well-formed commands. The lists are fixed because the documented users may
 // send neither COMMAND nor ACL CAT. The key `_` stands for any key.
 
-/// These enclose other writes. Only `SELECT` can be inside a transaction.
+/// Commands that the server logs around other writes. Only `SELECT` can be inside a transaction.
 const FRAMING: &str = "MULTI, EXEC, SELECT 0";
 
 /// The server logs these in place of other commands, such as `PEXPIREAT` for `EXPIRE`.
@@ -48,7 +49,7 @@ struct Refused {
 }
 
 pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Result<Vec<Risk>> {
-    // Fails if our own user lacks the right, with only one entry in the ACL log.
+    // Try ACL DRYRUN once first, so that a missing permission adds only one entry to the ACL log.
     server.call(("ACL", "DRYRUN", "default", "INFO"))?;
     let mut risks = Vec::new();
     let unknown = dry_run(server, &[FRAMING, GENERATED])?.unknown;
@@ -73,7 +74,8 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     Ok(risks)
 }
 
-/// `None` for a Valkey that is newer than those tested. The runbook tests compare this with real restarts.
+/// Whether this server version replays transactions with the default user's rights. `None` for a
+/// Valkey newer than those tested. The runbook tests compare this with real restarts.
 fn replays_as_default_user(info: &Info) -> Option<bool> {
     let version = |field| -> Vec<u32> {
         let parts = info.field(field).split('.');
@@ -127,7 +129,8 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
     }))
 }
 
-/// A `SELECT` for each database in use. Skipping it does no harm while that is only database 0.
+/// Returns a `SELECT` for each non-empty database except 0. If only database 0 is used, a `SELECT`
+/// that is skipped in the replay does no harm.
 fn selects(usage: &Info) -> String {
     let databases = info_lines(&usage.0).filter_map(|(name, _)| name.strip_prefix("db"));
     let others = databases.filter(|number| *number != "0");
@@ -169,7 +172,8 @@ fn has_one_user(server: &mut Server) -> bool {
     users.is_ok_and(|users| items(&users).len() == 1)
 }
 
-/// More rights for a default user that is on would also go to its clients, which may be anonymous.
+/// Returns the advice for a restricted default user. More rights are suggested only if that user is
+/// disabled, since its clients, which may be anonymous, would get them too.
 fn remedy(server: &mut Server) -> &'static str {
     let Ok(user) = server.call(("ACL", "GETUSER", "default")) else {
         return "The remedy depends on whether that user is on or off.";

@@ -1,10 +1,12 @@
-//! Notices rights that the default user was given at run time only. A restart replays with the saved rights.
+//! Detects rights of the default user that are not saved to a file. After a restart, the
+//! append-only file is replayed with the saved rights only.
 
 use super::host::Process;
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// The file that does not let the default user `SET` every key. Only direct includes without wildcards are read.
+/// Returns the configuration or ACL file that keeps the default user from running `SET` on every
+/// key, if there is one. Only direct includes without wildcards are read.
 pub(super) fn restricting_file(server: &Process, config_file: &str) -> Option<String> {
     let read = |file: &str| server.read_file(file).unwrap_or_default();
     let paths = |file: &str, directive: &str| -> Vec<String> {
@@ -40,7 +42,8 @@ fn restricts_default_user(text: &str) -> bool {
     })
 }
 
-/// Errs towards `true` with selectors, whose denials do not affect the other rules.
+/// Whether ACL `rules` may allow `SET` on every key. Errs towards `true` if there are selectors,
+/// since a denial in one selector does not affect the other rules.
 fn may_allow_set(rules: &str) -> bool {
     let has_selectors = rules.contains('(');
     let (mut has_keys, mut has_command) = (false, false);

@@ -22,22 +22,23 @@ use std::{process, thread};
 const NEEDED: &str = "min-replicas-to-write";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A failover waits for the replicas to catch up, for the promotion, for the proof, and for the replicas to follow.
+/// The number of waits in a failover: for the replicas to catch up, for the promotion, for the
+/// proof, and for the replicas to follow.
 const FAILOVER_STEPS: u32 = 4;
 /// Sentinel needs up to two seconds to promote a replica.
 const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// A step can pause writes, renewals included.
+/// Kept short, because a step can pause writes, including lease renewals.
 const MAX_STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Hook {
     node: Node,
     run_id: String,
     observer: Observer,
-    /// With the timeout of one step.
+    /// The failover options, with `timeout` set to the limit for one step.
     options: Options,
     /// The last moment at which a failover may begin.
     latest_start: Instant,
-    /// When a cluster is sure to vote for a failover.
+    /// The estimated time from which the cluster will vote for a failover again.
     votes_at: Instant,
     /// Whether a step failed after the primary had moved.
     has_failed_steps: bool,
@@ -51,7 +52,8 @@ pub(super) fn run(target: &Target, options: &Options) -> Result<()> {
     })
 }
 
-/// Enforces the limit wherever the main thread is blocked, even in a name lookup.
+/// Exits the process after `limit`. Uses a thread, so that it works wherever the main thread is
+/// blocked, even in a name lookup.
 fn exit_after(limit: Duration) {
     thread::spawn(move || {
         let _ = interruptions().thread_block();
@@ -127,7 +129,8 @@ impl Hook {
 
     fn follow_rules(&mut self) -> Result<()> {
         let mut progress = Progress::default();
-        // A refusal counts only if the shard stays steady, since a replica may have left during the checks.
+        // The result of the failover checks. It is discarded when the shard changes, since the
+        // checks may have failed only because a replica was leaving.
         let mut checked: Option<Result<Checked>> = None;
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
         let (mut replicas, mut steady_since) = (0, Instant::now());
@@ -187,7 +190,8 @@ impl Hook {
         }
     }
 
-    /// Fails if the server is still the primary. Once it is a replica, its successor may need it even after an error.
+    /// Runs the failover. If a step fails after this server has become a replica, the error is only
+    /// recorded, because the new primary may still need this server.
     fn hand_over(&mut self, mut checked: Checked) -> Result<()> {
         if id(&checked.shard.old.info()?) != self.run_id {
             return Err(Failure::failed(

@@ -1,4 +1,4 @@
-//! Watches the shard of the stopping server, and sums the replies up for the rules.
+//! Polls the shard of the stopping server, and condenses the replies into a `Report` for `rules`.
 //!
 //! A server can have several addresses, so servers are compared by `run_id`.
 
@@ -80,8 +80,9 @@ impl Observer {
         }
     }
 
-    /// Where to ask for the failover. Another host's Sentinel leads it if possible: when a leader stops after
-    /// Valkey's vote, the others postpone every failover for twice their `failover-timeout`.
+    /// Returns the target for the failover, preferring a Sentinel on another host as its leader. In
+    /// Valkey, if the elected leader stops, the other Sentinels postpone every failover for twice
+    /// their `failover-timeout`.
     pub(super) fn failover_target(&self) -> Target {
         let mut target = self.target.clone();
         let sentinels = self.views.iter().filter_map(|(name, view)| {
@@ -175,7 +176,7 @@ impl Observer {
                 && upstream.is_none_or(Info::is_primary)
                 && primary.is_none_or(|primary| history(primary) == history(info)),
             is_candidate: info.field("slave_priority") != "0",
-            // INFO does not tell a first file from the rewrite of a complete one.
+            // INFO does not distinguish writing the first append-only file from a later rewrite.
             has_unfinished_file: info.field("aof_enabled") == "1"
                 && (info.field("aof_rewrite_in_progress") == "1"
                     || info.field("aof_rewrite_scheduled") == "1"
@@ -200,7 +201,8 @@ fn discover(target: &Target) -> Result<Group> {
         let entry = discovery::entries(target)?.pop();
         Ok(entry.ok_or_else(|| Failure::failed("no server"))?.group())
     };
-    // Another server's failover or stop can close the connection on which the Sentinels are overheard.
+    // Retry if discovery was interrupted: another server's failover or stop can close the
+    // connection that waits for a Sentinel's hello message.
     let is_interrupted = |group: &Group| match &group.supervisor {
         Supervisor::Unknown { failure, .. } => failure.status == status::UNREACHABLE,
         Supervisor::Sentinels(watch) => watch.views().next().is_none(),

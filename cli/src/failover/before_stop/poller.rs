@@ -1,4 +1,4 @@
-//! Asks many servers the same thing repeatedly, without letting a silent one delay the others' replies.
+//! Polls many servers with the same request, so that an unresponsive one does not delay the others.
 
 use crate::connect::Node;
 use crate::deployment::Server;
@@ -43,7 +43,7 @@ impl<T: Send + 'static> Poller<T> {
         let (outgoing, replies) = mpsc::channel();
         let request = Arc::clone(&self.request);
         thread::spawn(move || {
-            // Only the main thread knows whether a signal may end the program.
+            // Leave signals to the main thread, which blocks them during a failover.
             let _ = interruptions().thread_block();
             let mut server = Server::new(node);
             for () in incoming {

@@ -12,7 +12,8 @@ const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// `INFO` has the uptime in whole seconds.
 const ROUNDING: Duration = Duration::from_secs(1);
-/// A voter that started less than this before the server has seen no earlier failover of it.
+/// A voter must have started at least this long before the server to have voted in its last
+/// failover.
 const SAME_START: Duration = Duration::from_secs(3);
 
 /// How long an earlier vote may still block a failover. `None` if there was none, or the servers do not tell.

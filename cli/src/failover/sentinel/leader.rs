@@ -9,7 +9,7 @@ use crate::failure::{Failure, Result, report};
 use crate::reply::text_field;
 use std::time::Duration;
 
-/// A Sentinel asks the primary for its replicas every 10 seconds.
+/// How long a Sentinel may take to rediscover the replicas. It polls the primary every 10 seconds.
 const DISCOVERY: Duration = Duration::from_secs(25);
 
 /// The Sentinel that leads the failover.
@@ -18,7 +18,7 @@ pub(in crate::failover) struct Sentinel {
     pub(super) service: String,
     /// The primary that is to be replaced.
     old: Address,
-    /// The other Sentinels, which a reset makes this one forget.
+    /// The other Sentinels. Kept here because `SENTINEL RESET` makes the leader forget them.
     pub(super) peers: Vec<Server>,
     progress: Progress,
 }
@@ -56,9 +56,11 @@ impl Sentinel {
         View::read(&mut self.server, &self.service)
     }
 
-    /// Sentinel refuses a failover, or gives it up, while its news of the replicas is a little stale.
+    /// Starts the failover unless it is running or done. Called repeatedly, because Sentinel
+    /// refuses or aborts a failover while its view of the replicas is slightly stale.
     pub(super) fn ensure_started(&mut self, option: Option<&str>) -> Result<()> {
-        // In this order, a failover that ends between the two requests is not repeated.
+        // Check in this order, so that a failover that ends between the two requests is not
+        // repeated.
         if !self.is_failing_over()? && self.successor()?.is_none() {
             self.server
                 .call(("SENTINEL", "FAILOVER", &self.service, option))?;
@@ -67,13 +69,14 @@ impl Sentinel {
         Ok(())
     }
 
-    /// Ends a failover that has promoted nobody. Left alone, Sentinel would stay in it for its `failover-timeout`,
-    /// and replace no crashed primary for twice as long. Only a reset ends both.
+    /// Cancels a failover that has promoted no replica. Otherwise Sentinel would stay in it for
+    /// `failover-timeout`, and replace no crashed primary for twice as long. Only `SENTINEL RESET`
+    /// clears both states.
     pub(super) fn cancel(&mut self, shard: &mut Shard) -> Result<()> {
         if self.progress != Progress::Started {
             return Ok(());
         }
-        // A reset now would make it forget the new primary.
+        // After a promotion, a reset would make Sentinel forget the new primary.
         shard.ensure_none_promoted().map_err(|failure| {
             failure.context("Sentinel goes on with the failover, and the quiet time will apply")
         })?;
@@ -83,7 +86,8 @@ impl Sentinel {
         Ok(())
     }
 
-    /// A Sentinel that this one has met since the checks may have voted too.
+    /// Adds the Sentinels that the leader has discovered since the checks, as they may have voted
+    /// too.
     fn note_new_peers(&mut self) {
         for peer in self.view().iter().flat_map(|view| &view.peers) {
             let node = self.server.node.at(&peer.address());
@@ -100,7 +104,8 @@ impl Sentinel {
             return Ok(());
         }
         await_replica(&mut self.server, &self.service)?;
-        // A vote holds a Sentinel back as long. One at a time, so that the others know the replicas meanwhile.
+        // A Sentinel that has voted also starts no failover for twice its `failover-timeout`. Reset
+        // the peers one at a time, so that the others still know the replicas.
         for peer in self.peers.iter_mut().filter(|_| have_peers_voted) {
             shard
                 .note(reset(peer, &self.service).and_then(|()| await_replica(peer, &self.service)));
@@ -142,7 +147,7 @@ fn primary(sentinel: &mut Server, service: &str) -> Result<Address> {
 }
 
 fn reset(sentinel: &mut Server, service: &str) -> Result<()> {
-    // It takes a pattern.
+    // SENTINEL RESET takes a glob pattern, so escape the name.
     let pattern: String = service.chars().flat_map(|char| ['\\', char]).collect();
     let outcome = sentinel.call(("SENTINEL", "RESET", pattern));
     outcome.map(drop).map_err(|failure| {

@@ -47,20 +47,22 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Add
     outcome
 }
 
-/// A plain `SENTINEL FAILOVER` leaves the old primary granting for seconds. So its writes are
-/// paused until it has been demoted.
+/// Pauses writes on the old primary until it is demoted. After a plain `SENTINEL FAILOVER`, it
+/// would keep granting locks for several seconds.
 fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Address> {
     let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
     let period = text_field(&settings, PING_PERIOD)
         .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
-    // This right cannot be tried with wrong arguments, and without it the pause would outlast the failover.
+    // Run CLIENT UNPAUSE now to test the permission, since it has no arguments to probe with.
+    // Without the permission, the pause would outlast the failover.
     shard.old.call(("CLIENT", "UNPAUSE"))?;
-    // A PING would move the old primary's offset past the new one's, and void the proof.
+    // Suspend replication pings, which would move the old primary's offset past the new primary's
+    // and invalidate the proof.
     shard.old.call(("CONFIG", "SET", PING_PERIOD, 3_600))?;
 
     let outcome = pause_and_switch(shard, sentinel);
     if outcome.is_err() {
-        // Before writes go on, which a late promotion would lose.
+        // Cancel before writes resume, since a late promotion would lose them.
         let cancelled = sentinel.cancel(shard);
         shard.note(cancelled);
     }
@@ -110,7 +112,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         sentinel.ensure_started(None)?;
         sentinel.successor()
     })?;
-    // A second REPLICAOF would discard the proof.
+    // Sentinel may have demoted the old primary already, and a second REPLICAOF would discard the
+    // proof.
     if old.info()?.is_primary() {
         old.call(("REPLICAOF", &new.host, new.port))?;
     }

@@ -1,4 +1,4 @@
-//! Checks the Sentinels, and chooses a way to fail over that everybody's rights allow.
+//! Checks the Sentinels, and chooses a failover method that their ACL rights and ours allow.
 
 use super::leader::Sentinel;
 use crate::deployment::rights::{
@@ -15,7 +15,8 @@ use crate::reply::text_field;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::failover) enum Method {
-    /// Sentinel has the primary hand over. Valkey can do that from 9.0 on.
+    /// `SENTINEL FAILOVER ... COORDINATED`, in which the primary hands over itself. Needs Valkey
+    /// 9.0.
     Coordinated,
     /// This program pauses the primary while Sentinel promotes a replica.
     Paused,
@@ -42,7 +43,7 @@ pub(in crate::failover) fn plan(
     let can_coordinate = major >= Some(9_u32);
 
     let mut needs = [PROMOTION, SUPERVISION].concat();
-    // That release sends FAILOVER ABORT in every failover (valkey#2779).
+    // The Sentinel of Valkey 9.0.0 sends FAILOVER ABORT in every failover (valkey#2779).
     needs.extend((version == "9.0.0").then_some(FAILOVER));
     match sentinels_lack(shard, &needs) {
         Ok(lacks) => lacks.into_iter().for_each(|lack| checks.refuse(lack)),
@@ -68,13 +69,15 @@ pub(in crate::failover) fn plan(
 
 fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
     let user = old.node.user().to_owned();
-    // Without an answer, the failover tries this right before it changes anything.
+    // A failed ACL DRYRUN can be ignored: the failover tries CLIENT UNPAUSE before it changes
+    // anything.
     let denied = rights::denied_to(old, &user, &[UNPAUSE]).unwrap_or_default();
     Ok(rights::lack(old, &PAUSING_NEEDS)?.or(rights::refusal(old, &user, &denied)))
 }
 
 fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
-    // Better to wait now than with writes paused. What is still wrong afterwards is reported below.
+    // Wait for Sentinel now, rather than later with writes paused. Remaining problems are reported
+    // below.
     let _ = wait_for("Sentinel", shard.timeout, || {
         let view = sentinel.view()?;
         Ok((view.is_ready() || !view.faults().is_empty()).then_some(()))
@@ -112,7 +115,8 @@ fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
     }
 }
 
-/// The rights that the Sentinels' users lack on any server. Fails if a server does not tell.
+/// Collects the rights that the Sentinels' users lack on any server. Fails if a server cannot be
+/// checked.
 fn sentinels_lack(shard: &mut Shard, needs: &[Probe]) -> Result<Vec<Failure>> {
     let mut lacks = Vec::new();
     for server in shard.servers() {

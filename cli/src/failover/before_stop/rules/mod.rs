@@ -17,11 +17,11 @@ const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
 
 /// The shard at one moment.
 pub(super) struct Report {
-    /// Of the server that is stopping.
+    /// The role of the server that is stopping.
     pub(super) role: Role,
-    /// `min-replicas-to-write`.
+    /// The value of `min-replicas-to-write`.
     pub(super) needed: usize,
-    /// All replicas of the shard, including those that are down.
+    /// The number of replicas in the shard, including those that are down.
     pub(super) known: usize,
     /// `None` if no primary replies.
     pub(super) primary: Option<Primary>,
@@ -44,7 +44,7 @@ pub(super) enum Role {
 
 pub(super) struct Primary {
     pub(super) connected: usize,
-    /// The connected replicas that are online, and have just acknowledged.
+    /// The number of connected replicas that are online, with a lag of at most one second.
     pub(super) in_sync: usize,
     pub(super) quiet: Duration,
     pub(super) is_failing_over: bool,
@@ -53,7 +53,7 @@ pub(super) struct Primary {
 
 #[derive(Clone, Copy)]
 pub(super) struct Replica {
-    /// Whether it has a working link to the primary itself.
+    /// Whether the replica has a working, direct link to the primary.
     pub(super) is_linked: bool,
     pub(super) is_candidate: bool,
     pub(super) has_unfinished_file: bool,
@@ -62,7 +62,7 @@ pub(super) struct Replica {
 pub(super) enum Layout {
     Plain,
     Cluster,
-    /// Those that reply.
+    /// The Sentinels that reply.
     Sentinels(Vec<Sentinel>),
 }
 
@@ -70,13 +70,14 @@ pub(super) enum Layout {
 pub(super) struct Sentinel {
     pub(super) names_primary: bool,
     pub(super) is_failing_over: bool,
-    /// The replicas that it does not consider down.
+    /// The number of replicas that this Sentinel does not consider down.
     pub(super) replicas_up: usize,
-    /// Those among them that it has just heard from, and knows to be replicas.
+    /// How many of `replicas_up` have recently replied to this Sentinel, and report the replica
+    /// role.
     pub(super) replicas_live: usize,
 }
 
-/// What the hook remembers between two reports.
+/// The state that the hook keeps between polls.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The time left in which a failover may begin.
@@ -197,7 +198,7 @@ pub(super) fn next_step(report: &Report, progress: &Progress) -> Step {
     match (&report.role, &report.primary) {
         (Role::Primary, Some(primary)) => as_primary(report, primary, progress),
         (Role::Replica { state, rank }, _) => as_replica(report, *state, *rank, progress),
-        // Each write that it still accepts will be lost.
+        // Stop at once: every write that a replaced primary still accepts will be lost.
         (Role::Replaced, _) => Step::GiveUp(Obstacle::Replaced),
         (Role::Silent | Role::Primary, _) => Step::Wait(Obstacle::NoReply),
     }
@@ -233,7 +234,7 @@ fn obstacle_to_failover(
     primary: &Primary,
     progress: &Progress,
 ) -> Option<Obstacle> {
-    // Sentinel may choose any of these.
+    // Sentinel may promote any replica whose priority is not 0.
     let candidates = || report.replicas.iter().filter(|one| one.is_candidate);
     let is_stale = |one: &Sentinel| one.replicas_live < one.replicas_up.max(candidates().count());
     // The successor has to meet `min-replicas-to-write` without this server, if the shard is large enough.
@@ -259,7 +260,8 @@ fn obstacle_to_failover(
     } else if !progress.time_to_vote.is_zero()
         && progress.time_to_vote + TIME_FOR_CHECKS < progress.time_to_begin
     {
-        // This is only an estimate, so without time to wait, the failover is worth a try.
+        // `time_to_vote` is only an estimate. If there is no time to wait for it, try the failover
+        // anyway.
         Obstacle::RecentVote
     } else {
         return None;
@@ -267,11 +269,11 @@ fn obstacle_to_failover(
 }
 
 fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -> Step {
-    // This server may be the successor.
+    // Wait, since the running failover may promote this server.
     if report.is_failing_over() {
         return Step::Wait(Obstacle::Failover);
     }
-    // Redis ignores TERM while it writes its first file.
+    // Redis ignores TERM while it writes its first append-only file.
     if own.has_unfinished_file {
         return Step::Wait(Obstacle::OwnFile);
     }
@@ -284,7 +286,8 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.known <= report.needed {
         return Step::GiveUp(Obstacle::NoSpareReplica);
     }
-    // The primary goes on counting a replica that has frozen or is saving, so each has to reply too.
+    // The primary still counts a replica that is frozen or saving, so count only replicas that also
+    // reply to us.
     let linked = report.linked_replicas();
     let others = primary.in_sync.saturating_sub(own.is_linked.into());
     if others.min(linked) < report.needed {

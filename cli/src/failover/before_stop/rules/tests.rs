@@ -18,7 +18,7 @@ struct Case {
 type Row = (&'static str, fn(&mut Case), Step);
 
 impl Case {
-    /// A healthy primary under Sentinel, whose turn it is.
+    /// A healthy primary under Sentinel, at a moment when it may begin a failover.
     fn of_primary(replicas: usize) -> Self {
         let sentinel = Sentinel {
             names_primary: true,
