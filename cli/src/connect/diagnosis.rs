@@ -9,7 +9,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 /// The connect and read timeout of the plain-text probe that follows a failed TLS connection.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
     let is_unexplained = tls_errors::explain(&error.to_string()).is_none();
@@ -31,7 +31,7 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
             "beside REDIS_LOCK_URL, only REDIS_LOCK_AUTH counts for the servers"
         }
         ConnectionAddr::TcpTls { host, port, .. }
-            if is_unexplained && (is_timeout || was_closed) && speaks_plainly(host, *port) =>
+            if is_unexplained && (is_timeout || was_closed) && is_plaintext_port(host, *port) =>
         {
             return Failure::new(failure.status, NOT_TLS);
         }
@@ -48,10 +48,10 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
 ///
 /// The TLS error does not show this: a plain-text port reads the handshake as an unfinished inline
 /// command, and waits for the rest.
-fn speaks_plainly(host: &str, port: u16) -> bool {
+fn is_plaintext_port(host: &str, port: u16) -> bool {
     let ask = |address| -> io::Result<bool> {
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT)?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
         stream.write_all(b"PING\r\n")?;
         let mut kind = [0];
         stream.read_exact(&mut kind)?;

@@ -63,12 +63,12 @@ impl Instance {
 
     /// Whether the instance's last reply to `PING` was an error, as for a wrong password. This is
     /// visible long before Sentinel marks the instance as down.
-    fn turns_away(&self) -> bool {
+    fn rejects_ping(&self) -> bool {
         self.number("last-ok-ping-reply") > self.number("last-ping-reply") + SAME_PING_MS
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.has_flag("s_down") || self.turns_away()
+        self.has_flag("s_down") || self.rejects_ping()
     }
 
     /// Whether the Sentinel has a working link to this server, and knows that it is a replica.
@@ -127,7 +127,7 @@ impl View {
         let service = &self.service;
         let mut faults = Vec::new();
         for server in [&self.primary].into_iter().chain(&self.replicas) {
-            if server.turns_away() {
+            if server.rejects_ping() {
                 faults.push(format!(
                     "{} turns this Sentinel away. Give it a login that works on every server, with SENTINEL SET \
                      {service} auth-user and auth-pass.",
@@ -135,7 +135,7 @@ impl View {
                 ));
             }
         }
-        for peer in self.peers.iter().filter(|peer| peer.turns_away()) {
+        for peer in self.peers.iter().filter(|peer| peer.rejects_ping()) {
             faults.push(format!(
                 "The Sentinel {} turns this one away. Give it a login that works there, with SENTINEL CONFIG SET \
                  sentinel-user and sentinel-pass.",
@@ -179,7 +179,7 @@ impl View {
     pub(crate) fn unreachable(&self) -> impl Iterator<Item = Address> {
         let all = [&self.primary].into_iter().chain(&self.replicas);
         all.chain(&self.peers)
-            .filter(|instance| instance.is_down() && !instance.turns_away())
+            .filter(|instance| instance.is_down() && !instance.rejects_ping())
             .map(Instance::address)
     }
 }

@@ -119,7 +119,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
         .iter()
         .find_map(|replica| replica.number("cluster-node-timeout"));
     // If the primary is already down, no replica is in sync, so do not require that.
-    let has_heir = alive.iter().any(|replica| {
+    let has_candidate = alive.iter().any(|replica| {
         !replica.is_barred
             && (primary.is_down || replica.is_in_sync() && replica.link != Link::Indirect)
     });
@@ -145,7 +145,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
             Some(0),
             "until you fix the Sentinels, which can promote no replica now".to_owned(),
         ),
-        (Replacement::BySentinel { .. } | Replacement::ByCluster, _) if !has_heir => (
+        (Replacement::BySentinel { .. } | Replacement::ByCluster, _) if !has_candidate => (
             Some(0),
             "until you promote a replica, since none would take over by itself".to_owned(),
         ),

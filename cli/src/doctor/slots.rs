@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// A running reshard closes a slot, or moves more of its keys, within this time.
-const PATIENCE: Duration = Duration::from_secs(3);
-const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The slots that stayed open on one node for as long as it was watched.
 struct Kept {
@@ -88,15 +88,15 @@ fn open_only_on_replica(
     if replica.field("valkey_version").is_empty() {
         return None;
     }
-    let open = look(replica)?.own.open_slots;
+    let open = read_table(replica)?.own.open_slots;
     if open.iter().all(|slot| named.contains(&slot.number)) {
         return None;
     }
     let kept = watch(replica)?.slots;
-    let on_primary = look(primary)?.own.open_slots;
+    let on_primary = read_table(primary)?.own.open_slots;
     // Once the replica reaches this offset, it has closed every slot that the primary has closed.
     let offset = primary.server.info().ok()?.offset();
-    let caught_up = wait_for("the replica to catch up", PATIENCE, || {
+    let caught_up = wait_for("the replica to catch up", PROGRESS_TIMEOUT, || {
         let info = replica.server.info()?;
         Ok((info.is_linked() && info.offset() >= offset).then_some(()))
     });
@@ -104,7 +104,7 @@ fn open_only_on_replica(
         replica.report.skip("look for open slots", failure);
         return None;
     }
-    let mut table = look(replica)?;
+    let mut table = read_table(replica)?;
     table.own.open_slots.retain(|slot| {
         kept.contains(slot) && !on_primary.contains(slot) && !named.contains(&slot.number)
     });
@@ -112,15 +112,15 @@ fn open_only_on_replica(
 }
 
 fn watch(member: &mut Member) -> Option<Kept> {
-    let mut table = look(member)?;
+    let mut table = read_table(member)?;
     let mut slots = table.own.open_slots.clone();
     if slots.is_empty() {
         return None;
     }
-    let (moves_before, end) = (count_moves(member), Instant::now() + PATIENCE);
+    let (moves_before, end) = (count_moves(member), Instant::now() + PROGRESS_TIMEOUT);
     while !slots.is_empty() && Instant::now() < end {
-        thread::sleep(BETWEEN_LOOKS);
-        table = look(member)?;
+        thread::sleep(POLL_INTERVAL);
+        table = read_table(member)?;
         slots.retain(|slot| table.own.open_slots.contains(slot));
     }
     Some(Kept {
@@ -130,7 +130,7 @@ fn watch(member: &mut Member) -> Option<Kept> {
     })
 }
 
-fn look(member: &mut Member) -> Option<NodeTable> {
+fn read_table(member: &mut Member) -> Option<NodeTable> {
     if !member.report.was_examined {
         return None;
     }
@@ -142,7 +142,7 @@ fn look(member: &mut Member) -> Option<NodeTable> {
 /// Whether the replica also has `slot` open. Returns `true` if the replica cannot be queried, which
 /// is reported separately.
 fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
-    look(replica).is_none_or(|table| table.own.open_slots.contains(slot))
+    read_table(replica).is_none_or(|table| table.own.open_slots.contains(slot))
 }
 
 /// How often this node has sent or received keys by `MIGRATE`.

@@ -64,7 +64,7 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
     for replica in members.iter_mut().skip(1) {
         replica.is_barred = replica.field("slave_priority") == "0";
         if replica.report.was_examined && !replica.is_barred && replica.link != Link::Indirect {
-            can_promote = match (can_promote, would_obey(replica, &service)) {
+            can_promote = match (can_promote, accepts_promotion(replica, &service)) {
                 (Some(false), _) | (_, Some(false)) => Some(false),
                 (one, other) => one.and(other),
             };
@@ -115,7 +115,7 @@ fn check_roles(members: &mut [Member]) {
 }
 
 /// Whether a replica would let Sentinel promote it. `None` if that depends on the Sentinels' configuration.
-fn would_obey(replica: &mut Member, service: &str) -> Option<bool> {
+fn accepts_promotion(replica: &mut Member, service: &str) -> Option<bool> {
     let Member { server, report, .. } = replica;
     let lacks = match sentinel_rights::hidden_command(server) {
         Ok(Some(name)) => {

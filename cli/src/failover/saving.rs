@@ -11,7 +11,7 @@ const RISK: &str = "a restart in its old role can make two primaries";
 const START: &str = "whether the server starts after CONFIG REWRITE";
 
 /// Prefixes of the `LOCK.DOCTOR` notes about restart problems that exist with or without a rewrite.
-const DOUBTS: [&str; 4] = [
+const RESTART_WARNINGS: [&str; 4] = [
     "replicaof is set",
     "the loadmodule line",
     "the user",
@@ -46,7 +46,7 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
             let note = line.strip_prefix(NOTE).unwrap_or_default();
             if note.starts_with(REWRITE_BREAKS_START) {
                 checks.refuse(Failure::failed(note).context(&node));
-            } else if DOUBTS.iter().any(|start| note.starts_with(start)) {
+            } else if RESTART_WARNINGS.iter().any(|start| note.starts_with(start)) {
                 checks.warn(format!("{node}: {note}"));
             }
         }

@@ -12,8 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 /// How many times to poll. A reshard opens one slot after another, so a single poll can miss it.
-const LOOKS: usize = 10;
-const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
+const MAX_POLLS: usize = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks) {
     let mut new = shard.server_at(successor);
@@ -36,8 +36,8 @@ fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, St
     // Valkey replicates slot migrations, with a small delay. So on Valkey, a slot counts only if
     // the replica lacks it in every poll.
     let tells_replicas = !primary.info()?.field("valkey_version").is_empty();
-    let (mut table, mut unknown) = look(replica, primary)?;
-    for _ in 1..LOOKS {
+    let (mut table, mut unknown) = poll(replica, primary)?;
+    for _ in 1..MAX_POLLS {
         let is_decided = if tells_replicas {
             unknown.is_empty()
         } else {
@@ -46,16 +46,16 @@ fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, St
         if is_decided {
             break;
         }
-        thread::sleep(BETWEEN_LOOKS);
+        thread::sleep(POLL_INTERVAL);
         let before = unknown;
-        (table, unknown) = look(replica, primary)?;
+        (table, unknown) = poll(replica, primary)?;
         unknown.retain(|slot| !tells_replicas || before.contains(slot));
     }
     let with_remedy = |slot: &OpenSlot| (slot.number, table.remedy(slot));
     Ok(unknown.iter().map(with_remedy).collect())
 }
 
-fn look(replica: &mut Server, primary: &mut Server) -> Result<(NodeTable, Vec<OpenSlot>)> {
+fn poll(replica: &mut Server, primary: &mut Server) -> Result<(NodeTable, Vec<OpenSlot>)> {
     let table = NodeTable::read(primary)?;
     let mut unknown = table.own.open_slots.clone();
     if !unknown.is_empty()

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long to wait for a node. A firewall may silently drop all traffic except the coordinators'.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The `INFO` sections that [`Part::of`] needs.
 pub(super) const SECTIONS: [&str; 2] = ["lock", "quorum"];
@@ -126,7 +126,7 @@ pub(crate) fn connect_to_node(
         thread::spawn(move || drop(sender.send(open_if_it_counts(&node))));
     }
     drop(sender);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + REPLY_TIMEOUT;
     let mut cause = Failure::failed("no node that votes has replied");
     while let Ok(outcome) =
         outcomes.recv_timeout(deadline.saturating_duration_since(Instant::now()))
