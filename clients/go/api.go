@@ -15,7 +15,7 @@ import (
 )
 
 // Version is the release of redis-lock that this package belongs to.
-const Version = "0.1.5"
+const Version = "0.1.6"
 
 // Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {

@@ -11,7 +11,7 @@ from ._api.threads import Lock, MultiLock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
 from ._info import Grant, LockInfo
 
-__version__ = "0.1.5"
+__version__ = "0.1.6"
 
 __all__ = [
     "AsyncLock",
