@@ -48,7 +48,7 @@ fn remedy(error: &Error) -> Option<String> {
         "--unlock" => "the lock is released when the job ends, or by redis-lock release",
         _ => return None,
     };
-    Some(format!("{option} is not taken here: {remedy}"))
+    Some(format!("{option} is not supported here: {remedy}"))
 }
 
 /// Rejects an option that has different values before and after the subcommand. clap would silently

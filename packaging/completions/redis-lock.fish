@@ -114,7 +114,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l local 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l json -d 'Print JSON'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand release" -l tls -d 'Connect with TLS, as rediss:// does'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l before-aof -d 'Only check that the append-only file is safe for the server with this configuration file' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l before-aof -d 'Only check that the append-only file is safe for the server with this run ID' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -138,7 +138,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l cert -d 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l tls -d 'Connect with TLS, as rediss:// does'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Scan only keys that match this glob; contended and watched locks are always shown' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Scan only keys that match this glob; contended and watched locks are not filtered' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'Keys to scan per node and refresh: by default 1000, or all when printing once' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l interval -d 'Milliseconds between two refreshes' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r

@@ -143,7 +143,7 @@ impl Addresses {
 
 /// Reads `host`, `host:port`, `::1` or `[::1]:port`.
 pub(super) fn host_and_port(text: &str, port: Option<u16>) -> Result<ConnectionInfo> {
-    let wrong = || Failure::usage("expected a host or host:port; a URL belongs behind --url");
+    let wrong = || Failure::usage("expected a host or host:port; pass a URL with --url");
     if text.contains(['/', '@', '?', '#']) {
         return Err(wrong());
     }

@@ -28,7 +28,7 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
             "the password ends with a newline, as from a file or a secret that was written with echo"
         }
         _ if needs_login && environment::has_ignored_password() => {
-            "beside REDIS_LOCK_URL, only REDIS_LOCK_AUTH counts for the servers"
+            "REDIS_LOCK_URL is set, so only REDIS_LOCK_AUTH counts: put the password there"
         }
         ConnectionAddr::TcpTls { host, port, .. }
             if is_unexplained && (is_timeout || was_closed) && is_plaintext_port(host, *port) =>

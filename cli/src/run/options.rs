@@ -88,7 +88,7 @@ impl Options {
         let own = words.iter().take(words.len() - self.job.len());
         let is_separator = |word: &OsString| word == "--";
         if own.clone().rev().skip(1).any(is_separator) {
-            return Err("the key is missing: it stands before --");
+            return Err("the key is missing: put it before --");
         }
         let is_before_script = |word: &&OsString| *word != "-c" && *word != "--command";
         if !own

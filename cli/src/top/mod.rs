@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Options {
     /// The same as --url
     pub(crate) url: Option<String>,
-    /// Scan only keys that match this glob; contended and watched locks are always shown
+    /// Scan only keys that match this glob; contended and watched locks are not filtered
     #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
     pattern: String,
     /// Keys to scan per node and refresh: by default 1000, or all when printing once
