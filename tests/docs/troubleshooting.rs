@@ -7,9 +7,10 @@ use testkit::{Flavour, Reply, Server, free_port, on_every_server, wait_until};
 use crate::Page;
 
 /// Each command fails, after the command before it has prepared the server.
-const MISTAKES: [(&str, &str); 10] = [
+const MISTAKES: [(&str, &str); 11] = [
     ("PING", "LOCK.ACQUIRE k alice"),
     ("PING", "LOCK.ACQUIRE k alice 30s"),
+    ("PING", "LOCK.ACQUIRE k alice 1000 NX"),
     ("PING", "LOCK.ACQUIRE k alice 600001"),
     ("PING", "LOCK.QACQUIRE k alice 1000"),
     ("PING", "LOCK.ACQUIRE k alice 1000"),
@@ -61,6 +62,9 @@ fn errors_of_one_server(flavour: Flavour) -> Vec<Reply> {
     errors.push(client.call("LOCK.QACQUIRE k alice 1000"));
     client.call("ACL SETUSER default -lock.acquire");
     errors.push(client.call("LOCK.ACQUIRE free alice 1000"));
+    client.call("CONFIG SET requirepass secret");
+    errors.push(server.raw().call("PING"));
+    client.call(("CONFIG", "SET", "requirepass", ""));
     errors
 }
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 import redis
+import redis.asyncio
 
 from redis_lock_client import Lock, LockError
 from testkit import ROOT, Proxy, Server, temporary
@@ -66,6 +67,8 @@ MISTAKES = {
     "cannot reach the server, still waiting": stopped,
     "no reply from the server": paused,
     "raise ttl": short_lease,
+    "unexpected keyword argument": lambda _, client: Lock(client, "k", timeout=5),
+    "must be a blocking client": lambda server, _: Lock(redis.asyncio.Redis(port=server.port), "k"),
     "this version of the Redis client is not supported": unknown_client,
 }
 
