@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from stops import Application, Systemd
-from support import deployed, is_primary
+from support import deployed, is_primary, redis_lock
 
 from testkit import Proxy, flavours, wait_until
 from testkit.deployments import Monitored, Replicated, Sharded
@@ -104,6 +104,23 @@ def same_primary_twice(shard, systemd):
     third.call("CONFIG", "SET", "replica-priority", 0)
     for server in (first, second, first):
         systemd.restart(server)
+
+
+def barred_replicas(shard, systemd):
+    primary, *replicas = shard.servers
+    for replica in replicas:
+        replica.call("CONFIG", "SET", "cluster-replica-no-failover", "yes")
+    if systemd.hooked:
+        systemd.run_hook(primary)
+        assert systemd.has_logged("cluster-replica-no-failover yes")
+    # Among equals, the hook would choose the other one.
+    allowed = min(replicas, key=lambda replica: replica.port)
+    allowed.call("CONFIG", "SET", "cluster-replica-no-failover", "no")
+    for server in shard.servers:
+        _, output = redis_lock(systemd, shard, server, "failover", "--before-stop", "--dry-run")
+        assert f"{allowed} can take over" in output, output
+    systemd.restart(primary)
+    assert is_primary(allowed) == bool(systemd.hooked)
 
 
 def all_at_once(shard, systemd):
@@ -220,6 +237,7 @@ CHEAP = [
     (sentinel_stops_too, Sentinel),
     (dead_link, SentinelWithProxy),
     (same_primary_twice, StockCluster),
+    (barred_replicas, Cluster),
     (edited_file, Sentinel),
     (primary_restarts, SentinelOfTwo),
 ]
@@ -237,6 +255,7 @@ QUICK = [
     (edited_file, Sentinel, "redis"),
     (sentinel_stops_too, Sentinel, "valkey"),
     (unfinished_files, Cluster, "valkey"),
+    (barred_replicas, Cluster, "valkey"),
 ]
 
 

@@ -113,14 +113,18 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
 }
 
 impl Hook {
+    fn check(&mut self) -> Result<Checked> {
+        self.options.to = self.observer.successor()?;
+        procedure::check(&self.observer.failover_target(), &self.options)
+    }
+
     fn dry_run(&mut self) -> Result<()> {
         let obstacle = match self.observer.observe().layout {
             Layout::Plain => Obstacle::ClientsWouldStay,
             Layout::Sentinels(all) if all.is_empty() => Obstacle::NoSentinel,
             _ if Instant::now() >= self.latest_start => Obstacle::NoTime,
             _ => {
-                procedure::check(&self.observer.failover_target(), &self.options)?
-                    .announce_dry_run();
+                self.check()?.announce_dry_run();
                 return Ok(());
             }
         };
@@ -175,10 +179,7 @@ impl Hook {
                 }
                 Step::AwaitTurn => {}
                 Step::Check => {
-                    checked = Some(procedure::check(
-                        &self.observer.failover_target(),
-                        &self.options,
-                    ));
+                    checked = Some(self.check());
                 }
                 Step::HandOver => {
                     if let Some(checked) = checked.take() {

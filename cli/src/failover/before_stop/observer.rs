@@ -7,12 +7,13 @@ use super::rules::{Layout, Primary, Replica, Report, Role, Sentinel};
 use crate::connect::{Address, Node, Target};
 use crate::deployment::discovery::{self, Group, Supervisor};
 use crate::deployment::sentinels::{Instance, View};
-use crate::deployment::{Info, is_same};
+use crate::deployment::{Info, Server, is_same};
 use crate::failure::{Failure, Result, report, status};
-use crate::reply::info_lines;
+use crate::reply::{info_lines, text_field};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+const NO_FAILOVER: &str = "cluster-replica-no-failover";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Observer {
@@ -100,6 +101,33 @@ impl Observer {
             target.service = Some(watch.service.clone());
         }
         target
+    }
+
+    /// The replica to promote in a cluster. Nobody attends this failover, so it skips those that the cluster would.
+    pub(super) fn successor(&self) -> Result<Option<Address>> {
+        if !matches!(self.supervisor, Supervisor::Cluster(_)) {
+            return Ok(None);
+        }
+        let mut allowed = Vec::new();
+        for (name, info) in &self.infos {
+            let replica = self.replica(info, None);
+            if replica.is_linked
+                && replica.is_candidate
+                && let Ok(address) = name.parse::<Address>()
+            {
+                let settings =
+                    Server::new(self.own.at(&address)).call(("CONFIG", "GET", NO_FAILOVER))?;
+                if text_field(&settings, NO_FAILOVER).as_deref() != Some("yes") {
+                    allowed.push((info.offset(), address));
+                }
+            }
+        }
+        let (_, address) = allowed.into_iter().max().ok_or_else(|| {
+            Failure::failed(format!(
+                "every replica is out of sync, or has replica-priority 0 or {NO_FAILOVER} yes"
+            ))
+        })?;
+        Ok(Some(address))
     }
 
     fn add_new_addresses(&mut self) -> bool {
