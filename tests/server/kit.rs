@@ -1,4 +1,4 @@
-//! The harness does what tests rely on. Most of these servers run without the module.
+//! Tests of the `testkit` harness itself. Most of these servers run without the module.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,7 +17,7 @@ fn bare(flavour: Flavour) -> Server {
     Server::build(flavour).without_module().start()
 }
 
-/// What a panic said.
+/// Runs `body`, which must panic, and returns the panic message.
 fn panic_of<T>(body: impl FnOnce() -> T) -> String {
     let Err(panic) = catch_unwind(AssertUnwindSafe(body)) else {
         panic!("it did not panic");
@@ -35,7 +35,7 @@ on_every_server! {
         let version = info.get("valkey_version").unwrap_or(&info["redis_version"]);
         let product = if server.flavour().is_redis() { "redis" } else { "valkey" };
         assert_eq!(format!("{product}-{version}"), flavour.name());
-        // An option of 7.2: where it is unknown, the module API is the old one as well.
+        // `CLIENT NO-TOUCH` was added in 7.2, so it shows whether the server has that version's module API.
         let knows_no_touch = server.call("CLIENT NO-TOUCH ON") == "OK";
         assert_eq!(knows_no_touch, flavour.at_least_7_2());
     }
@@ -210,7 +210,7 @@ on_every_server! {
     }
 
     fn a_server_moves_on_from_a_port_that_is_taken(flavour) {
-        // Several free ones, because another process may take one meanwhile.
+        // Offer several free ports, because another process may take one meanwhile.
         let listen = |()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let mut listeners = Vec::from([(); 5].map(listen));
         let port_of = |listener: &TcpListener| listener.local_addr().unwrap().port();

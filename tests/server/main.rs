@@ -1,6 +1,6 @@
 //! The quick tests against real servers. `scripts/test server` runs them.
 
-// A test says what it expects by panicking when it does not get it.
+// Tests report failure by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

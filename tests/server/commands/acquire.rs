@@ -1,6 +1,6 @@
-//! What the lock commands mean: grants and refusals, re-entry, leases, tokens, and the answers.
+//! The basic lock commands: grants, refusals, re-entry, leases, tokens and replies.
 //!
-//! A test that comes from a report about another lock names it as `repository#number`.
+//! A test based on a bug report about another lock library cites it as `repository#number`.
 
 use std::collections::HashMap;
 
@@ -10,12 +10,12 @@ use testkit::{
     Reply, Server, latest_server_micros, on_every_server, unix_micros, unix_millis, wait_until,
 };
 
-/// A record as it is stored.
+/// The stored value of an exclusive lock.
 fn record(token: i64, holds: u32, owner: &str) -> Reply {
     Reply::bulk(format!("lk1:{token}:{holds}:{owner}"))
 }
 
-/// Makes a hold of `o` and returns its token.
+/// Acquires `key` for the owner `o` and returns the token.
 fn acquire(server: &Server, key: &str) -> i64 {
     server.call(("LOCK.ACQUIRE", key, "o", 100_000)).as_int()
 }
@@ -147,7 +147,7 @@ on_every_server! {
             assert_eq!(uuid.hyphenated().to_string(), owner, "in the usual spelling");
             assert_ne!(owner, last, "a new one for every acquire");
             assert_eq!(server.call("GET k"), record(token, 1, owner));
-            // To release and to renew, an asterisk is an owner like any other.
+            // `LOCK.RELEASE` and `LOCK.RENEW` treat `*` as an ordinary owner name.
             assert_eq!(server.call("LOCK.RELEASE k *"), 0);
             assert_eq!(server.call("LOCK.RENEW k * 1"), 0);
             assert_eq!(server.call(("LOCK.RACQUIRE", "k", owner, 1)), token);
@@ -242,7 +242,7 @@ on_every_server! {
                 assert_eq!(server.call(&again), token, "{again}");
                 assert_eq!(server.snapshot(), before, "{again}");
             }
-            // Whoever has just been told that he has the lock has it for the whole ttl.
+            // A retry restarts the lease, since the client counts the whole ttl from this request.
             for (again, ttl) in [("ACQUIRE", 200_000), ("RACQUIRE", 300_000)] {
                 let again = format!("LOCK.{again} k o {ttl} REQID {id}");
                 assert_eq!(server.leased("k", ttl, || server.call(&again)), token, "{again}");
@@ -260,7 +260,7 @@ on_every_server! {
             }
             assert_eq!(server.call("LOCK.RELEASE k o"), 1);
             assert_eq!(server.call("LOCK.RELEASE k o"), -1, "{command}");
-            // A copy that arrives now takes no lock that nobody would release.
+            // A late duplicate must not take the lock again, since nobody would release it.
             assert_eq!(server.call(&first).error_code(), Some("ENDED"), "{first}");
             assert_eq!(server.dbsize(), 0);
         }
@@ -275,7 +275,7 @@ on_every_server! {
             ("LOCK.RACQUIRE k o 100000 REQID a", 2),
             ("LOCK.RACQUIRE k o 100000 REQID b", 3),
             ("LOCK.RACQUIRE k o 100000 REQID b", 3),
-            // Without an id it is a hold more, and the last id is known still.
+            // A request without an id adds a hold, and the last id is still remembered.
             ("LOCK.RACQUIRE k o 100000", 4),
             ("LOCK.RACQUIRE k o 100000 REQID b", 4),
             ("LOCK.ACQUIRE k o 100000 REQID b", 4),
@@ -308,7 +308,7 @@ on_every_server! {
             assert_eq!(renewed, 1, "{ttl}");
         }
         assert_eq!(server.call("GET k"), record(token, 1, "o"));
-        // The lease is that of all holds.
+        // All holds of a re-entered lock share one lease.
         server.call("LOCK.RACQUIRE k o 1");
         assert_eq!(server.leased("k", 50_000, || server.call("LOCK.RENEW k o 50000")), 1);
         assert_eq!(server.call("GET k"), record(token, 2, "o"));
@@ -392,7 +392,7 @@ on_every_server! {
         }
     }
 
-    /// Nobody deletes the keys of expired leases here, so every command meets one.
+    /// Active expiry is off, so each command finds an expired key that has not been deleted yet.
     fn an_expired_lease_counts_as_none(flavour) {
         let server = Server::start(flavour);
         server.call("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -402,7 +402,7 @@ on_every_server! {
         outwait_a_millisecond();
         assert_eq!(server.dbsize(), 5);
         assert!(server.call("LOCK.ACQUIRE ACQUIRE other 100000").as_int() > held[0].as_int());
-        // Also for who held it before: its holds do not go on.
+        // The previous owner also starts afresh, with a new token and one hold.
         let token = server.call("LOCK.RACQUIRE RACQUIRE o 100000").as_int();
         assert!(token > held[1].as_int());
         assert_eq!(server.call("GET RACQUIRE"), record(token, 1, "o"));
@@ -444,7 +444,7 @@ on_every_server! {
         assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
     }
 
-    /// A record that a server wrote whose clock is ahead, or that somebody forged.
+    /// A stored token can lie in the future if it was forged, or written by a server whose clock is ahead.
     fn tokens_rise_over_every_record_that_a_command_reads(flavour) {
         let server = Server::start(flavour);
         acquire(&server, "k");
@@ -463,15 +463,15 @@ on_every_server! {
             last = acquire(&server, "k");
             assert!(last > ahead, "{reader}");
         }
-        // Also where it is the first that a server reads, and what it reads is its own.
+        // The same holds after a restart, when the server first reads a record that it wrote itself.
         server.call("LOCK.RACQUIRE k o 100000");
         let server = server.restart();
         assert_eq!(server.call("LOCK.RACQUIRE k o 100000"), last);
         assert!(acquire(&server, "other") > last);
     }
 
-    /// Whoever may write one key could put the tokens of all locks ahead, and databases that check them
-    /// would refuse right writes after the next restart, for as long.
+    /// Otherwise write access to one key could push the tokens of all locks far into the future. After a restart tokens
+    /// would fall back to the clock, and fenced databases would reject valid writes until it caught up.
     fn a_record_puts_the_tokens_of_others_ahead_by_seconds_at_most(flavour) {
         let server = Server::start(flavour);
         for reader in ["LOCK.INFO k", "LOCK.ACQUIRE k o 100000", "LOCK.RELEASE k o"] {
@@ -494,7 +494,7 @@ on_every_server! {
         let before = unix_micros();
         let token = acquire(&server, "other");
         assert!((before..=latest_server_micros()).contains(&token), "{token}");
-        // The lock itself is one: its holder can use it and give it back.
+        // The forged record is still a valid lock, which its owner can renew and release.
         assert_eq!(server.call("LOCK.RENEW k x 100000 TOKEN 9007199254740991"), 1);
         assert_eq!(server.call("LOCK.RACQUIRE k x 100000"), 9_007_199_254_740_991);
         assert_eq!(server.call("LOCK.RELEASE k x TOKEN 9007199254740991"), 1);
@@ -534,7 +534,7 @@ on_every_server! {
     fn names_and_owners_are_of_any_bytes(flavour) {
         let server = Server::start(flavour);
         let mut resp3 = server.raw_resp3();
-        // An empty key is a key as good as any, but nobody has an empty name.
+        // A key may be empty, but an owner may not.
         let keys = ODD_NAMES.into_iter().chain([&b""[..]]);
         for (key, owner) in keys.zip(ODD_NAMES.into_iter().rev().cycle()) {
             let shown = key.escape_ascii();
@@ -576,7 +576,7 @@ on_every_server! {
                 let options = options.replace('#', &id.to_string());
                 let command = format!("{command} k o 100000 {options}");
                 let token = server.call(&command).as_int();
-                // The request is known, so it was read; and so is the watchdog.
+                // The stored request id and the watchdog count show that both options were parsed.
                 let stored = format!("lk1r:{token}:1:3:{id}:o");
                 assert_eq!(server.call("GET k"), stored.as_str(), "{command}");
                 assert_eq!(watchdogs(), 1, "{command}");
@@ -592,7 +592,7 @@ on_every_server! {
                 assert_eq!(watchdogs(), 0, "{command}");
             }
         }
-        // What an option is followed by is its value, whatever it looks like.
+        // A value or an owner may look like the name of an option.
         let token = server.call("LOCK.ACQUIRE k o 100000 REQID BLOCK").as_int();
         assert_eq!(server.call("LOCK.ACQUIRE k o 100000 REQID BLOCK"), token);
         assert_eq!(server.call("LOCK.RELEASE k TOKEN"), 0);
@@ -632,7 +632,7 @@ on_every_server! {
             let (ttl, age) = (info.field("ttl").as_int(), info.field("age").as_int());
             let deadline = server.deadline("k");
             assert!((deadline - latest..=deadline - earliest).contains(&ttl), "{info:?}");
-            // The token is the moment of the grant.
+            // The token is the time of the grant in microseconds.
             let granted = token / 1_000;
             assert!((earliest - granted..=latest - granted).contains(&age), "{info:?}");
             let grant = map(&[
@@ -657,7 +657,7 @@ on_every_server! {
         server.call("PERSIST k");
         assert_eq!(resp3.call("LOCK.INFO k").field("ttl"), -1);
 
-        // RESP2 has the same in flat arrays.
+        // RESP2 returns the maps as flat arrays.
         let flat = server.call("LOCK.INFO k");
         assert_eq!(flat.items().len(), 20);
         let owners = Reply::Array(vec![Reply::bulk("o"), Reply::Int(2)]);

@@ -1,15 +1,14 @@
-//! Arguments that are wrong: one clear error that names the argument, whatever the key holds, and
-//! nothing else happens.
+//! An invalid argument gets an error that names it, whatever the key holds, and has no side effects.
 
 use testkit::{Reply, Server, ToWords, Words, on_every_server};
 
-/// A command with the arguments that it must have, and its options.
+/// A command with its required arguments, and the options that it accepts.
 struct Command {
     words: &'static str,
     options: &'static [&'static str],
 }
 
-/// Every command.
+/// The commands under test.
 const COMMANDS: [Command; 19] = [
     Command {
         words: "LOCK.ACQUIRE key owner 100000",
@@ -93,8 +92,8 @@ const COMMANDS: [Command; 19] = [
     },
 ];
 
-/// What stands at the place of each key when the tables are played: no lock, a lock of the owner's
-/// in every layout, somebody else's, no lock at all, and names that are unusual.
+/// Substitutes for the placeholder `key`: a free lock, the owner's lock in several layouts, another owner's lock,
+/// values that are not locks, and unusual names.
 const KEYS: [&[u8]; 12] = [
     b"free",
     b"held",
@@ -110,7 +109,7 @@ const KEYS: [&[u8]; 12] = [
     b"%s%n%s%n",
 ];
 
-/// Makes the keys.
+/// Creates those of [`KEYS`] that should exist.
 fn fill(server: &Server) {
     let owner = "owner";
     server.call(("LOCK.ACQUIRE", "held", owner, 1_000_000));
@@ -130,10 +129,11 @@ fn fill(server: &Server) {
     assert_eq!(server.dbsize(), 7);
 }
 
-/// A row of a table: a command and the error that it must be answered with.
+/// A command and its expected error.
 type Row = (Words, String);
 
-/// Plays the rows, with each of the keys where there is one, and sees that nothing comes of it.
+/// Runs each row, and asserts that it gets its error and has no side effects. A command whose first argument is `key`
+/// runs once for each of [`KEYS`].
 fn play(server: &Server, rows: impl IntoIterator<Item = Row>) {
     fill(server);
     let mut witness = server.witness();
@@ -165,12 +165,12 @@ fn play(server: &Server, rows: impl IntoIterator<Item = Row>) {
 }
 
 impl Command {
-    /// All words of the command, with these after them.
+    /// The command with `words` appended.
     fn and(&self, words: impl ToWords) -> Words {
         Words([self.words.to_words().0, words.to_words().0].concat())
     }
 
-    /// The command with another value for an argument, which stands in its place by name.
+    /// The command with the placeholder `place` replaced by `value`, or `None` if it has no such placeholder.
     fn with(&self, place: &str, value: &[u8]) -> Option<Words> {
         let mut words = self.words.to_words();
         let found = words.0.iter_mut().find(|word| *word == place.as_bytes())?;
@@ -179,7 +179,7 @@ impl Command {
     }
 }
 
-/// A row for each command that has such an argument, and for each of the values.
+/// Combines each of `values` with each command that has the placeholder `place`.
 fn rows_for<'v>(place: &str, values: &[(&'v [u8], &'v str)]) -> Vec<Row> {
     let row = |command: &Command, (value, error): &(&[u8], &str)| {
         Some((command.with(place, value)?, format!("ERR {error}")))
@@ -194,7 +194,7 @@ fn rows_for<'v>(place: &str, values: &[(&'v [u8], &'v str)]) -> Vec<Row> {
         .collect()
 }
 
-/// A row for each command that has such an option, and for each of its values.
+/// Combines each of `values` with each command that accepts `option`.
 fn rows_for_option(option: &str, values: &[(&[u8], &str)]) -> Vec<Row> {
     let has_it = |command: &&Command| {
         command
@@ -302,18 +302,18 @@ on_every_server! {
                 (b"%s%n", "%s%n"),
                 (b"a\r\nb", "a\\r\\nb"),
                 (b"\0\xff", "\\x00\\xff"),
-                // Just the beginning of it: the error is for people.
+                // A long word is truncated to keep the error readable.
                 (&[b'x'; 10_000], &"x".repeat(64)),
             ] {
                 let error = format!("ERR unknown option '{shown}'");
                 rows.push((command.and([word]), error.clone()));
                 rows.push((command.and([word, b"1"]), error.clone()));
-                // Also behind one that is right.
+                // The unknown option is also rejected after a valid one.
                 let option: Vec<&[u8]> =
                     command.options[0].split(' ').map(str::as_bytes).collect();
                 rows.push((command.and([&option[..], &[word]].concat()), error));
             }
-            // What is an option elsewhere is none here.
+            // Options of other commands are rejected.
             let has_limit = |option: &str| option == "LIMIT 5" && command.words.starts_with("LOCK.ACQUIRE");
             for option in [
                 "BLOCK 0", "WATCHDOG", "REQID r", "TOKEN 5", "COUNT 5", "SHARED", "LIMIT 5", "QUEUE 9",
@@ -334,7 +334,7 @@ on_every_server! {
         for command in &COMMANDS {
             for option in command.options {
                 let (word, value) = option.split_once(' ').unwrap_or((option, ""));
-                // In lower case alone, `KEY` would be taken for the placeholder.
+                // Spell the option `KEY` as `Key`, since `key` is the placeholder.
                 let to_lower = |text: &str| text.to_lowercase().replace("key", "Key");
                 let lower = to_lower(option);
                 let twice = format!("ERR option {word} is given twice");
@@ -346,7 +346,7 @@ on_every_server! {
                     rows.push((command.and(words), twice.clone()));
                 }
                 if value.is_empty() {
-                    // An option that has no value takes none.
+                    // A value after a flag is parsed as another option.
                     rows.push((command.and((word, "1")), "ERR unknown option '1'".to_owned()));
                 } else {
                     let without = format!("ERR option {word} needs a value");
@@ -479,7 +479,7 @@ on_every_server! {
         witness.saw_nothing("scripts of bad commands");
     }
 
-    /// Odd bytes are no bad input: they are owners and keys like any others, and name nobody here.
+    /// Owners and keys may contain any bytes. None of these owners holds a lock.
     fn odd_owners_are_answered_like_any_other(flavour) {
         let server = Server::start(flavour);
         fill(&server);

@@ -1,5 +1,4 @@
-//! Commands under a token: what runs and what does not, what is answered, with whose rights, and
-//! with which effects.
+//! `LOCK.GUARD`: which commands it runs, and their replies, permissions and effects.
 
 use testkit::guarding::{guard, is_denied, login, scripted};
 use testkit::{Raw, Reply, Server, ToWords, Words, on_every_server, unix_millis, wait_until};
@@ -19,7 +18,7 @@ fn share(server: &Server, lock: &str, owner: &str, ttl: i64) -> i64 {
         .as_int()
 }
 
-/// The answer to a token that does not hold the lock.
+/// The error for a token that does not hold the lock.
 fn not_held() -> Reply {
     Reply::Error("NOTHELD the token does not hold this lock".to_owned())
 }
@@ -36,7 +35,7 @@ fn counted(server: &Server, field: &str) -> u64 {
     server.info_number("lock", field)
 }
 
-/// How often a command ran, by a name in any case.
+/// The number of calls of `command` in `INFO commandstats`. The name is case-insensitive.
 fn calls(server: &Server, command: &str) -> u64 {
     let line = format!("cmdstat_{command}").to_lowercase();
     let info = server.info("commandstats");
@@ -89,7 +88,7 @@ on_every_server! {
             assert_eq!(server.call(guard("lock", token, command)), reply, "{command}");
         }
         assert_eq!(server.call("GET {lock}n"), "2");
-        // A lock that was locked once more is held by the same token until its last release.
+        // A re-entered lock keeps its token until the last release.
         assert_eq!(server.call(("LOCK.RACQUIRE", "lock", "o", LONG)), token);
         assert_eq!(server.call("LOCK.RELEASE lock o"), 1);
         assert_eq!(server.call(guard("lock", token, "INCR {lock}n")), 3);
@@ -172,7 +171,7 @@ on_every_server! {
         assert_eq!(elsewhere.call(guard("lock", token, "GET victim")), Reply::NilBulk);
     }
 
-    /// Whether the server has found the expired key by itself or not.
+    /// This holds even if the server has not deleted the expired key yet.
     fn an_expired_lease_guards_nothing(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
@@ -208,11 +207,11 @@ on_every_server! {
         for token in [tokens[0], tokens[2]] {
             assert_eq!(server.call(guard("lock", token, "GET {lock}k")), "v");
         }
-        // Another grant to the same owner is another token.
+        // A new grant to the same owner has a new token.
         let again = share(&server, "lock", "b", LONG);
         assert_eq!(server.call(guard("lock", tokens[1], "SET {lock}k w")), not_held());
         assert_eq!(server.call(guard("lock", again, "GET {lock}k")), "v");
-        // A key that is lost ends all shares.
+        // Deleting the key ends all shares.
         server.call("DEL lock");
         for token in [tokens[0], tokens[2], again] {
             assert_eq!(server.call(guard("lock", token, "SET {lock}k w")), not_held());
@@ -319,7 +318,7 @@ on_every_server! {
         assert_eq!(counted(&server, "lock_guarded"), 0);
     }
 
-    /// The names of subcommands are no names of commands.
+    /// The server's internal name for a subcommand, such as `client|list`, is not a valid command name.
     fn a_name_with_a_subcommand_in_it_runs_nothing(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -344,7 +343,7 @@ on_every_server! {
     }
 }
 
-/// Commands that wait or that are about the connection, and those that cannot run in scripts.
+/// Commands that a guard refuses: they may block, act on the connection, or are not allowed in scripts.
 const REFUSED: [&str; 84] = [
     "BLPOP {lock}list 0",
     "BRPOP {lock}list 0",
@@ -444,7 +443,7 @@ on_every_server! {
             let written = [command.to_owned(), command.to_lowercase(), odd_case(command)];
             for command in written {
                 let name = command.split(' ').next().unwrap();
-                // The token does not matter.
+                // The command is refused whether the token is valid or not.
                 for token in [token, 5] {
                     let reply = client.call(guard("lock", token, &command));
                     let error = format!("ERR command '{name}' can't run under LOCK.GUARD: ");
@@ -467,7 +466,7 @@ on_every_server! {
         assert_eq!(client.call("ACL USERS").items().len(), 1);
         assert_eq!(client.call("CONFIG GET maxmemory").items()[1], "0");
         assert_eq!(server.info("replication")["role"], "master");
-        // Not in a script either, where some of them would just not block.
+        // They are also refused in a script, where some of them would return without blocking.
         for command in ["BLPOP {lock}list 0", "XREAD STREAMS {lock}stream 0", "LOCK.ACQUIRE {lock}k o 100 BLOCK 0"] {
             let reply = server.call(scripted("pcall", &guard("lock", token, command)));
             assert!(reply.as_bytes().starts_with(b"ERR command '"), "{command}: {reply:?}");
@@ -475,7 +474,7 @@ on_every_server! {
         witness.saw_nothing("a refused command in a script");
     }
 
-    /// Each level of guards would take its share of the stack when the server asks for keys.
+    /// Extracting the keys of nested guards recursively could overflow the stack.
     fn guards_under_guards_are_refused_however_many_there_are(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -490,8 +489,8 @@ on_every_server! {
             assert_eq!(server.call(asked).to_words(), "lock", "{levels}");
         }
         witness.saw_nothing("nested guards");
-        // A server compares the names of commands up to a NUL, if they fall into the same place of
-        // its table. Which names do is another matter for each process.
+        // The server compares command names only up to a NUL if they hash to the same bucket. The hash seed differs per
+        // process, so try many names.
         let mut client = server.raw();
         let commands = (0..6_000).map(|number| {
             let name = format!("LOCK.GUARD\0{number}");
@@ -504,7 +503,7 @@ on_every_server! {
     }
 }
 
-/// The text with every other letter in the other case.
+/// Converts `text` to alternating lower and upper case.
 fn odd_case(text: &str) -> String {
     let flip = |(index, letter): (usize, char)| {
         if index % 2 == 0 {
@@ -608,7 +607,7 @@ on_every_server! {
                 let direct = client.call(command);
                 assert_eq!(direct.error_code(), None, "{command}: {direct:?}");
                 let guarded = client.call(guard("lock", token, command));
-                // Hashes have an order of their own for random fields, and locks grow older.
+                // These replies vary between calls (random order, the lock's age), so compare only their types.
                 if command.starts_with("HRANDFIELD") || command.starts_with("LOCK.INFO") {
                     assert_eq!(kind(&guarded), kind(&direct), "{command}");
                 } else {
@@ -616,7 +615,7 @@ on_every_server! {
                 }
             }
             assert_eq!(client.call(guard("lock", token, "LRANGE {lock}many 0 -1")).items().len(), 20_000);
-            // The connection is in step.
+            // No stray reply is left on the connection.
             assert_eq!(client.call("PING"), "PONG");
         }
         let mut client = server.raw_resp3();
@@ -654,7 +653,7 @@ on_every_server! {
     }
 }
 
-/// What kind of reply it is.
+/// The name of a reply's RESP type.
 fn kind(reply: &Reply) -> &'static str {
     match reply {
         Reply::Simple(_) => "simple",
@@ -683,7 +682,7 @@ on_every_server! {
             assert_eq!(server.call(guard("lock", token, renewal)), 1);
         });
         assert_eq!(server.call(guard("lock", token, "LOCK.RELEASE lock x")), 0);
-        // There is no connection to watch, since the server makes one up.
+        // A guarded command runs on a fake client, so `WATCHDOG` has no connection to watch.
         let watched = guard("lock", token, ("LOCK.RENEW", "lock", "o", LONG, "WATCHDOG"));
         assert_eq!(server.call(&watched).error_code(), Some("ERR"));
         let direct = ("LOCK.RENEW", "lock", "o", LONG, "WATCHDOG").to_words();
@@ -692,14 +691,14 @@ on_every_server! {
         assert_eq!(replies[2].items()[0].error_code(), Some("ERR"));
         assert!(server.call(scripted("pcall", &watched)).as_bytes().starts_with(b"ERR"));
         assert_eq!(counted(&server, "lock_watchdogs"), 0);
-        // A transaction has one.
+        // Without the guard, `WATCHDOG` works in a transaction.
         let mut client = server.raw();
         let replies = client.pipeline([&multi, &direct, &"EXEC".to_words()]);
         assert_eq!(replies[2].items()[0], 1);
         assert_eq!(counted(&server, "lock_watchdogs"), 1);
         client.close();
         wait_until("the watch to end", || counted(&server, "lock_watchdogs") == 0);
-        // Another lock, and another way to release several.
+        // A guard can release another lock, or several with `LOCK.MRELEASE`.
         let other = take(&server, "{lock}other");
         assert_eq!(server.call(guard("lock", token, "LOCK.RELEASE {lock}other o")), 1);
         assert_eq!(server.call(guard("{lock}other", other, "GET {lock}k")), not_held());
@@ -732,8 +731,7 @@ on_every_server! {
         assert_eq!(counted(&server, "lock_handovers"), 2);
     }
 
-    /// A guarded command can write the key of the lock itself. That wakes who waits for it, as if
-    /// the command had come by itself.
+    /// A guarded command can modify the lock's own key. This wakes waiters just as the unguarded command would.
     fn a_guarded_command_that_ends_the_lock_wakes_who_waits(flavour) {
         let server = Server::start(flavour);
         for command in [
@@ -763,7 +761,7 @@ on_every_server! {
             let reply = client.call(guard("lock", token, command));
             assert_eq!(reply.error_code(), None, "{command}: {reply:?}");
             if command.starts_with("MSET") {
-                // A plain lock is in its place.
+                // `MSET` has replaced the lock with a plain string, which counts as a foreign lock.
                 assert_eq!(client.call(guard("lock", token, "SET {lock}k w")), not_held());
                 assert_eq!(server.blocked_clients(), 1);
                 assert_eq!(server.call("DEL lock"), 1);
@@ -783,7 +781,7 @@ on_every_server! {
         let mut waiter = server.raw();
         waiter.send(("LOCK.ACQUIRE", "lock", "waiter", LONG, "BLOCK", 0));
         server.wait_for_blocked(1);
-        // In one step with the deletion, before the module was told of it.
+        // The guard runs in the same transaction as the `DEL`, before the module's deferred recheck.
         let replies = server.raw().pipeline([
             "MULTI".to_words(),
             "DEL lock".to_words(),
@@ -815,13 +813,13 @@ on_every_server! {
         assert_eq!(items[3], 1);
         assert_eq!(items[4], not_held());
         assert_eq!(server.call("GET {lock}k"), "v");
-        // Too few arguments are found when the command is queued.
+        // A wrong arity is rejected when the command is queued.
         client.call("MULTI");
         assert_eq!(client.call("LOCK.GUARD lock 5").error_code(), Some("ERR"));
         assert_eq!(client.call("EXEC").error_code(), Some("EXECABORT"));
     }
 
-    /// Within one script the clock may stand still, but what the script itself did is seen.
+    /// The server's clock may be frozen during a script, but a guard sees the script's own writes.
     fn scripts_and_functions_run_guarded_commands(flavour) {
         let server = Server::start(flavour);
         fill(&server);
@@ -880,7 +878,7 @@ on_every_server! {
         let set = vec![b"SET".to_vec(), tagged(&long), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
         assert_eq!(server.call(("GET", tagged(&long))), "v");
-        // A key of that many bars would be that many parts of a name.
+        // `COMMAND INFO` splits names at `|`, so looking this key up as a subcommand would stall the server.
         let bars = tagged(&vec![b'|'; 2_000_000]);
         let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
@@ -895,7 +893,7 @@ on_every_server! {
         assert_eq!(server.call("GET {lock}key:9998"), "{lock}key:9999");
         "DEL".clone_into(&mut set[0]);
         assert_eq!(server.call(guard("lock", token, &set)), 5_000);
-        // The key of a lock may be anything, too.
+        // The lock's key may also have any bytes and length.
         for lock in [&b""[..], b"\0\xff\r\n", b"%s%n", &vec![b'x'; 1_000_000]] {
             let token = server.call(("LOCK.ACQUIRE", lock, "o", LONG)).as_int();
             assert_eq!(server.call(guard(lock, token, ("EXISTS", lock))), 1);
@@ -917,7 +915,7 @@ on_every_server! {
         assert_eq!(client.call(guard("lock", token, "SET {lock}k v")), "OK");
         assert_eq!(client.call(guard("lock", token, "SUBSCRIBE d")).error_code(), Some("ERR"));
         assert_eq!(server.call("PUBSUB CHANNELS").to_words(), "c");
-        // Whether a message of its own comes before the reply depends on the server.
+        // Servers differ in whether a client's own message arrives before the reply to `PUBLISH`.
         client.send(guard("lock", token, "PUBLISH c hello"));
         let (messages, replies): (Vec<Reply>, Vec<Reply>) = [client.read(), client.read()]
             .into_iter()
@@ -946,7 +944,7 @@ on_every_server! {
         server.call("MSET {lock}mine:a 1 {lock}other 1 {lock}ro 1 {lock}wo 1");
         let users = server.call("ACL LIST");
         let mut witness = server.witness();
-        // Rules, commands that are denied, and those that are not and change nothing.
+        // Each case has ACL rules, denied commands, and allowed commands that change nothing.
         let cases: [(&str, &[&str], &[&str]); 11] = [
             (
                 "+lock.guard +get ~*",
@@ -999,11 +997,11 @@ on_every_server! {
                 assert!(is_denied(flavour, &reply)
                     || reply.error_code().is_some()
                     || is_denied(flavour, &reply.items()[0]), "{rules}: {command}: {reply:?}");
-                // The rights in a script are those of its caller.
+                // A script has the permissions of its caller.
                 assert_eq!(server.call("ACL SETUSER user +eval"), "OK");
                 let reply = client.call(scripted("pcall", &command));
                 let text = Reply::Error(String::from_utf8_lossy(reply.as_bytes()).into_owned());
-                // The right to a key of the guard's is looked at by the script already.
+                // The script engine may deny the guard before it runs, with a different error.
                 let is_error = is_denied(flavour, &text)
                     || text.as_text().starts_with("ERR ACL failure in script: ")
                     || flavour.is("redis-7.0")
@@ -1029,7 +1027,7 @@ on_every_server! {
         let mut client = login(&server, "user", "+lock.guard +set +get %R~lock %W~{lock}wo (+incr ~{lock}n ~lock)");
         assert_eq!(client.call(guard("lock", token, "SET {lock}wo v")), "OK");
         assert!(is_denied(flavour, &client.call(guard("lock", token, "GET {lock}wo"))));
-        // By another selector than that of the guard.
+        // `INCR` is allowed by a different ACL selector than `LOCK.GUARD`.
         assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 1);
         let mut client = login(&server, "user", "+lock.guard ~lock ~{lock}n (+incr ~{lock}n)");
         assert_eq!(client.call(guard("lock", token, "INCR {lock}n")), 2);
@@ -1072,7 +1070,8 @@ on_every_server! {
 }
 
 on_every_server! {
-    /// The rights to the other keys are looked at when the command runs, and their slots by the module.
+    /// A guard declares only the lock's key. Access to the other keys is checked when the inner command runs, and the
+    /// module checks their slots.
     fn the_server_knows_the_lock_of_a_guard(flavour) {
         let server = Server::start(flavour);
         let mut witness = server.witness();
@@ -1106,7 +1105,7 @@ on_every_server! {
         assert_eq!(server.call(guard("{a}lock", token, "MSET {a}k v {a}l v")), "OK");
         assert_eq!(server.call(guard("{a}lock", token, "PUBLISH c m")), 0);
         let stored = server.snapshot();
-        // The guard sees the first key of such a command, and the command looks at the others itself.
+        // The guard checks only the first key of `LOCK.MRELEASE`, which checks the others itself.
         let several = guard("{a}lock", token, "LOCK.MRELEASE 2 {a}k {b}k o");
         assert_eq!(server.call(several).error_code(), Some("CROSSSLOT"));
         for command in ["LOCK.RELEASE {b}k o", "SET {b}k v", "MSET {a}k w {b}k v", "DEL {b}k", "SET away v", "GET {b}k"] {
@@ -1130,7 +1129,7 @@ on_every_server! {
     }
 }
 
-/// Commands on `k` and `l`, with what makes the keys before them.
+/// Pairs of a setup command, which may be empty, and the command under test.
 const WRITES: [(&str, &str); 26] = [
     ("", "SET {lock}k v"),
     ("", "SET {lock}k v PX 1000000"),
@@ -1163,7 +1162,7 @@ const WRITES: [(&str, &str); 26] = [
     ),
 ];
 
-/// Commands without those that mark a step of several, and deadlines by a word.
+/// Formats `commands` for comparison, replacing each timestamp with `$deadline`.
 fn effects(commands: &[Words]) -> Vec<String> {
     let is_time = |word: &str| word.len() == 13 && word.bytes().all(|byte| byte.is_ascii_digit());
     commands
@@ -1179,7 +1178,7 @@ fn effects(commands: &[Words]) -> Vec<String> {
 }
 
 on_every_server! {
-    /// To replicas, to the append only file, and to those who listen.
+    /// Covers replication, the append-only file and keyspace notifications.
     fn effects_are_those_of_the_command_itself(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = take(&server, "lock");
@@ -1213,7 +1212,7 @@ on_every_server! {
         assert!(all.len() > WRITES.len());
         server.call(guard("lock", token, "FLUSHDB"));
         assert_eq!(effects(&witness.saw().0), ["flushdb".to_owned()].map(|name| {
-            // The server keeps the case in which it was written.
+            // The server replicates the command's name in the case that the client used.
             name.to_uppercase()
         }));
         for command in server.aof_commands() {
@@ -1225,7 +1224,7 @@ on_every_server! {
         assert_eq!(server.kill().start().snapshot(), stored);
     }
 
-    /// What the guard itself has to do and the command are one step for replicas, too.
+    /// The guard's cleanup and the guarded command are replicated in one transaction.
     fn a_guard_that_ends_an_expired_share_is_one_step_with_its_command(flavour) {
         let server = Server::start(flavour);
         let token = share(&server, "lock", "b", LONG);
@@ -1257,7 +1256,7 @@ on_every_server! {
             let reply = replica.call(guard("lock", token, command));
             assert_eq!(reply.error_code(), Some("READONLY"), "{command}");
         }
-        // The token is good where the lock went.
+        // The token stays valid on the promoted replica.
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
         assert_eq!(replica.call(guard("lock", token, "SET {lock}k w")), "OK");
         assert_eq!(replica.call(guard("lock", token + 1, "SET {lock}k x")), not_held());
@@ -1267,7 +1266,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         server.call("SET {lock}k v");
-        // Newer servers let nobody subscribe any more when there is no memory.
+        // Subscribe first: newer servers refuse subscriptions when they are out of memory.
         let mut witness = server.witness();
         assert_eq!(server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1"), "OK");
         for command in ["SET {lock}x v", "LPUSH {lock}x v", "SET lock x", "APPEND {lock}k x"] {
@@ -1358,7 +1357,7 @@ on_every_server! {
         assert!(server.call("INFO everything").as_text().contains("lock_guarded:3"));
     }
 
-    /// The server's own names count, and without `COMMAND` nobody can tell what a command is.
+    /// A guard looks commands up with `COMMAND`, so it follows `rename-command`.
     fn renamed_commands_are_guarded_by_their_new_names(flavour) {
         let server = Server::build(flavour)
             .without_follower()
@@ -1413,7 +1412,7 @@ on_every_server! {
         assert_eq!(target.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
-    /// The key is what counts, however it came there.
+    /// A guard depends only on the key's value, however it was written.
     fn a_lock_that_is_copied_or_restored_keeps_its_token(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -1431,8 +1430,8 @@ on_every_server! {
         assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
-    /// Valkey loses the answers of some that are called by a module while it listens to events, which
-    /// it does for as long as somebody waits. Without an answer all that follow would be one too early.
+    /// Valkey drops the error replies of some commands that a module calls while it is subscribed to keyspace events,
+    /// as this module is while a lock has waiters. A missing reply would shift all later replies by one.
     fn a_guarded_command_that_fails_while_somebody_waits_is_answered(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -1453,7 +1452,7 @@ on_every_server! {
                 other => panic!("{command}: {other:?}"),
             }
             assert_eq!(client.read(), "next", "{command}");
-            // Nor is what was lost found in the answer of the next who has to wait.
+            // The dropped reply must not leak to the next client that blocks.
             other.send("LOCK.ACQUIRE contended q 1000 BLOCK 1");
             other.send("ECHO next");
             assert!(other.read().is_nil(), "{command}");
@@ -1479,7 +1478,7 @@ on_every_server! {
             client.send(guard("lock", token, "LRANGE {lock}list 0 -1"));
             client.close();
         }
-        // A reply that is more than the server keeps for a client.
+        // A reply that exceeds the client's output buffer limit.
         let limit = ("CONFIG", "SET", "client-output-buffer-limit", "normal 100000 0 0");
         assert_eq!(server.call(limit), "OK");
         let mut client = server.raw();

@@ -14,7 +14,7 @@ fn with_worker(flavour: Flavour) -> (Server, i64) {
     (server, token)
 }
 
-/// Waits until the server has dealt with all clients that were blocked, by blocking one more behind them.
+/// Waits until the server has processed all blocked clients, by running one more blocking command.
 fn settle(server: &Server) {
     server.call("WORK.BLUNT {lock}settled");
 }
@@ -123,7 +123,7 @@ on_every_server! {
         server.load_relay();
         let guarded = guard("lock", take(&server), "RELAY MODULE UNLOAD lock");
         let mut client = server.raw();
-        // The server refuses by itself while a timer of the module is pending.
+        // Retry, since the server gives its own error while a module timer is pending.
         wait_until("the module to refuse", || client.call(&guarded).as_text().contains("not possible"));
         assert_eq!(client.call("MULTI"), "OK");
         client.call(&guarded);

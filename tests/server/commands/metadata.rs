@@ -1,4 +1,4 @@
-//! What the commands say of themselves: to clients, to proxies, to `redis-cli`, and to the ACL.
+//! Command metadata, as used by clients, proxies, `redis-cli` and ACLs.
 
 use std::io::{Read, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -8,7 +8,7 @@ use std::thread;
 use testkit::commands::COMMANDS;
 use testkit::{Raw, Reply, Server, is_deprecated, on_every_server, wait_until};
 
-/// A reply as one line, with brackets around what is inside another.
+/// Formats a reply as one line, with nested arrays in parentheses.
 fn text(reply: &Reply) -> String {
     match reply {
         Reply::Int(number) => number.to_string(),
@@ -26,7 +26,7 @@ fn text(reply: &Reply) -> String {
     }
 }
 
-/// Whether the ACL let a command pass; what comes of it does not matter.
+/// Whether the ACL allows `command`. Other errors are ignored.
 fn is_allowed(client: &mut Raw, command: &[String]) -> bool {
     client.call(command).error_code() != Some("NOPERM")
 }
@@ -49,9 +49,9 @@ struct Cli {
 }
 
 impl Cli {
-    /// Starts it, in a terminal that `script` makes, and waits for its prompt.
+    /// Starts `redis-cli` in a pseudo-terminal created by `script`, and waits for its prompt.
     fn start(server: &Server) -> Self {
-        // Without a width it would ask the terminal, and there is nobody to answer.
+        // Without a width, `redis-cli` would query the terminal and never get a reply.
         let command = format!("stty cols 200; exec redis-cli -p {}", server.port());
         let mut process = Command::new("script")
             .args(["--quiet", "--return", "--command", &command, "/dev/null"])
@@ -82,7 +82,7 @@ impl Cli {
         cli
     }
 
-    /// Waits until the screen shows this, after what it was looked at for before.
+    /// Waits until the output since the previous call contains `wanted`.
     fn wait_for(&mut self, wanted: &str) {
         wait_until(&format!("redis-cli to show {wanted:?}"), || {
             for bytes in self.screen.try_iter() {
@@ -102,7 +102,7 @@ impl Cli {
 
 impl Drop for Cli {
     fn drop(&mut self) {
-        // The terminal goes with `script`, and `redis-cli` with its terminal.
+        // Killing `script` closes the terminal, which ends `redis-cli`.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -145,7 +145,7 @@ on_every_server! {
         }
     }
 
-    // python-redis-lock#59, node-redlock#64. Proxies and cluster clients find a key in this way.
+    // python-redis-lock#59, node-redlock#64. Proxies and cluster clients find keys with `COMMAND GETKEYS`.
     fn the_key_of_every_command_is_found(flavour) {
         let server = Server::start(flavour);
         for command in COMMANDS {
@@ -160,7 +160,7 @@ on_every_server! {
                 assert_eq!(keys.error_code(), Some("ERR"), "{words:?}: {keys:?}");
                 assert_eq!(flags.error_code(), Some("ERR"), "{words:?}: {flags:?}");
             } else {
-                // The first of several is found in two ways.
+                // A multi-key command reports its first key twice, since two key specs match it.
                 let times = if command.has_several() { 2 } else { 1 };
                 assert_eq!(text(&keys), vec!["k"; times].join(" "), "{words:?}");
                 let key = format!("(k ({}))", command.key);
@@ -169,8 +169,8 @@ on_every_server! {
         }
     }
 
-    // python-redis-lock#59, node-redlock#64. This node has no slots, so it knows of every key that
-    // is declared that it is not there.
+    // python-redis-lock#59, node-redlock#64. This node has no slots, so it refuses exactly the commands that declare a
+    // key.
     fn a_node_of_a_cluster_serves_no_key_of_a_slot_that_it_has_not(flavour) {
         let server = Server::build(flavour).config("cluster-enabled", "yes").start();
         for command in COMMANDS {
@@ -201,7 +201,7 @@ on_every_server! {
             for command in ["GET lock:1", "DEL lock:1", "SET lock:1 v", "KEYS *", "CONFIG GET *"] {
                 assert_eq!(client.call(command).error_code(), Some("NOPERM"), "{command}");
             }
-            // Nor by way of a script, were that allowed.
+            // A script cannot bypass the key patterns either.
             server.call("ACL SETUSER worker +eval");
             let script = "return redis.pcall('LOCK.ACQUIRE', 'other', 'o', 1)";
             let reply = client.call(("EVAL", script, 0));
@@ -210,8 +210,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0, "the last of them release what the first acquired");
     }
 
-    /// Who may only read keys may look at locks; who may only write them can neither look nor
-    /// lock, because each answer tells something of what a key holds.
+    /// Read access allows inspecting locks. Write-only access allows no lock command, because every reply reveals
+    /// something about the key's value.
     fn a_key_that_may_only_be_read_may_be_looked_at(flavour) {
         let server = Server::start(flavour);
         for (rules, may_use) in [
@@ -247,7 +247,7 @@ on_every_server! {
             for name in [command.name.to_owned(), command.name.to_lowercase()] {
                 let typed = format!("{name} ");
                 cli.press(&typed);
-                // It sets no spaces around the bars.
+                // `redis-cli` prints no spaces around `|`.
                 cli.wait_for(&hinted(&typed, &command.syntax.replace(" | ", "|")));
                 // Ctrl-U empties the line.
                 cli.press("\x15");

@@ -1,5 +1,5 @@
-//! Several locks at once: `LOCK.MACQUIRE`, `LOCK.MRELEASE` and `LOCK.MRENEW`. All of the locks or
-//! none of them, under one token; and who waits for them holds nothing and is not overtaken.
+//! `LOCK.MACQUIRE`, `LOCK.MRELEASE` and `LOCK.MRENEW`. A multi-key request gets all its locks under one token, or none.
+//! While it waits, it holds nothing and is not overtaken.
 
 use std::thread;
 use std::time::Instant;
@@ -21,18 +21,18 @@ fn acquire(keys: &str, owner: &str) -> String {
     format!("LOCK.MACQUIRE {numkeys} {keys} {owner} {LONG}")
 }
 
-/// A client that stands last in the queue of each of these locks.
+/// Queues a multi-key request for `keys`, and returns the blocked client.
 fn wait_for_all(server: &Server, keys: &str, owner: &str) -> Raw {
     waiter(server, format!("{} BLOCK 0", acquire(keys, owner)))
 }
 
-/// A client that stands last in the queue of one lock, as it is asked for in `mode`.
+/// Queues a request for `key` in `mode`, and returns the blocked client.
 fn wait_for_one(server: &Server, key: &str, owner: &str, mode: &str) -> Raw {
     let request = format!("LOCK.ACQUIRE {key} {owner} {LONG} BLOCK 0 {mode}");
     waiter(server, request)
 }
 
-/// Asserts that an owner has all of these locks by one grant, with a lease that counts from it.
+/// Asserts that `owner` holds all `keys` under `token`, with leases that started at the grant.
 fn assert_granted(server: &Server, keys: &str, owner: &str, token: i64) {
     for key in keys.split(' ') {
         let record = format!("lk1:{token}:1:{owner}");
@@ -41,7 +41,7 @@ fn assert_granted(server: &Server, keys: &str, owner: &str, token: i64) {
     }
 }
 
-/// Reads the grant of locks to a client that waited for them. Returns the token.
+/// Reads a waiter's reply, asserts that it was granted all `keys`, and returns the token.
 fn granted(server: &Server, client: &mut Raw, keys: &str, owner: &str) -> i64 {
     let token = client.read().as_int();
     assert_granted(server, keys, owner, token);
@@ -62,18 +62,18 @@ fn queue(server: &Server, key: &str) -> Words {
     Words(queue.items().iter().map(owner).collect())
 }
 
-/// The number of a client that stands first in the queue of a lock.
+/// The client id of the first waiter for `key`.
 fn first_client(server: &Server, key: &str) -> i64 {
     let queue = server.call(("LOCK.QUEUE", key));
     queue.items()[0].field("client-id").as_int()
 }
 
-/// A reply of numbers.
+/// An array reply of integers.
 fn numbers(numbers: impl IntoIterator<Item = i64>) -> Reply {
     Reply::Array(numbers.into_iter().map(Reply::Int).collect())
 }
 
-/// The last reply of commands that are run in a transaction.
+/// Runs `commands` in a transaction and returns their replies.
 fn transaction(server: &Server, commands: &[&str]) -> Vec<Reply> {
     let mut client = server.raw();
     client.call("MULTI");
@@ -83,7 +83,7 @@ fn transaction(server: &Server, commands: &[&str]) -> Vec<Reply> {
     client.call("EXEC").items().to_vec()
 }
 
-/// What keeps a lock from being taken, and the commands that make it so.
+/// The ways in which a lock can be held, each with a command that sets it up.
 const TAKEN: [(&str, &str); 7] = [
     ("held", "LOCK.ACQUIRE {x}taken h 600000"),
     ("shared", "LOCK.ACQUIRE {x}taken h 600000 SHARED"),
@@ -94,7 +94,7 @@ const TAKEN: [(&str, &str); 7] = [
     ("the asker's own", "LOCK.ACQUIRE {x}taken o 600000"),
 ];
 
-/// How a hold of `x` by `a` ends.
+/// Command sequences that end the hold of owner `a` on lock `x`.
 const ENDS: [&[&str]; 8] = [
     &["LOCK.RELEASE x a"],
     &["LOCK.MRELEASE 1 x a"],
@@ -106,7 +106,8 @@ const ENDS: [&[&str]; 8] = [
     &["RENAME x {x}elsewhere", "DEL {x}elsewhere"],
 ];
 
-/// How a client leaves its queues, and what it is told: nil, an error, or nothing any more.
+/// The ways in which a client leaves its queues, each with its reply: nil, an error code, or `None` if it is
+/// disconnected.
 const WAYS: [(&str, Option<&str>); 6] = [
     (TIME_OUT, Some("nil")),
     ("CLIENT UNBLOCK $id", Some("nil")),
@@ -118,7 +119,7 @@ const WAYS: [(&str, Option<&str>); 6] = [
 const TIME_OUT: &str = "its time is over";
 const HANG_UP: &str = "it hangs up";
 
-/// Sends a request and waits until it stands in the queue of `key` or is answered.
+/// Sends a request and waits until it is queued on `key` or has a reply.
 fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str) {
     client.send(request);
     wait_until("the request to be seen", || {
@@ -128,8 +129,7 @@ fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str)
 }
 
 on_every_server! {
-    /// Each release lets the one who waits for all of them look whether it can have them. If it looked
-    /// at all of them each time, this would take minutes.
+    /// Each release rechecks the multi-key waiter. If every recheck read all its locks, this would take minutes.
     fn locks_are_given_up_one_by_one_before_one_who_waits_for_thousands(flavour) {
         const LOCKS: usize = 5_000;
         let server = Server::start(flavour);
@@ -148,7 +148,7 @@ on_every_server! {
             }
             let started = Instant::now();
             release(&server, &released.join(" "), "a");
-            // To look at all locks whenever one is given up would take thousands of times as long.
+            // Reading all locks on every release would take thousands of times as long.
             assert!(started.elapsed() < 100 * of_taking, "{order}: {:?}", started.elapsed());
             assert!(b.read().as_int() > 0, "{order}");
             release(&server, &keys.join(" "), "b");
@@ -168,7 +168,7 @@ on_every_server! {
         release(&server, "{x}z x {x}y", "o");
         assert_eq!(server.dbsize(), 0);
         assert!(take(&server, "{x}y", "o") > token);
-        // Options change nothing of what is free.
+        // Free locks are granted in the same way with `WATCHDOG` and `BLOCK`.
         let later = server.call("lock.macquire 2 x {x}z o 600000 watchdog block 0").as_int();
         assert_granted(&server, "x {x}z", "o", later);
         release(&server, "x {x}z", "o");
@@ -183,7 +183,7 @@ on_every_server! {
         };
         assert_eq!(owner.as_bytes().len(), 36);
         assert_granted(&server, "x {x}y", owner.as_text(), token.as_int());
-        // One who waits is told as well.
+        // A waiter's reply also contains the generated owner.
         let mut waiting = wait_for_all(&server, "{x}y x", "*");
         let line = server.call("LOCK.QUEUE x").items()[0].clone();
         release(&server, "x {x}y", owner.as_text());
@@ -209,7 +209,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Whatever is wrong with the arguments, the keys are not looked at.
+    /// Arguments are validated before any key is read.
     fn wrong_arguments_are_named_and_change_nothing(flavour) {
         let server = Server::start(flavour);
         for command in ["LOCK.ACQUIRE {x}held o 600000", "RPUSH {x}list v"] {
@@ -268,7 +268,7 @@ on_every_server! {
             ("MACQUIRE 2 {x}held {x}free o 5 LIMIT 2", "ERR unknown option 'LIMIT'".to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 5 TOKEN 5", "ERR unknown option 'TOKEN'".to_owned()),
             ("MACQUIRE 2 {x}held {x}free o 5 BLOCK 0 more", "ERR unknown option 'more'".to_owned()),
-            // The name of a key too few, and the owner stands where the ttl should.
+            // `numkeys` is one too low, so the owner is parsed as the ttl.
             ("MACQUIRE 1 {x}held {x}free o 5", ttl.to_owned()),
         ] {
             rows.push((format!("LOCK.{command}"), error));
@@ -290,7 +290,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// What is no lock is an error for all, wherever it stands.
+    /// A key of the wrong type fails the whole command, in any position.
     fn a_key_that_is_no_lock_leaves_the_others_as_they_are(flavour) {
         let server = Server::start(flavour);
         take(&server, "x {x}y", "o");
@@ -340,7 +340,7 @@ on_every_server! {
         let all = "x {x}other {x}none {x}twice {x}plain {x}hash {x}shared {x}theirs {x}y";
         let reply = server.call(format!("LOCK.MRELEASE 9 {all} o"));
         assert_eq!(reply, numbers([1, 0, -1, 1, 1, 1, 1, 0, 1]));
-        // One hold of each has ended.
+        // Only one hold of `o` was released on each lock.
         for (key, owner, holds) in
             [("{x}other", "p", 1), ("{x}twice", "o", 1), ("{x}hash", "o", 1), ("{x}shared", "p", 1)]
         {
@@ -366,7 +366,7 @@ on_every_server! {
         ] {
             assert_eq!(server.call(command).error_code(), None, "{command}");
         }
-        // Longer than the lease is, and shorter.
+        // First lengthen the leases, then shorten them.
         for ttl in [900_000, 300_000] {
             let renew = format!("LOCK.MRENEW 7 x {{x}}other {{x}}none {{x}}plain {{x}}hash {{x}}shared {{x}}y o {ttl}");
             let mut deadlines = Vec::new();
@@ -380,7 +380,7 @@ on_every_server! {
         }
         assert_eq!(server.info_number("lock", "lock_renewals"), 50);
         assert_eq!(server.info_number("lock", "lock_stale_renewals"), 20);
-        // The holds are those that they were.
+        // Renewal does not change the hold counts.
         assert_held(&server, "{x}hash", "o", 2);
         release(&server, "x {x}y", "o");
     }
@@ -388,7 +388,7 @@ on_every_server! {
     fn each_lock_is_a_lock_of_its_own(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "x {x}y {x}z", "o");
-        // Some of them are released, renewed and entered again, and the others are not.
+        // Renewing, re-entering or releasing one of the locks does not affect the others.
         server.leased("x", 900_000, || {
             assert_eq!(server.call(format!("LOCK.RENEW x o 900000 TOKEN {token}")), 1);
         });
@@ -398,7 +398,7 @@ on_every_server! {
         assert_eq!(server.call(format!("LOCK.RELEASE {{x}}z o TOKEN {token}")), 1);
         assert_eq!(server.call("LOCK.MRELEASE 3 x {x}y {x}z o"), numbers([1, 1, -1]));
         assert_granted(&server, "{x}y", "o", token);
-        // What is held is refused to its owner too, without harm.
+        // `LOCK.MACQUIRE` is not reentrant: the holder is refused and keeps its lock.
         assert_eq!(server.call(acquire("{x}z {x}y x", "o")), Reply::NilBulk);
         assert_granted(&server, "{x}y", "o", token);
         assert_eq!(server.dbsize(), 1);
@@ -423,7 +423,7 @@ on_every_server! {
         assert_granted(&server, "x {x}y {x}z", "p", replies[3].as_int());
     }
 
-    /// One plain command for each lock, in one transaction: a replica has all of them or none, too.
+    /// Each lock is replicated as one native command, all in one transaction, so a replica also has all locks or none.
     fn all_that_is_written_is_one_transaction_of_plain_commands(flavour) {
         let server = Server::build(flavour).aof().start();
         let bare = Server::build(flavour).without_module().start();
@@ -491,7 +491,7 @@ on_every_server! {
         let mut aof = server.aof_commands();
         aof.retain(|command| command.text(0) != "SELECT");
         assert_eq!(aof, replicated);
-        // All of it is there after a restart, and is the same lock.
+        // The locks survive a restart unchanged.
         let before = server.snapshot();
         let server = server.kill().start();
         assert_eq!(server.snapshot(), before);
@@ -513,8 +513,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// Nothing is held for the sake of one who waits, and it is granted as soon as the last of its
-    /// locks is free, however that comes.
+    /// A multi-key waiter holds nothing, and is granted as soon as its last lock becomes free for any reason.
     fn who_waits_is_granted_when_the_last_lock_is_free(flavour) {
         let server = Server::start(flavour);
         for end in ENDS {
@@ -551,7 +550,7 @@ on_every_server! {
             assert_eq!(server.call(take).error_code(), None, "{what}");
             assert!(server.call("LOCK.ACQUIRE {x}y r 600000 SHARED").as_int() > 0);
             let mut client = wait_for_all(&server, "x {x}y", "m");
-            // Who would share waits behind it.
+            // A reader queues behind the multi-key request.
             let mut reader = wait_for_one(&server, "{x}y", "s", "SHARED");
             assert_eq!(server.call(end).error_code(), None, "{what}");
             assert!(!client.has_reply(), "{what}");
@@ -625,9 +624,9 @@ on_every_server! {
             }
         }
         witness.saw_nothing("the newcomers");
-        // One who is content to wait gets in line, and has the turn after.
+        // A blocking request queues behind the multi-key request.
         let mut second = wait_for_one(&server, "{x}free", "n", "");
-        // In the step in which all are free, too.
+        // A request pipelined right after the release cannot overtake either.
         let turn = ["LOCK.RELEASE x a", "LOCK.ACQUIRE x z 600000", "LOCK.ACQUIRE {x}free z 600000"];
         let replies = newcomer.pipeline(turn);
         assert_eq!(replies, [Reply::Int(1), Reply::NilBulk, Reply::NilBulk]);
@@ -652,7 +651,7 @@ on_every_server! {
         assert!(!c.has_reply());
         let at = token / 1_000 + LONG;
         let writes = stream.writes(&server);
-        // What is free for no time is deleted before it is written again.
+        // `x` is released first and deleted. Releasing `y` then hands over both locks.
         let set = |key: &str| format!("SET {key} lk1:{token}:1:b PXAT {at}");
         assert_eq!(writes.len(), 5, "{writes:?}");
         assert_eq!(writes[..2], ["MULTI", "DEL x"]);
@@ -670,7 +669,7 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_handovers"), 2);
         replica.wait_in_sync_with(&server);
         assert_eq!(server.snapshot(), replica.snapshot());
-        // Nobody sees a moment in between.
+        // Not even the same transaction sees the locks free between the two holders.
         let replies = transaction(
             &server,
             &["LOCK.MRELEASE 2 {x}y x b", "EXISTS x {x}y {x}z", "LOCK.MACQUIRE 1 {x}z d 600000"],
@@ -683,7 +682,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Each takes the locks in its own order, as no careful program would.
+    /// Each thread lists the locks in a different order, which could deadlock if they were taken one by one.
     fn opposite_orders_are_no_deadlock(flavour) {
         const ROUNDS: i64 = 60;
         const ORDERS: [&str; 6] = ["x {x}y", "{x}y x", "x {x}y {x}z", "{x}z {x}y x", "{x}z x", "{x}y"];
@@ -699,7 +698,7 @@ on_every_server! {
                         let request = format!("{} BLOCK 0", acquire(keys, &owner));
                         assert!(client.call(request).as_int() > 0);
                         for key in keys.split(' ') {
-                            // Two holders at a time would lose a step of the sum.
+                            // Two concurrent holders would lose an increment.
                             let sum = format!("sum:{key}");
                             let seen: i64 = client.call(("GET", &sum)).as_text().parse().unwrap();
                             client.call(("SET", &sum, seen + 1));
@@ -720,7 +719,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// A place in the queue of a free lock keeps nobody away any longer than it is there.
+    /// When a multi-key waiter leaves, its free locks go to the requests queued behind it.
     fn who_leaves_lets_those_behind_have_what_is_free(flavour) {
         let server = Server::start(flavour);
         for way in WAYS {
@@ -818,7 +817,7 @@ on_every_server! {
             let mut copies = [waiter(&server, request), waiter(&server, request)];
             let mut again = waiter(&server, "LOCK.RACQUIRE x m 600000 BLOCK 0");
             if is_killed {
-                // What was granted on top of it stays.
+                // The killed client's grant is undone, but the re-entries granted with it remain.
                 let kill = format!("CLIENT KILL ID {}", first_client(&server, "x"));
                 transaction(&server, &["LOCK.RELEASE x a", &kill]);
                 first.wait_until_closed();
@@ -878,7 +877,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The release finds it out, and is a release all the same.
+    /// The hand-over finds that the waiter's other key has the wrong type. The release still succeeds.
     fn a_release_is_carried_out_when_another_lock_turns_out_to_be_none(flavour) {
         let server = Server::start(flavour);
         for (is_followed, command) in [(true, "RELEASE x"), (false, "RELEASE x"), (true, "MRELEASE 1 x")] {
@@ -901,7 +900,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The lock is free, and a plain `SET` knows no queue.
+    /// Native commands such as `SET` ignore the queue, so they can take a free lock that has waiters.
     fn what_others_write_meanwhile_is_waited_for_too(flavour) {
         let server = Server::start(flavour);
         for (write, end) in [
@@ -925,7 +924,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// A pause keeps what was free, and the order.
+    /// During `CLIENT PAUSE`, free locks stay free and the queues keep their order.
     fn nothing_is_granted_during_a_pause(flavour) {
         let server = Server::start(flavour);
         take(&server, "x {x}y", "a");
@@ -933,7 +932,7 @@ on_every_server! {
         let mut second = wait_for_one(&server, "x", "b", "");
         let pause = ["LOCK.RELEASE x a", "PEXPIRE {x}y 1", "CLIENT PAUSE 100000 WRITE"];
         transaction(&server, &pause);
-        // The alarm has gone off in vain by then.
+        // Let the lease's timer fire during the pause, when it cannot grant anything.
         assert!(server.raw().call("LOCK.QUEUE {x}y COUNT 5").items().len() == 1);
         let before = server.info_number("server", "uptime_in_seconds");
         wait_until("the lease to be over", || {
@@ -1028,7 +1027,7 @@ on_every_server! {
         assert_eq!(reply, full("lock.max-waiters"));
         assert_eq!(server.info_number("lock", "lock_queue_full"), 6);
         assert_eq!(queue(&server, "{x}v"), "");
-        // What is free needs no room.
+        // A request for free locks is not subject to the queue limits.
         assert!(take(&server, "{x}u {x}v", "o") > 0);
         first.close();
         granted(&server, &mut second, "{x}w {x}y", "n");
@@ -1057,7 +1056,7 @@ on_every_server! {
             wait_until("a renewal of each", || {
                 ["x", "{x}y", "{x}z"].iter().zip(before).all(|(key, at)| server.deadline(key) > at)
             });
-            // One that is released is watched no longer, and the others are.
+            // Releasing one lock ends only its own watch.
             assert_eq!(server.call("LOCK.RELEASE {x}y o"), 1);
             assert_eq!(watchdogs(), 2);
             let before = server.deadline("{x}z");
@@ -1104,7 +1103,7 @@ on_every_server! {
         }
         assert_eq!(queue(&server, "x"), "m");
         witness.saw_nothing("who could not wait");
-        // What is free is granted there, and what is released there is passed on.
+        // A script can still acquire free locks, and its releases hand over to waiters.
         let script = "local token = redis.call('LOCK.MACQUIRE', 2, '{x}u', '{x}v', 'o', 600000) \
             local replies = redis.call('LOCK.MRELEASE', 2, '{x}v', 'x', 'a') \
             return {token, replies}";
@@ -1120,7 +1119,7 @@ on_every_server! {
         take(&server, "x", "a");
         let waiting = [wait_for_all(&server, "x y", "m"), wait_for_all(&server, "y z", "n")];
         let keys = server.snapshot();
-        // Nobody listens there.
+        // Nothing listens on this port.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in waiting {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));
@@ -1161,7 +1160,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Every key is looked at, be it the last one.
+    /// ACLs apply to every key, including the last.
     fn all_keys_are_declared_to_the_server(flavour) {
         let server = Server::start(flavour);
         for (command, numkeys) in [
@@ -1170,7 +1169,7 @@ on_every_server! {
             ("LOCK.MRENEW 1 {x}a1 o 600000", 1),
         ] {
             let keys = server.call(format!("COMMAND GETKEYS {command}"));
-            // The first one is found in two ways.
+            // The first key is reported twice, since two key specs match it.
             assert_eq!(keys.to_words(), ["{x}a1", "{x}a1", "{x}b1", "{x}c1"][..=numkeys].to_words());
             for wrong in ["0", "-1", "x", "9", "9223372036854775807"] {
                 let command = command.split(' ').enumerate();
@@ -1197,7 +1196,7 @@ on_every_server! {
             }
         }
         witness.saw_nothing("who may not");
-        // What is no number of keys gets nobody through.
+        // An invalid `numkeys` does not bypass the ACL.
         for numkeys in ["0", "-1", "1x", "99", "4294967298"] {
             let reply = client.call(format!("LOCK.MACQUIRE {numkeys} {{x}}b1 {{x}}b2 o 600000"));
             assert!(reply.error_code().is_some(), "{numkeys}: {reply:?}");

@@ -1,8 +1,7 @@
-//! What shared locks and permits mean: who may hold one beside whom, until when, and under which
-//! token.
+//! Shared locks and permits: which holders can coexist, and their leases and tokens.
 //!
-//! A test that comes from a report about another lock names it as `repository#number`. Those who
-//! wait are in `queue/shared.rs`, and what is written is in `storage/shared_effects.rs`.
+//! A test based on a bug report about another lock library cites it as `repository#number`. Waiting is tested in
+//! `queue/shared.rs`, and replicated writes in `storage/shared_effects.rs`.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +16,10 @@ use testkit::{
     wait_until,
 };
 
-/// The latest deadline that a share can have: what a score holds exactly.
+/// The latest deadline of a share, 2^53 - 1. Sorted-set scores represent integers exactly up to this value.
 const LATEST: i64 = 9_007_199_254_740_991;
 
-/// Owners that could be taken for something else in the set.
+/// Owner names that could be confused with the internal members of the sorted set.
 const ODD_OWNERS: [&[u8]; 14] = [
     b"lk1s",
     b"o:x",
@@ -38,13 +37,11 @@ const ODD_OWNERS: [&[u8]; 14] = [
     &[b'x'; 512],
 ];
 
-/// Sends commands in one go that end with one that must be answered with an integer, and returns
-/// that.
+/// Pipelines `commands` and returns the last reply, which must be an integer.
 fn last_of(client: &mut Raw, commands: &[&str]) -> i64 {
     client.pipeline(commands).last().unwrap().as_int()
 }
 
-/// An error in these words.
 fn error(text: &str) -> Reply {
     Reply::Error(text.to_owned())
 }
@@ -74,7 +71,7 @@ on_every_server! {
 
         assert!(server.call("LOCK.ACQUIRE k w 100000").as_int() > last);
         let stored = server.snapshot();
-        // The one that has the lock alone is refused like anybody else.
+        // The exclusive holder is refused a share like any other owner.
         for owner in ["a", "w", "*"] {
             for mode in ["SHARED", "LIMIT 1", "LIMIT 4294967295"] {
                 let request = format!("LOCK.ACQUIRE k {owner} 1 {mode}");
@@ -117,7 +114,7 @@ on_every_server! {
                 assert!(server.call(acquire(owner)).as_int() > 0, "{owner} of {limit}");
             }
             assert_eq!(server.call(acquire(limit)), Reply::NilBulk, "one more than {limit}");
-            // Whichever of them is given back, there is room for one.
+            // Releasing any permit makes room for exactly one more.
             for gone in [limit - 1, 0, limit / 2] {
                 assert_eq!(server.call(("LOCK.RELEASE", "k", gone)), 1);
                 assert!(server.call(acquire(gone)).as_int() > 0);
@@ -162,7 +159,7 @@ on_every_server! {
         assert!(share(&server, "a") > token, "it may have a share again");
     }
 
-    /// Nobody can wait for the end of a share that is its own.
+    /// An owner that waited for a lock that it already holds would wait for itself.
     fn who_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -198,7 +195,7 @@ on_every_server! {
         client.call("LOCK.ACQUIRE k b 1 SHARED");
         assert_eq!(server.deadline("k"), deadline);
         outwait(1);
-        // Whoever looks first sees it gone.
+        // The first command after the expiry already sees the share as gone.
         assert_eq!(holders(&server, "k"), [b"a"]);
         assert_eq!(server.call("LOCK.RELEASE k b"), 0);
         assert_eq!(server.call("LOCK.RENEW k b 100000"), 0);
@@ -207,7 +204,7 @@ on_every_server! {
         assert_eq!(server.deadline("k"), deadline);
         assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", a)), 1);
 
-        // It does not matter which of them comes first.
+        // The same holds if the short lease is taken first.
         let commands = ["LOCK.ACQUIRE k b 1 SHARED", "LOCK.ACQUIRE k a 100000 SHARED"];
         server.leased("k", 100_000, || last_of(&mut client, &commands));
         outwait(1);
@@ -215,7 +212,7 @@ on_every_server! {
         assert_eq!(holders(&server, "k"), [b"a"]);
     }
 
-    /// redisson#2045, redisson#2444: a permit that expired is not given back, or takes others along.
+    /// redisson#2045, redisson#2444: an expired permit was not freed, or freed other permits with it.
     fn a_permit_that_expired_frees_its_place_and_no_other(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -256,7 +253,7 @@ on_every_server! {
             assert_eq!(server.call(&request), reply, "{request}");
             assert_eq!(server.snapshot(), stored, "{request}");
         }
-        // The second is the first, sent again.
+        // The second release is a retry, and gets the same reply.
         for _ in 0..2 {
             assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", a)), 1);
             assert_eq!(holders(&server, "k"), [b"b"]);
@@ -296,7 +293,7 @@ on_every_server! {
             assert_eq!(server.call(&request), reply, "{request}");
             assert_eq!(server.snapshot(), stored, "{request}");
         }
-        // What remains is the token, whatever became of the lease.
+        // Renewals do not change the tokens.
         let grants = server.call("LOCK.INFO k");
         let grant = |owner: &str| {
             let grants = grants.field("grants").items();
@@ -323,7 +320,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// A score is exact up to there, and no clock will be there.
+    /// Deadlines are capped at [`LATEST`], which a score represents exactly and no clock will reach.
     fn the_longest_lease_ends_where_scores_end(flavour) {
         let server = Server::start(flavour);
         for mode in ["SHARED", "LIMIT 2"] {
@@ -353,7 +350,7 @@ on_every_server! {
         ] {
             let before = deadline_of(&server, "a");
             assert_eq!(server.call(again), token, "{again}");
-            // The lease begins anew, and never ends earlier for that.
+            // A retry restarts the lease, but never shortens it.
             assert!(deadline_of(&server, "a") >= before, "{again}");
             let now = members(&server, "k");
             assert!(now.keys().eq(stored.keys()), "{again}");
@@ -367,16 +364,16 @@ on_every_server! {
             assert_eq!(server.call(other), Reply::NilBulk, "{other}");
         }
         assert_eq!(server.snapshot(), stored);
-        // The same id of another owner is another request, and there is room for just one more.
+        // The same id from another owner is a new request, which takes the last permit.
         assert!(server.call("LOCK.ACQUIRE k b 100000 LIMIT 2 REQID r").as_int() > token);
         assert_eq!(server.call("LOCK.ACQUIRE k c 100000 LIMIT 2 REQID r"), Reply::NilBulk);
         assert_eq!(server.call(first), token, "also where there is no room any more");
-        // After the release it is over, and another one is new.
+        // After the release, the old id gets `ENDED` and a new id gets a new grant.
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert_eq!(server.call(first).error_code(), Some("ENDED"));
         assert!(server.call("LOCK.ACQUIRE k a 100000 LIMIT 2 REQID s").as_int() > token);
         assert_eq!(members(&server, "k").len(), 7);
-        // A share without an id remembers none.
+        // A share taken without `REQID` stores no request id.
         server.call("LOCK.RELEASE k a");
         share(&server, "a");
         let other = "LOCK.ACQUIRE k a 100000 LIMIT 2 REQID t";
@@ -398,7 +395,7 @@ on_every_server! {
         rises(share(&server, "b"), "released");
         server.call("DEL k");
         rises(share(&server, "a"), "deleted");
-        // The highest token in a set counts, whoever has it.
+        // New tokens exceed the highest token in the set, whichever owner has it.
         let ahead = unix_micros() + 9_000_000;
         server.call(("ZADD", "k", -ahead, "t:a"));
         let server = server.restart();
@@ -488,7 +485,7 @@ on_every_server! {
         for (field, value) in [("state", "held"), ("mode", "shared"), ("layout", "module")] {
             assert_eq!(info.field(field), &Reply::bulk(value), "{field}");
         }
-        // Each has its own lease; the longest is that of the lock, and the last token.
+        // Each share has its own lease. The lock reports the longest lease and the latest token.
         let Reply::Map(owners) = info.field("owners") else {
             panic!("{info:?}");
         };
@@ -511,7 +508,7 @@ on_every_server! {
         let age = info.field("age").as_int();
         let granted = tokens[1] / 1_000;
         assert!((earliest - granted..=latest - granted).contains(&age), "{age}");
-        // A lock that is held alone has one grant of the same shape.
+        // An exclusive lock lists its single grant in the same format.
         server.call("DEL k");
         let token = server.call("LOCK.ACQUIRE k w 100000").as_int();
         let info = server.call("LOCK.INFO k");
@@ -613,15 +610,15 @@ on_every_server! {
                 }
                 assert_eq!(server.call(&command), wrong, "{command}");
             }
-            // Nobody waits there.
+            // None of the requests was queued.
             assert_eq!(server.call(("LOCK.QUEUE", *key)), Reply::Array(Vec::new()));
         }
         witness.saw_nothing("commands on sorted sets that are no locks");
         assert_eq!(server.info_number("lock", "lock_watchdogs"), 0);
     }
 
-    /// Whatever somebody writes into the set, those who have a share have it, the server lives on,
-    /// and nobody is locked out for longer than there is a deadline.
+    /// Whatever is written into the set, holders keep their shares, the server does not crash, and the lock still
+    /// expires.
     fn a_set_that_was_tampered_with_harms_nobody(flavour) {
         let server = Server::start(flavour);
         let (soon, late) = (unix_millis() + 50_000, unix_millis() + 5_000_000);
@@ -665,7 +662,7 @@ on_every_server! {
             assert_eq!(server.call("LOCK.RELEASE k a"), 1, "{shown}");
             assert!(server.call("LOCK.INFO k").field("owners").items().len() >= 2, "{shown}");
             assert_eq!(server.call("LOCK.RELEASE k b"), 1, "{shown}");
-            // What stays of it, if anything, has a deadline.
+            // If the key remains, it has a TTL.
             if server.dbsize() > 0 {
                 assert!(server.call("PTTL k").as_int() > 0, "{shown}");
             }
@@ -673,7 +670,7 @@ on_every_server! {
         }
     }
 
-    /// The members that go with a share can be missing.
+    /// A share's auxiliary members, such as its token, may have been removed from the set.
     fn a_share_without_its_token_is_still_a_share(flavour) {
         let server = Server::start(flavour);
         let request = "LOCK.ACQUIRE k a 100000 SHARED REQID r";
@@ -690,7 +687,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert_eq!(holders(&server, "k"), [b"b"]);
         assert!(server.call(request).as_int() > token);
-        // A share that was taken out by hand is gone, whatever is left of it.
+        // Removing the owner's member ends the share, even if its other members remain.
         assert_eq!(server.call("ZREM k o:a"), 1);
         assert_eq!(holders(&server, "k"), [b"b"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 0);
@@ -705,8 +702,8 @@ on_every_server! {
         assert_eq!(server.call("TYPE k"), "string");
     }
 
-    /// By a token one owner is found, or in a forged set as many as there are. What looked for all of
-    /// them once for each would take hours.
+    /// In a forged set, many owners can have the same token. Scanning all of them for each removal would take quadratic
+    /// time.
     fn shares_under_one_token_are_taken_out_in_one_go(flavour) {
         const OWNERS: i32 = 1_000;
         let server = Server::start(flavour);
@@ -715,7 +712,7 @@ on_every_server! {
         client.pipeline((0..OWNERS).map(|owner| {
             format!("ZADD k 1 o:{owner} -5 t:{owner} -5 r:1:x:{owner}")
         }));
-        // Some of them at a time, so that nobody has to wait for all of them.
+        // Expired shares are removed in batches, so that no single command takes long.
         let mut requests = 0;
         wait_until("the set to have one share", || {
             requests += 1;
@@ -726,7 +723,7 @@ on_every_server! {
         let members = server.call("ZRANGE k 0 -1");
         assert_eq!(members.items(), ["r:1:x:live", "t:live", "lk1s", "o:live"]);
 
-        // The share of one owner takes no other along.
+        // Releasing a share keeps another owner's share with the same token.
         server.call(format!("ZADD k {LATEST} o:next -5 t:next"));
         assert_eq!(server.call("LOCK.RELEASE k live TOKEN 5"), 1);
         assert_eq!(server.call("ZRANGE k 0 -1").items(), ["t:next", "lk1s", "o:next"]);
@@ -734,7 +731,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// What a set says that is made by hand is over when its deadlines are, also without a TTL.
+    /// A set created with `ZADD` stops blocking the lock when its deadlines pass, even if the key has no TTL.
     fn a_set_that_was_made_by_hand_locks_nobody_out_for_ever(flavour) {
         let server = Server::start(flavour);
         for member in ["junk", "o:", "o:x", "t:x", "r:1:x:x"] {
@@ -757,7 +754,7 @@ on_every_server! {
         }
     }
 
-    /// Shares that have expired go little by little, also when one command looks at many locks.
+    /// Expired shares are removed in bounded batches, even by a multi-key command.
     fn a_command_for_many_locks_leaves_most_of_what_has_expired(flavour) {
         const LOCKS: usize = 20;
         let server = Server::start(flavour);
@@ -847,7 +844,7 @@ on_every_server! {
         assert_eq!(server.call("ZCARD k"), i64::from(2 * PERMITS + 1));
         let info = server.call("LOCK.INFO k COUNT 50");
         assert_eq!((info.field("holders"), info.field("grants").items().len()), (&Reply::Int(10_000), 50));
-        // Each that is given back makes room for just one.
+        // Each release makes room for exactly one permit.
         for owner in [0, 9_999, 5_000, 1, 9_998] {
             let next = [acquire(PERMITS + 1 + owner), acquire(2 * PERMITS + owner)];
             let replies = client.pipeline([&release(owner), &next[0], &next[1]]);
@@ -868,7 +865,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// What walked through all holders would take a hundred times as long.
+    /// A scan of all holders would take a hundred times as long.
     fn a_permit_takes_about_as_long_beside_many_as_beside_few(flavour) {
         const FEW: i32 = 100;
         const MANY: i32 = 10_000;
@@ -895,7 +892,7 @@ on_every_server! {
         assert!(many < 10 * few, "{few} us beside {FEW}, {many} us beside {MANY}");
     }
 
-    /// The module keeps nothing of them in memory, so they outlive it.
+    /// Shares are stored entirely in the key, so they survive a module reload and a restart.
     fn shares_outlive_the_module_and_the_server(flavour) {
         for way in ["module", "snapshot", "append only file"] {
             let server = Server::build(flavour);

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 
 use testkit::{Flavour, Server, ServerBuilder, root};
 
-/// The user that the manual of 4eb956f gives to coordinators.
+/// The ACL user for coordinators, as documented in 0.1.0.
 const OLD_ACL: &str = "coordinator on >secret ~* +lock.qvote +lock.qsettle +lock.qunvote +lock.qextend \
                        +lock.qrelock +lock.qend +lock.info";
 
@@ -35,7 +35,7 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-/// A server with the module of 4eb956f, and with files that let it vote at once.
+/// A server with the module of 0.1.0, and an append-only file so that it can vote at once.
 fn first_release(flavour: Flavour) -> ServerBuilder {
     let module = format!("\"{}\"", first_release_path());
     Server::build(flavour)

@@ -1,4 +1,4 @@
-//! Every name that a release had is still there.
+//! The commands, options, settings and fields of every release still exist.
 
 use std::fs;
 

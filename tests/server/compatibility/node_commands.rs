@@ -1,4 +1,4 @@
-//! `LOCK.QVOTE` and its relatives, and a coordinator that has to use them.
+//! The node commands of 0.1.0, such as `LOCK.QVOTE`, and a coordinator that has to fall back on them.
 
 use testkit::quorum_locking::{ask, take, token, wait_asking, wait_free, wait_held};
 use testkit::{Quorum, Reply, Server, on_every_server, unix_millis};
@@ -72,7 +72,7 @@ fn check_replies(node: &Server) {
     assert_eq!(node.call("CONFIG SET maxmemory 0"), "OK");
 }
 
-/// Lets the coordinators log in with the rights that they had in 4eb956f.
+/// Makes the coordinators log in with the permissions that they had in 0.1.0.
 fn with_old_acl(quorum: Quorum) -> Quorum {
     for node in quorum.iter() {
         assert_eq!(node.call(format!("ACL SETUSER {OLD_ACL}")), "OK");
@@ -99,7 +99,7 @@ on_every_server! {
         assert_eq!(quorum[2].call("DEL k"), 1);
         assert!(quorum[0].call("LOCK.QRENEW k a 100000").as_int() > 0);
         wait_held(&quorum, "a", first);
-        // This owner is also the name of an option that the aliases lack.
+        // The owner `PLACE` must not be mistaken for the option, which the aliases lack.
         let mut waiter = quorum[0].raw();
         waiter.send("LOCK.QACQUIRE k PLACE 100000 BLOCK 0");
         wait_asking(&quorum[0], 1);

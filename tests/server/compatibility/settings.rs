@@ -23,7 +23,7 @@ const SETTINGS: [(&str, &str, &str); 10] = [
 const OLD: &str = "lock.quorum-";
 const NEW: &str = "quorum.";
 
-/// The values of the old and the new name.
+/// The values of a setting under its old and its new name.
 fn both(server: &Server, name: &str) -> [String; 2] {
     [OLD, NEW].map(|prefix| {
         let reply = server.call(format!("CONFIG GET {prefix}{name}"));

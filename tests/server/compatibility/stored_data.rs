@@ -1,4 +1,4 @@
-//! The files of every release open whole: each hold keeps its owner, token, count, request id and lease.
+//! The data files of every release load completely: each hold keeps its owner, token, count, request id and lease.
 
 use std::collections::BTreeSet;
 use std::fs;

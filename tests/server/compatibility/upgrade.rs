@@ -1,4 +1,4 @@
-//! A quorum of 4eb956f is upgraded node by node, with its configuration and its ACL, and rolled back.
+//! A quorum running 0.1.0 is upgraded node by node with its configuration and ACL, and then rolled back.
 
 use std::fs;
 use std::sync::Mutex;
@@ -41,7 +41,7 @@ fn compete(coordinators: &[Server], last: &Mutex<i64>) {
     });
 }
 
-/// Each coordinator defends the lock `k`, and restores it on each node.
+/// Asserts that each coordinator refuses the lock `k` to other owners, and restores it on any node that lost it.
 fn check_held(nodes: &[Server], token: i64) {
     for coordinator in nodes {
         assert!(ask(coordinator, "other").is_nil());

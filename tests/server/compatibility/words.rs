@@ -54,7 +54,7 @@ on_every_server! {
         assert_says(&server.call("LOCK.ACQUIRE k a 1000"), "WRONGTYPE", "wrong kind of value");
     }
 
-    /// These are the server's own.
+    /// These errors come from the server, not from the module.
     fn a_missing_module_and_a_full_server_say_so(flavour) needs(plaintext, own_config) {
         let server = Server::build(flavour).without_follower().without_module().start();
         let mut only = server.raw();

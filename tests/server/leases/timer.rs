@@ -1,11 +1,11 @@
-//! The timer that wakes the server to the microsecond. Only Linux has it.
+//! The Linux-only timer that wakes the server with microsecond precision.
 
 use std::time::Duration;
 
 use testkit::waiters::{LONG, clear, nobody_waits, take, unload, waiter};
 use testkit::{Server, Timer, module_path, on_every_server, wait_until};
 
-/// A timer that has gone off, and been taken note of.
+/// The state of a timer that has fired and been read.
 const OVER: Timer = Timer {
     left: Duration::ZERO,
     unread: 0,
@@ -14,13 +14,13 @@ const OVER: Timer = Timer {
 /// Lets a lease expire while somebody waits for it.
 fn expire(server: &Server) {
     let mut client = server.raw();
-    // Sent as one, so that the second finds the lock held on any machine.
+    // Pipeline both requests, so that the second finds the lock held even on a slow machine.
     let [held, granted] =
         &client.pipeline(["LOCK.ACQUIRE k a 100", "LOCK.ACQUIRE k b 100000 BLOCK 0"])[..]
     else {
         panic!("not two replies");
     };
-    // The server itself may take the key in the millisecond of its deadline.
+    // The server may expire a key in the same millisecond as its deadline.
     let deadline = held.as_int() / 1_000 + 100;
     assert!(granted.as_int() >= deadline * 1_000);
     nobody_waits(server);

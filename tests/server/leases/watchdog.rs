@@ -3,11 +3,11 @@
 use testkit::waiters::{HALTS, unload};
 use testkit::{Raw, Reply, Server, Words, on_every_server, unix_millis, wait_until};
 
-/// The ttl of most watched leases, in milliseconds. They are renewed at a third of it, so a server
-/// may stand still for the other two before a lease expires that should not.
+/// The ttl of most watched leases, in milliseconds. Renewal is due after a third of it, so the tests tolerate a server
+/// pause of up to two thirds.
 const TTL: i64 = 1_000;
 
-/// How far the clocks may be apart that leases and watches go by, in milliseconds.
+/// Allowed difference in milliseconds between the wall clock of leases and the monotonic clock of watches.
 const CLOCKS_APART: i64 = 50;
 
 /// How many watches there are.
@@ -20,13 +20,13 @@ fn lost(server: &Server) -> u64 {
     server.info_number("lock", "lock_lost")
 }
 
-/// Takes `key` for `o` and has it watched for `client`. Returns the token.
+/// Acquires `key` for `o` with `WATCHDOG` on the connection `client`. Returns the token.
 fn watch(client: &mut Raw, key: &str) -> i64 {
     let acquire = ("LOCK.ACQUIRE", key, "o", TTL, "WATCHDOG");
     client.call(acquire).as_int()
 }
 
-/// Waits until the lease of `key` ends later than it does now.
+/// Waits until the lease of `key` has been extended.
 fn renewal(server: &Server, key: &str) {
     let deadline = server.deadline(key);
     wait_until(&format!("a renewal of {key}"), || {
@@ -34,7 +34,7 @@ fn renewal(server: &Server, key: &str) {
     });
 }
 
-/// A client that waits for `key` as `w`, without a watch, or has it already.
+/// Requests `key` for `w` without `WATCHDOG`, and returns the client once it is blocked or has a reply.
 fn waiter(server: &Server, key: &str) -> Raw {
     let mut client = server.raw();
     let waiting = server.blocked_clients();
@@ -45,8 +45,8 @@ fn waiter(server: &Server, key: &str) -> Raw {
     client
 }
 
-/// Whether a lock was granted after the lease of this deadline: its token is the moment of the
-/// grant. Newer servers take keys within the millisecond of their deadline.
+/// Whether `token`, which is the time of a grant, is at or after `deadline`. Newer servers may expire a key in the same
+/// millisecond as its deadline.
 fn is_after(token: i64, deadline: i64) -> bool {
     token / 1_000 >= deadline
 }
@@ -58,7 +58,7 @@ fn deadlines(commands: &[Words], key: &str) -> Vec<i64> {
     renewals.map(|renewal| renewal.int(2)).collect()
 }
 
-/// What may stand before a command that has a hold watched, and that command.
+/// Pairs of a setup command and a command that starts a watch.
 const WAYS: [(&str, &str); 7] = [
     ("PING", "LOCK.ACQUIRE k o $ttl WATCHDOG"),
     ("PING", "LOCK.ACQUIRE k * $ttl watchdog"),
@@ -75,10 +75,10 @@ const WAYS: [(&str, &str); 7] = [
     ("LOCK.ACQUIRE k o $ttl", "LOCK.RENEW k o $ttl WATCHDOG"),
 ];
 
-/// Ends a connection: the server, the connection, and the number of that.
+/// Closes a connection, given the server, the connection and its client id.
 type Goodbye = fn(&Server, Raw, i64);
 
-/// How a connection ends, by a name that is the key of its lock.
+/// The ways to close a connection. Each name is also the key of that case's lock.
 const GOODBYES: [(&str, Goodbye); 6] = [
     ("close", |_, client, _| client.close()),
     ("quit", |_, mut client, _| {
@@ -98,15 +98,15 @@ const GOODBYES: [(&str, Goodbye); 6] = [
         server.raw().pipeline(["MULTI", &kill, "EXEC"]);
         client.wait_until_closed();
     }),
-    // The lock is its own once more, and its last word.
+    // The client re-enters its lock and closes without reading the reply.
     ("asks_and_closes", |_, mut client, _| {
         client.send("LOCK.RACQUIRE asks_and_closes o 1 WATCHDOG");
         client.close();
     }),
 ];
 
-/// What takes a watched hold of `o` away: the key, and commands on it. The keys that are left do
-/// not expire.
+/// The ways in which `o` can lose a watched hold, as a key and commands on it. No remaining key expires during the
+/// test.
 const LOSSES: [(&str, &[&str]); 12] = [
     ("deleted", &["DEL deleted"]),
     ("unlinked", &["GETDEL unlinked"]),
@@ -114,7 +114,7 @@ const LOSSES: [(&str, &[&str]); 12] = [
     ("moved", &["PERSIST moved", "MOVE moved 1"]),
     ("expired", &["PEXPIREAT expired 1"]),
     ("overwritten", &["SET overwritten x"]),
-    // The same owner by its name, but not by that grant.
+    // The owner name is the same, but the grant is different.
     ("same_owner", &["SET same_owner o"]),
     ("older_grant", &["SET older_grant lk1:5:1:o"]),
     (
@@ -129,7 +129,7 @@ const LOSSES: [(&str, &[&str]); 12] = [
     ("list", &["DEL list", "RPUSH list o"]),
 ];
 
-/// What lengthens the lease of a watched lock and leaves the watch: the key, and the command.
+/// Keys, each with a command that extends a watched lease without ending the watch.
 const LENGTHENINGS: [(&str, &str); 4] = [
     ("renewed", "LOCK.RENEW renewed o 600000"),
     ("reentered", "LOCK.RACQUIRE reentered o 600000"),
@@ -141,8 +141,8 @@ const LENGTHENINGS: [(&str, &str); 4] = [
 const SCRIPTS: [&str; 4] = ["EVAL", "EVALSHA", "FCALL", "EVAL in MULTI"];
 
 on_every_server! {
-    /// By key, in the database that is selected, and each for the connection that asked for it; no
-    /// longer once the hold has ended or the connection is gone.
+    /// `LOCK.WATCHED` lists the selected database's watches sorted by key, one per connection. An entry disappears when
+    /// its hold ends or its connection closes.
     fn watched_holds_are_shown(flavour) {
         let server = Server::start(flavour);
         let mut alice = server.raw();
@@ -153,7 +153,7 @@ on_every_server! {
         let token_a = bob.call(("LOCK.ACQUIRE", b"a\0\xff", b"\r\n", 50_000, "WATCHDOG")).as_int();
         alice.call("LOCK.ACQUIRE c alice 60000");
         bob.pipeline(["SELECT 7", "LOCK.ACQUIRE b bob 60000 WATCHDOG"]);
-        // Both connections have one hold renewed.
+        // Both connections now watch the same hold.
         let again = bob.pipeline(["SELECT 0", "LOCK.RENEW b alice 40000 WATCHDOG"]);
         assert_eq!(again[1], 1);
 
@@ -188,13 +188,13 @@ on_every_server! {
             shown("LOCK.WATCHED").is_empty()
         });
 
-        // So many and no more when none is asked for.
+        // `COUNT` defaults to 10.
         alice.pipeline((0..12).map(|lock| format!("LOCK.ACQUIRE m{lock} alice 60000 WATCHDOG")));
         assert_eq!(shown("LOCK.WATCHED").len(), 10);
         assert_eq!(shown("LOCK.WATCHED COUNT 99").len(), 12);
     }
 
-    /// At a third of the ttl the lease is set to the whole of it, and nothing else changes.
+    /// After each third of the ttl, the watchdog resets the lease to the full ttl and changes nothing else.
     fn every_command_that_grants_or_renews_can_have_the_hold_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         let mut clients = Vec::new();
@@ -239,10 +239,10 @@ on_every_server! {
         assert!(server.info_number("lock", "lock_watchdog_renewals") >= 3 * WAYS.len() as u64);
     }
 
-    /// redisson#5697: the lock of a client that works and says nothing is not renewed now and then.
+    /// redisson#5697: renewal sometimes stopped while a busy client sent no commands.
     ///
-    /// A machine that stands still for two thirds of a lease loses it, and rightly so: then it is
-    /// tried with a longer one.
+    /// If the machine pauses for two thirds of the ttl, the lease rightly expires. The test then retries with a longer
+    /// ttl.
     fn a_client_that_is_silent_for_thirty_times_its_ttl_still_holds(flavour) {
         let server = Server::start(flavour);
         let held = [200, 400, 800, 1_600].into_iter().any(|ttl| {
@@ -259,7 +259,7 @@ on_every_server! {
                     return false;
                 }
             }
-            // Each one adds at most what had passed of the lease.
+            // A renewal extends the lease by at most one ttl.
             assert!(renewals >= 30, "{renewals}");
             assert_eq!(watchdogs(&server), 1);
             assert_eq!(server.call(("LOCK.RELEASE", "k", "o", "TOKEN", token)), 1);
@@ -276,7 +276,7 @@ on_every_server! {
         let token = client.call(&acquire).as_int();
         assert_eq!(client.call(&acquire), token);
         assert_eq!(watchdogs(&server), 1);
-        // Neither the first release of two ends it, nor one that is refused.
+        // The watch survives the first of two releases, and any refused release.
         for (command, reply) in [
             ("LOCK.RELEASE k o", 1),
             ("LOCK.RELEASE k x", 0),
@@ -287,7 +287,7 @@ on_every_server! {
             assert_eq!(watchdogs(&server), 1, "{command}");
         }
         renewal(&server, "k");
-        // The last one does, from whichever connection it comes.
+        // The last release ends the watch, even from another connection.
         assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         assert_eq!(watchdogs(&server), 0);
 
@@ -355,15 +355,14 @@ on_every_server! {
         assert!(!events.so_far().iter().any(|event| event.matches("0 lock.lost k")));
     }
 
-    /// Who is a master now lets the lease run out, and a replica must not renew what may have
-    /// passed to others.
+    /// The new primary may let the lease expire and grant the lock again, so a replica must not renew it.
     fn a_server_that_becomes_a_replica_watches_nothing(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         let mut events = server.events();
         let mut holder = server.raw();
         watch(&mut holder, "k");
         renewal(&server, "k");
-        // Nobody is at that address, so the keys stay as they are.
+        // Nothing listens on this port, so no sync replaces the keys.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         assert_eq!(watchdogs(&server), 0);
         holder.wait_until_closed();
@@ -392,7 +391,7 @@ on_every_server! {
         }
         let stored = server.snapshot();
         let mut stream = server.replication_stream();
-        // Another one is none the worse for it.
+        // Another watch on the same connection is not affected.
         watch(&mut client, "kept");
         wait_until("the losses", || lost(&server) == LOSSES.len() as u64);
         renewal(&server, "kept");
@@ -427,7 +426,7 @@ on_every_server! {
         }
     }
 
-    /// A later lock of the same owner could not be told from the one that is watched.
+    /// Without a token, the watchdog could not tell the watched hold from a later one of the same owner.
     fn a_lock_without_a_token_cannot_be_watched(flavour) {
         let server = Server::start(flavour);
         for write in ["SET k o PX 600000", "SET k o", "HSET k o 2"] {
@@ -445,7 +444,7 @@ on_every_server! {
         assert_eq!(watchdogs(&server), 0);
     }
 
-    /// The watch goes on, and is in time for the shorter lease.
+    /// The watch continues, and is rescheduled to renew the shortened lease in time.
     fn a_lease_that_its_owner_shortens_is_renewed_sooner(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -470,14 +469,14 @@ on_every_server! {
         assert_eq!((count, lines, lost(&server)), (1, 1, 1));
     }
 
-    /// A lease that expired while the server stood still has expired, and the lock is the next one's.
+    /// A lease that expired while the server was frozen is not revived, and the lock goes to the next waiter.
     fn a_server_that_stood_still_renews_no_expired_lease(flavour) {
         let server = Server::start(flavour);
         let mut next = server.raw();
         for waits in [false, true] {
             let mut holder = server.raw();
             let before = lost(&server);
-            // Both commands in one go, so that the lease expires in the sleep on any machine.
+            // The short lease is pipelined with the sleep, so that it cannot be renewed in between.
             let acquire = format!("LOCK.ACQUIRE k o {} WATCHDOG", if waits { TTL } else { 30 });
             if waits {
                 let old = holder.call(acquire).as_int();
@@ -501,7 +500,7 @@ on_every_server! {
         let mut token = watch(&mut client, "k");
         server.call("DEL k");
         wait_until("the loss", || lost(&server) == 1);
-        // Once after the loss was noticed, and once before it can be: that is told all the same.
+        // Acquire again after the loss was detected, and then before it can be. Both losses are reported.
         let acquire = format!("LOCK.ACQUIRE k o {TTL} WATCHDOG");
         for (before, losses) in [("PING", 1), ("DEL k", 2)] {
             let old = token;
@@ -516,7 +515,7 @@ on_every_server! {
         assert_eq!(lost(&server), 2);
     }
 
-    /// A renewal by hand, a re-entry and `PEXPIRE` neither end the watch nor are undone by it.
+    /// `LOCK.RENEW`, a re-entry and `PEXPIRE` do not end the watch, and the watchdog does not undo them.
     fn a_renewal_never_shortens_a_lease(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -529,13 +528,13 @@ on_every_server! {
         }
         let all = || LENGTHENINGS.map(|(key, _)| server.deadline(key));
         let before = all();
-        // In this time each of them was looked at.
+        // After three renewals of `metronome`, the watchdog has checked every other key.
         for _ in 0..3 {
             renewal(&server, "metronome");
         }
         assert_eq!(all(), before);
         assert_eq!((watchdogs(&server), lost(&server)), (LENGTHENINGS.len() as u64 + 1, 0));
-        // A lease that is shorter again is renewed as before.
+        // Renewal resumes once a lease is short again.
         for (key, _) in LENGTHENINGS {
             assert_eq!(server.call(("LOCK.RENEW", key, "o", TTL)), 1);
             renewal(&server, key);
@@ -558,7 +557,7 @@ on_every_server! {
         let deadline = server.deadline("k");
         assert!(is_after(waiter(&server, "k").read().as_int(), deadline));
         assert_eq!(lost(&server), 0);
-        // One connection may release for all of them.
+        // Releasing all holds from one connection ends the watches of all three.
         assert_eq!(server.call("LOCK.RELEASE k w"), 1);
         let mut clients = [(); 3].map(|()| server.raw());
         for client in &mut clients {
@@ -598,12 +597,12 @@ on_every_server! {
         let kill = format!("CLIENT KILL ID {}", waiter.id());
         waiter.send(&request);
         server.wait_for_blocked(1);
-        // It leaves in the turn of its grant.
+        // The waiter is killed in the transaction that grants it the lock.
         let replies = server.raw().pipeline(["MULTI", "LOCK.RELEASE k o", &kill, "EXEC"]);
         assert_eq!(replies[3], Reply::Array(vec![Reply::Int(1), Reply::Int(1)]));
         wait_until("the grant to go back", || server.dbsize() == 0);
         assert_eq!(watchdogs(&server), 0);
-        // It leaves before that.
+        // The waiter times out or disconnects before any grant.
         assert!(server.call("LOCK.ACQUIRE k o 600000").as_int() > 0);
         let in_vain = format!("LOCK.ACQUIRE k w {TTL} BLOCK 1 WATCHDOG");
         assert!(server.raw().call(in_vain).is_nil());
@@ -639,7 +638,7 @@ on_every_server! {
             assert_eq!(watchdogs(&server), 0, "{command}");
         }
         assert_eq!(server.dbsize(), 2);
-        // Nothing of the kind keeps the module.
+        // No timer is left that would prevent unloading.
         assert_eq!(server.call("MODULE UNLOAD lock"), "OK");
     }
 
@@ -659,7 +658,7 @@ on_every_server! {
         let deadline = server.deadline("k");
         assert!(is_after(waiter(&server, "k").read().as_int(), deadline));
 
-        // A connection that ends with the transaction, whatever comes first in it.
+        // The transaction kills its own connection, before or after the acquire.
         for kill_first in [true, false] {
             server.call("DEL k");
             let mut client = server.raw();
@@ -672,8 +671,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// The server does not tell a module whose script it is. A watch that would never end is worse
-    /// than none, so whoever asks for one is told, and is granted nothing.
+    /// The server does not tell a module which connection runs a script, so the watch could never end. The request
+    /// fails without granting the lock.
     fn a_script_is_refused_a_watch(flavour) needs(cross_slot) {
         let server = Server::start(flavour).into_new_node();
         assert!(server.call("LOCK.ACQUIRE r o 600000").as_int() > 0);
@@ -714,7 +713,7 @@ on_every_server! {
         }
     }
 
-    /// A pooled connection is reset when it goes back to its pool, and lives on.
+    /// Pools may reset a connection when it is returned. It stays open, so the watch continues.
     fn a_watch_outlives_what_the_connection_does_next(flavour) needs(databases) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -758,12 +757,12 @@ on_every_server! {
         unload(&server);
     }
 
-    /// What is watched needs a timer, and the server unloads no module that has one.
+    /// A watch needs a timer, and the server refuses to unload a module with a pending timer.
     fn the_module_stays_while_something_is_watched(flavour) {
         let server = Server::start(flavour);
         let path = testkit::module_path();
         for end in ["LOCK.RELEASE k o", "CLIENT KILL ID $id", "DEL k", "PING"] {
-            // The last of them ends by itself.
+            // In the `PING` case, the watch ends by reaching `lock.watchdog-max-hold`.
             let longest = if end == "PING" { 1 } else { 600_000 };
             assert_eq!(server.call(("CONFIG", "SET", "lock.watchdog-max-hold", longest)), "OK");
             let mut client = server.raw();
@@ -778,13 +777,13 @@ on_every_server! {
         }
     }
 
-    /// The client has to ask again, which it can, since the lock is still its own.
+    /// The client still holds the lock, and can restart the watch with `LOCK.RENEW ... WATCHDOG`.
     fn a_server_that_starts_or_is_promoted_knows_no_watch(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
         let token = watch(&mut holder, "k");
         let replica = Server::build(flavour).replica_of(&server).start();
-        // The replica follows the renewals and makes none.
+        // The replica applies the primary's renewals and runs no watchdog itself.
         renewal(&replica, "k");
         assert_eq!(watchdogs(&replica), 0);
         assert_eq!(server.call("LOCK.RENEW k o 600000"), 1);
@@ -802,8 +801,8 @@ on_every_server! {
         }
     }
 
-    /// A write would break what the server promises while it is paused: it aborts. A master that has
-    /// too few replicas may have been cut off from them, and another may have let the lease expire.
+    /// A write during `CLIENT PAUSE` would abort the server. A primary with too few replicas may have been replaced,
+    /// and the lease may have expired on the new primary.
     fn nothing_is_renewed_while_the_server_writes_nothing(flavour) {
         const LONGER: i64 = 3_000;
         for (halt, go_on) in HALTS {
@@ -821,7 +820,7 @@ on_every_server! {
         }
     }
 
-    /// A lease that cannot be renewed for long enough is lost, as it is for whoever renews it by hand.
+    /// If writes are refused for long enough, the lease is lost, just as if the client renewed it itself.
     fn a_lease_expires_while_the_server_refuses_writes(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -833,7 +832,7 @@ on_every_server! {
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
     }
 
-    /// Also while the timer has a hand-over that it cannot write.
+    /// This must work even while the timer also has a pending hand-over that it cannot write.
     fn a_connection_is_closed_before_its_lease_ends_when_renewals_stay_refused(flavour) {
         for (halt, go_on) in HALTS {
             let server = Server::start(flavour);

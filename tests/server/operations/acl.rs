@@ -1,5 +1,5 @@
-//! What SECURITY.md promises: what a user can do who may only lock, where a secret shows, and what
-//! one client can take from others.
+//! The guarantees of SECURITY.md: what a lock-only user can do, where secrets are visible, and how far one client can
+//! affect others.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -11,8 +11,7 @@ use testkit::quorum_locking::{ask, wait_free};
 use testkit::waiters::LONG;
 use testkit::{Flavour, Quorum, Raw, Reply, Server, ToWords, Words, on_every_server, wait_until};
 
-/// The right to all commands of the module: by its category, or one by one where a server has no
-/// categories of modules.
+/// ACL rules that allow all lock commands: `+@lock`, or each command by name if the server lacks module categories.
 fn may_lock(flavour: Flavour) -> String {
     if flavour.has_lock_category() {
         return "+@lock".to_owned();
@@ -23,8 +22,8 @@ fn may_lock(flavour: Flavour) -> String {
     names.collect::<Vec<_>>().join(" ")
 }
 
-/// Every command of the server that is not of the module, with as many arguments as it needs. All
-/// of them are `lock:1`, so that no key is in the way.
+/// Every command outside the module, padded to its arity. Each argument is `lock:1`, so that key patterns cause no
+/// denial.
 fn others(server: &Server) -> Vec<Words> {
     let list = server.call("COMMAND LIST");
     let names: Vec<&str> = list.items().iter().map(Reply::as_text).collect();
@@ -50,8 +49,8 @@ fn others(server: &Server) -> Vec<Words> {
     commands
 }
 
-/// Every command of the module that has a key, on this one; where it takes several, on two of
-/// which one is of the user's own.
+/// Every module command that takes a key, applied to `key`. Multi-key commands are also applied to `key` together with
+/// the user's own `lock:1`.
 fn on_key(key: &str) -> Vec<Words> {
     let mut commands = Vec::new();
     for command in COMMANDS {
@@ -71,13 +70,13 @@ fn on_key(key: &str) -> Vec<Words> {
     commands
 }
 
-/// Whether a guard let nothing run: the user may not, or nobody may under a guard.
+/// Whether a guarded command was refused, either by the ACL or because it cannot be guarded.
 fn is_refused(flavour: Flavour, reply: &Reply) -> bool {
     is_denied(flavour, reply)
         || matches!(reply, Reply::Error(text) if text.contains("can't run under LOCK.GUARD"))
 }
 
-/// What a script answered, as an error if it is the text of one.
+/// Runs `command` in a script, and converts a string reply into an error.
 fn in_script(client: &mut Raw, command: &Words) -> Reply {
     match client.call(scripted("pcall", command)) {
         Reply::Bulk(text) => Reply::Error(String::from_utf8_lossy(&text).into_owned()),
@@ -85,7 +84,7 @@ fn in_script(client: &mut Raw, command: &Words) -> Reply {
     }
 }
 
-/// Whether a script was not let run a command. Servers say it in their own ways.
+/// Whether a command was refused inside a script. The error text differs between servers.
 fn is_refused_in_script(flavour: Flavour, reply: &Reply) -> bool {
     is_refused(flavour, reply)
         || matches!(reply, Reply::Error(text) if text.starts_with("ERR ACL failure in script: ")
@@ -101,7 +100,7 @@ on_every_server! {
     fn who_may_lock_may_run_no_other_command(flavour) {
         let server = Server::start(flavour);
         let mut client = login(&server, "worker", &format!("~lock:* {}", may_lock(flavour)));
-        // What everybody may do, also before a login.
+        // These commands are always allowed, even before authentication.
         let for_all = ["auth", "hello", "quit", "reset"];
         let mut witness = server.witness();
         for command in others(&server) {
@@ -109,7 +108,7 @@ on_every_server! {
                 continue;
             }
             let reply = client.call(&command);
-            // `EXEC` says that the transaction is discarded before it says why.
+            // The error of `EXEC` starts with `EXECABORT`, so search the whole text.
             let is_denied = matches!(&reply, Reply::Error(text) if text.contains("NOPERM "));
             assert!(is_denied, "{command}: {reply:?}");
         }
@@ -146,7 +145,7 @@ on_every_server! {
         let token = lock(&server);
         let rules = format!("~lock:* {}", may_lock(flavour));
         let mut client = login(&server, "worker", &rules);
-        // The same user with the means to call it in other ways.
+        // A second user with the same rules, who may also use transactions and scripts.
         let ways = ["multi", "exec", "eval"];
         let mut other = login(&server, "caller", &format!("{rules} +multi +exec +eval"));
         let foreign = on_key("{lock:1}other").into_iter();
@@ -160,7 +159,7 @@ on_every_server! {
                 continue;
             }
             assert_eq!(other.call("MULTI"), "OK");
-            // The server knows the keys of the guarded command when it is queued.
+            // The server may deny the command when it is queued, or only when it runs.
             if other.call(&guarded) == "QUEUED" {
                 let reply = other.call("EXEC");
                 assert!(is_refused(flavour, &reply.items()[0]), "{guarded}: {reply:?}");
@@ -175,16 +174,16 @@ on_every_server! {
             let keys = server.call(("ACL", "GETUSER", user));
             assert_eq!(keys.field("keys").as_text(), "~lock:*");
         }
-        // Nor does it take anything away.
+        // Commands that the user may run still work under a guard.
         let renew = ("LOCK.RENEW", "lock:1", "o", LONG);
         assert_eq!(client.call(guard("lock:1", token, renew)), 1);
     }
 }
 
-/// The password of the tests of secrets.
+/// The password that these tests look for in replies, logs and files.
 const SECRET: &str = "open-sesame";
 
-/// The files below a directory, but the configuration, which contain the password.
+/// The files under `dir` that contain the password, except `server.conf`.
 fn files_with_secret(dir: &Path) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -192,7 +191,7 @@ fn files_with_secret(dir: &Path) -> Vec<String> {
         if path.is_dir() {
             found.extend(files_with_secret(&path));
         } else if path.file_name().is_some_and(|name| name != "server.conf") {
-            // A file that is only there for a moment tells nobody anything.
+            // Ignore temporary files that have disappeared since the listing.
             let bytes = fs::read(&path).unwrap_or_default();
             if bytes
                 .windows(SECRET.len())
@@ -210,7 +209,7 @@ fn configuration(server: &Server) -> PathBuf {
     server.dir().join("server.conf")
 }
 
-/// Who may read and write a file.
+/// The permission bits of a file.
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
@@ -229,7 +228,7 @@ fn monitored(server: &Server, monitor: &mut Raw) -> String {
 fn slow_commands(server: &Server) -> String {
     let mut shown = vec![server.call("SLOWLOG GET -1")];
     for kind in ["slow", "large-request", "large-reply"] {
-        // Servers that have it log slow commands there.
+        // Servers with `COMMANDLOG` record slow commands there.
         shown.push(server.call(("COMMANDLOG", "GET", -1, kind)));
     }
     format!("{shown:?}")
@@ -251,14 +250,14 @@ on_every_server! {
         for monitor in &mut monitors {
             assert_eq!(monitor.call("MONITOR"), "OK");
         }
-        // The login fails at first, which is what `ACL LOG` is for.
+        // The first login fails, so that `ACL LOG` has an entry to check.
         let mut shown = vec![ask(&quorum[0], "o")];
         assert_eq!(shown[0].error_code(), Some("NOQUORUM"));
         shown.push(quorum[0].call("LOCK.QINFO k"));
         for node in quorum.iter() {
             node.call(("ACL", "SETUSER", "coordinator", "on", format!(">{SECRET}"), "~*", "+@all"));
         }
-        // A majority is enough for a lock, but every node is to be looked at.
+        // A majority is enough for a lock, but the test inspects every node.
         wait_until("the logins", || {
             *quorum[0].call("LOCK.QINFO k").field("reachable") == 3
         });
@@ -296,8 +295,8 @@ on_every_server! {
         }
     }
 
-    /// A server hides neither from `SLOWLOG` what is set of a module, nor from the file what it is
-    /// told to write there, nor from who asks for just that setting what it is.
+    /// The password is visible in `SLOWLOG` after `CONFIG SET`, in the file after `CONFIG REWRITE`, and to a
+    /// `CONFIG GET` of its exact name.
     fn the_password_of_the_nodes_shows_where_the_page_says_so(flavour) {
         let server = Server::start(flavour);
         let mut monitor = server.raw();
@@ -316,13 +315,13 @@ on_every_server! {
         let lines = fs::read_to_string(&file).unwrap();
         let line = lines.lines().find(|line| line.starts_with("quorum.password "));
         assert!(line.is_some_and(|line| line.contains(SECRET)), "{lines}");
-        // The file is a new one, which everybody may read unless the umask says otherwise.
+        // `CONFIG REWRITE` creates a new file, which is world-readable unless the umask prevents it.
         let other = server.dir().join("other");
         fs::write(&other, "").unwrap();
         assert_eq!(mode(&file), mode(&other) & 0o644);
         let asked = server.call("CONFIG GET quorum.password");
         assert_eq!(asked.items()[1].as_text(), SECRET);
-        // Nothing of that is anywhere else.
+        // The password appears neither in `MONITOR` nor in any other file.
         assert!(!monitored(&server, &mut monitor).contains(SECRET));
         assert_eq!(files_with_secret(server.dir()), [""; 0]);
         let server = server.restart();
@@ -330,7 +329,7 @@ on_every_server! {
         assert_eq!(server.call("CONFIG GET quorum.password"), asked);
     }
 
-    /// Whoever may only lock, or look at locks, gets at the password in none of these ways.
+    /// A user with only the lock commands and `INFO` cannot read the password.
     fn the_password_of_the_nodes_is_closed_to_who_may_lock(flavour) {
         let server = Server::build(flavour).config("quorum.password", SECRET).start();
         let token = lock(&server);
@@ -392,13 +391,13 @@ on_every_server! {
         let mut other = login(&server, "other", &format!("~lock:* {}", may_lock(flavour)));
         let waiting = flood(&server, "greedy", "flood:1", 20);
         assert_eq!(waiting.len(), 4);
-        // There is room for others, and nobody is in front of them.
+        // Other users can still queue for their own locks.
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
         server.wait_for_blocked(5);
         assert_eq!(server.call("LOCK.RELEASE lock:1 o"), 1);
         assert!(other.read().as_int() > 0);
         assert_eq!(other.call("LOCK.RELEASE lock:1 other"), 1);
-        // More keys are more queues, and the limit of the server is for all users together.
+        // With several keys, one user can exhaust `lock.max-waiters`, which all users share.
         drop(waiting);
         server.wait_for_blocked(0);
         login(&server, "greedy", &format!("~flood:* {}", may_lock(flavour)));
@@ -414,9 +413,9 @@ on_every_server! {
         assert!(server.call(("LOCK.ACQUIRE", "lock:1", "o", LONG)).as_int() > 0);
         let refused = other.call(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
         assert_eq!(refused.error_code(), Some("QUEUEFULL"));
-        // What needs no wait goes on.
+        // Free locks are still granted.
         assert!(other.call(("LOCK.ACQUIRE", "lock:2", "other", LONG, "BLOCK", 0)).as_int() > 0);
-        // The way out: the connections of that user.
+        // The operator recovers by killing that user's connections.
         assert!(server.call("CLIENT KILL USER greedy").as_int() >= 6);
         server.wait_for_blocked(0);
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
@@ -449,12 +448,11 @@ on_every_server! {
         }
         assert_eq!(server.snapshot(), snapshot);
         assert_eq!(server.info_number("lock", "lock_queue_full"), 17 + 4);
-        // What needs no wait goes on, and others wait.
+        // The user can still take free locks, and other users can still queue.
         assert!(greedy.call(("LOCK.ACQUIRE", "flood:3", "x", LONG, "BLOCK", 0)).as_int() > 0);
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
         server.wait_for_blocked(4);
-        // One who is granted the lock makes room, and so does one whose connection ends, and one
-        // whose time is over.
+        // A grant, a timeout and a disconnect each free one of the user's places.
         assert_eq!(server.call("LOCK.RELEASE flood:1 o"), 1);
         assert!(waiting.remove(0).read().as_int() > 0);
         assert!(greedy.call(("LOCK.ACQUIRE", "flood:2", "x", LONG, "BLOCK", 1)).is_nil());
@@ -468,7 +466,7 @@ on_every_server! {
         }
         server.wait_for_blocked(4);
         assert_eq!(greedy.call("LOCK.ACQUIRE flood:2 x 50000 BLOCK 0"), refusal);
-        // A smaller limit sends nobody away.
+        // Lowering the limit removes no existing waiter.
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-user 0"), "OK");
         server.wait_for_blocked(4);
         let refused = server.call("LOCK.ACQUIRE lock:1 x 50000 BLOCK 0");

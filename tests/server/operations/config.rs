@@ -1,5 +1,5 @@
-//! What operators do as `docs/install.md` says: load the module by a configuration file, upgrade it, and
-//! take it out. Also with which configurations a server does not start any more, and the ways out.
+//! The procedures of `docs/install.md`: loading, upgrading and removing the module. Also covers configurations that
+//! prevent a server from starting, and how to repair them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -28,7 +28,7 @@ fn load_line() -> String {
     format!("loadmodule {}", module_path().display())
 }
 
-/// Removes the lines with this start from the configuration file.
+/// Removes the lines that begin with `start` from the configuration file.
 fn remove_lines(stopped: &Stopped, start: &str) {
     let path = stopped.dir().join("server.conf");
     let file = fs::read_to_string(&path).unwrap();
@@ -38,8 +38,7 @@ fn remove_lines(stopped: &Stopped, start: &str) {
     fs::write(path, kept.join("\n") + "\n").unwrap();
 }
 
-/// Starts the server with its configuration file and these arguments. It must end by itself, and the
-/// last line of its log comes back.
+/// Starts the server with its configuration file and `arguments`, asserts that it fails, and returns the last log line.
 fn refusal(flavour: Flavour, stopped: &Stopped, arguments: &[&str]) -> String {
     let log = stopped.dir().join("refusal.log");
     let mut process = Command::new(flavour.binary())
@@ -60,7 +59,7 @@ fn refusal(flavour: Flavour, stopped: &Stopped, arguments: &[&str]) -> String {
     log.lines().last().unwrap().to_owned()
 }
 
-/// The command of this page that edits a configuration file, with the path of that file taken off.
+/// The `sed` command in `docs/install.md`, without `sudo` and the file argument.
 fn editing_command() -> String {
     let page = testkit::root().join("docs/install.md");
     let page = fs::read_to_string(page).unwrap();
@@ -76,26 +75,25 @@ fn editing_command() -> String {
     command.strip_prefix("sudo ").unwrap().to_owned()
 }
 
-/// A file of the packaging.
+/// Reads a file under `packaging/`.
 fn packaged(path: &str) -> String {
     let folder = testkit::root().join("packaging");
     fs::read_to_string(folder.join(path)).unwrap()
 }
 
-/// The version that is upgraded, and rolled back to: the one that `make test-upgrade` has built, or
-/// another copy of this one.
+/// The module to upgrade from and roll back to: the one built by `make test-upgrade`, or else the current one.
 fn version_before() -> PathBuf {
     env::var_os("REDIS_LOCK_MODULE_BEFORE").map_or_else(module_path, PathBuf::from)
 }
 
-/// Installs a version as packages do: a server that runs keeps the file that it has loaded.
+/// Installs a module by renaming, as package managers do, so that a running server keeps its loaded file.
 fn install(version: &Path, library: &Path) {
     let new = library.with_extension("new");
     fs::copy(version, &new).unwrap();
     fs::rename(new, library).unwrap();
 }
 
-/// Sends a command to whichever of two servers is the primary, again if the answer gets lost.
+/// Sends a command to whichever of two servers is the primary, and retries until it succeeds.
 fn ask<T: FromRedisValue>(ports: [u16; 2], command: &Cmd) -> T {
     wait_for("an answer of the primary", || {
         ports.iter().find_map(|port| {
@@ -120,7 +118,7 @@ fn keep_locking(ports: [u16; 2], owner: &str, last: &Mutex<i64>, stop: &AtomicBo
         let renew = cmd("LOCK.RENEW").arg(&["hot", owner, "60000"]).clone();
         assert_eq!(ask::<i64>(ports, &renew), 1, "the lock was lost");
         drop(last);
-        // The second of two, if the first answer got lost, finds nothing to release.
+        // Ignore the result: a retry after a lost reply finds nothing to release.
         ask::<i64>(ports, cmd("LOCK.RELEASE").arg(&["hot", owner]));
         if stop.load(Ordering::Relaxed) {
             return;
@@ -128,7 +126,7 @@ fn keep_locking(ports: [u16; 2], owner: &str, last: &Mutex<i64>, stop: &AtomicBo
     }
 }
 
-/// Upgrades the replica, lets it take over, and upgrades the other one. The new primary comes first.
+/// Upgrades the replica, fails over to it, and upgrades the old primary. Returns the new primary first.
 fn upgrade(
     version: &Path,
     [primary, replica]: [Server; 2],
@@ -151,7 +149,7 @@ fn upgrade(
 }
 
 on_every_server! {
-    /// Sentinel has servers write their configuration.
+    /// Sentinel sends `CONFIG REWRITE` to the servers that it reconfigures.
     fn a_rewritten_configuration_loads_the_module_once(flavour) needs(own_config) {
         let mut server = Server::build(flavour)
             .without_coordinator()
@@ -159,7 +157,7 @@ on_every_server! {
             .start();
         for _ in 0..2 {
             server.call("CONFIG REWRITE");
-            // Load arguments are no settings to write, so taking out this line takes out the module.
+            // Load arguments are not written as separate settings, so deleting this one line removes the module.
             let lines = module_lines(server.dir());
             assert!(lines.len() == 1 && lines[0].contains("max-waiters 7"), "{lines:?}");
             server = server.restart();
@@ -184,7 +182,7 @@ on_every_server! {
             assert_eq!(server.call(("CONFIG", "SET", NAME, text)).error_code(), Some("ERR"), "{text}");
         }
         assert_eq!(server.call("CONFIG SET lock.max-keep 1k").error_code(), Some("ERR"));
-        // An older module reads no unit.
+        // The size is written in bytes, because older releases cannot parse units.
         server.call("CONFIG REWRITE");
         assert_eq!(module_lines(server.dir())[1..], [format!("{NAME} \"536870912\"")]);
         assert_eq!(size(&server.restart(), NAME), "536870912");
@@ -201,7 +199,7 @@ on_every_server! {
         let reason = refusal(flavour, &stopped, &[]);
         assert!(reason.contains("Module Configuration detected without loadmodule"), "{reason}");
 
-        // The way out takes all lines of the module.
+        // The documented fix removes all lines of the module.
         fs::write(stopped.dir().join("server.conf"), both).unwrap();
         let status = Command::new("sh")
             .args(["-c", &format!("{} server.conf", editing_command())])
@@ -213,7 +211,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.INFO k").error_code(), Some("ERR"));
     }
 
-    /// Without a restart the server takes out the lines itself.
+    /// After `MODULE UNLOAD`, `CONFIG REWRITE` removes the module's lines.
     fn an_unloaded_module_leaves_the_configuration(flavour) needs(own_config) {
         let server = Server::build(flavour).without_coordinator().start();
         server.call("CONFIG SET lock.max-waiters 8");
@@ -235,13 +233,13 @@ on_every_server! {
         let reason = refusal(flavour, &stopped, &["--loadmodule", path]);
         assert!(reason.contains("Can't load module"), "{reason}");
 
-        // The way out is to start it without the argument.
+        // The fix is to start the server without `--loadmodule`.
         assert_eq!(module_lines(stopped.dir()), [load_line()]);
         let server = stopped.start();
         assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
     }
 
-    /// A server writes only the file that it was started with.
+    /// `CONFIG REWRITE` adds `loadmodule` to the main file and leaves included files unchanged.
     fn an_included_file_loads_the_module_a_second_time_after_a_rewrite(flavour) needs(own_config) {
         let included = tempfile::NamedTempFile::new().unwrap();
         fs::write(&included, load_line()).unwrap();
@@ -255,13 +253,13 @@ on_every_server! {
         let reason = refusal(flavour, &stopped, &[]);
         assert!(reason.contains("Can't load module"), "{reason}");
 
-        // The way out is to leave the line to the main file.
+        // The fix is to keep `loadmodule` only in the main file.
         fs::write(&included, "").unwrap();
         let server = stopped.start();
         assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
     }
 
-    /// With clients at work all the time.
+    /// Clients keep acquiring and releasing a lock throughout.
     fn upgrades_and_roll_backs_lose_no_lock(flavour) needs(own_config) {
         let dir = tempfile::tempdir().unwrap();
         let libraries = ["primary", "replica"].map(|name| dir.path().join(name));
@@ -297,7 +295,7 @@ on_every_server! {
         });
     }
 
-    /// With the port, the folder and the library of the test.
+    /// Only the address, directory and module path are replaced for the test.
     fn the_configuration_of_the_images_starts_a_server(flavour) needs(own_config) {
         let file = packaged("docker/lock.conf");
         let settings: Vec<(&str, &str)> = file

@@ -1,4 +1,4 @@
-//! What `LOCK.DOCTOR` says of a server that is set up for locks, and of others.
+//! The output of `LOCK.DOCTOR` on correctly and incorrectly configured servers.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ fn lines(server: &Server) -> Vec<String> {
     lines.map(|line| line.as_text().to_owned()).collect()
 }
 
-/// What is said, without the notes.
+/// The lines of `LOCK.DOCTOR`, without the notes.
 fn advice(server: &Server) -> Vec<String> {
     let mut lines = lines(server);
     lines.retain(|line| !line.starts_with("Note: "));
@@ -56,7 +56,7 @@ on_every_server! {
 
     fn the_doctor_reports_a_failed_disk_a_replica_and_a_cluster_that_is_down(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().start();
-        // A snapshot cannot replace a directory.
+        // Make `BGSAVE` fail by putting a directory in the place of its file.
         fs::create_dir(server.dir().join("dump.rdb")).unwrap();
         server.call(("CONFIG", "SET", "save", "3600 1"));
         server.call("BGSAVE");
@@ -115,7 +115,7 @@ on_every_server! {
         assert_eq!(says(&server, "CONFIG SET cluster-allow-replica-migration no."), server.is_whole_cluster());
         let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000 cluster-allow-replica-migration no";
         assert_eq!(server.call(settings), "OK");
-        // The primary counts its replica a moment after that has loaded the data, and a stall makes it quiet.
+        // The primary counts the replica only shortly after the sync. A stall could also start a quiet time.
         wait_until("the doctor to find nothing", || {
             server.call("LOCK.QUIET END");
             advice(&server) == [HEALTHY]
@@ -132,7 +132,7 @@ on_every_server! {
             replica.call(&command);
             assert!(!says(&replica, &command), "{command}");
         }
-        // That switches min-replicas-to-write off.
+        // A maximum lag of 0 disables min-replicas-to-write.
         replica.call("CONFIG SET min-replicas-max-lag 0");
         assert!(says(&replica, "CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 2"));
     }
@@ -201,7 +201,7 @@ on_every_server! {
                 .config("min-replicas-to-write", "1")
                 .config("min-replicas-max-lag", lag)
                 .start();
-            // Without a replica it does not count down.
+            // Without a replica the quiet time does not count down, so its value is exact.
             let ms = (1 + assumed_s + 2) * 1_000;
             assert_eq!(server.info_number("lock", "lock_quiet_ms"), ms + ms / 100 + 2);
         }
@@ -225,7 +225,7 @@ on_every_server! {
             fs::write(&users, "").unwrap();
             assert_eq!(forecast(), "yes");
 
-            // The server sees that the file is complete only between two requests.
+            // Pipeline both commands, so that the server cannot finish the initial AOF rewrite in between.
             let replies = server.raw().pipeline(["CONFIG SET appendonly yes", "LOCK.DOCTOR SETTINGS"]);
             assert_eq!(*replies[1].field("starts-after-rewrite"), "no");
         }

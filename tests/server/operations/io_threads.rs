@@ -1,14 +1,15 @@
-//! Servers that read and parse commands on threads beside the main one.
+//! Servers that read and parse commands on I/O threads.
 
 use std::thread;
 
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// A server with I/O threads, in a cluster if only that makes it look for the keys of a command on them.
+/// Starts a server whose I/O threads extract the keys of commands. Except on Redis 8.4 and later, this needs cluster
+/// mode.
 pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
     let mut builder = Server::build(flavour).config("io-threads", "4");
     if !flavour.is_redis() {
-        // Even for few connections.
+        // Use the I/O threads even with few connections.
         builder = builder.config("events-per-io-thread", "0");
     }
     if flavour.at_least("redis-8.4") {
@@ -24,8 +25,8 @@ pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
 }
 
 on_every_server! {
-    /// Servers ask a command with the flag `getkeys-api` for its keys on an I/O thread, which is no place
-    /// where a module can be called: they crash within seconds.
+    /// For a command with the flag `getkeys-api`, servers call the module on an I/O thread to get the keys. That is not
+    /// thread-safe and crashes them within seconds.
     fn commands_with_several_keys_leave_a_server_with_io_threads_alive(flavour) {
         let server = with_io_threads(flavour);
         let token = server.call("LOCK.ACQUIRE {l} o 600000").as_int();

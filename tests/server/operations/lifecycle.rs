@@ -58,7 +58,7 @@ fn category(server: &Server) -> Vec<String> {
     }
 }
 
-/// Uses the locks that [`fill`] made, of which this is the token of one.
+/// Exercises and releases the locks created by [`fill`]. `token` is the token of the key `held`.
 fn use_up(server: &Server, token: i64) {
     assert_eq!(server.call("LOCK.INFO held").field("token"), token);
     for command in [
@@ -111,7 +111,7 @@ on_every_server! {
     fn locks_outlive_the_module(flavour) {
         let server = Server::start(flavour);
         let categories = category(&server);
-        // Three times, because a server cannot take all back that a module once added.
+        // Reload several times, because unloading does not undo everything that a module registered.
         for round in 1..=3 {
             fill(&server);
             let token = server.call("LOCK.INFO held").field("token").as_int();
@@ -133,7 +133,7 @@ on_every_server! {
         fill(&server);
         let token = server.call("LOCK.INFO held").field("token").as_int();
         let stored = server.snapshot();
-        // The file of the version in use stays as it is: the server has it mapped.
+        // Use a new file name, because the server has the current file mapped.
         let new = server.dir().join("libredis_lock_new.so");
         fs::copy(module_path(), &new).unwrap();
         assert_eq!(server.call("MODULE UNLOAD lock"), "OK");
@@ -143,7 +143,7 @@ on_every_server! {
         use_up(&server, token);
     }
 
-    /// As in the ACL file of a server that is upgraded: nobody edits it for that.
+    /// Existing ACL rules must keep working after an upgrade, without being edited.
     fn permissions_outlive_the_module(flavour) {
         let server = Server::start(flavour);
         let allowed = if flavour.has_lock_category() {
@@ -167,7 +167,7 @@ on_every_server! {
         }
     }
 
-    /// The server refuses by itself, as long as anything of the module is pending.
+    /// The server itself refuses to unload a module that has blocked clients or timers.
     fn the_module_stays_while_somebody_waits_or_is_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         let holder = "LOCK.ACQUIRE k o 1000000";
@@ -179,7 +179,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         let token = waiter.read().as_int();
         unload(&server);
-        // Nothing of it is called any more: not for keys, not for connections.
+        // No keyspace or connection callback may run after the unload.
         for command in ["SET a v PX 1", "DEL k", "EXPIRE a 0", "FLUSHALL", "SWAPDB 0 1"] {
             assert_eq!(server.call(command).error_code(), None, "{command}");
         }
@@ -233,7 +233,7 @@ on_every_server! {
                 assert!(server.log().contains(&line), "{line}");
             }
         }
-        // A line of the configuration counts more.
+        // A setting in the configuration file overrides the load argument.
         let server = Server::build(flavour)
             .module_args(&["max-waiters", "5", "max-waiters-per-key", "6"])
             .config("lock.max-waiters", "8")
@@ -278,7 +278,7 @@ on_every_server! {
             };
             assert!(own.ends_with(&format!("# <lock> redis-lock: {line}")), "{own}");
         }
-        // Nothing is left of those attempts.
+        // The failed loads left no commands or settings behind.
         assert_eq!(server.call("LOCK.HELP").error_code(), Some("ERR"));
         assert!(server.call("CONFIG GET lock.*").items().is_empty());
         assert_eq!(load(&server, &module_path()), "OK");
@@ -300,9 +300,9 @@ on_every_server! {
         }
     }
 
-    /// The message is printed as it is, or the server would be gone: `%n` writes to memory.
+    /// The panic message must not be used as a format string, or its `%n` would crash the server.
     fn a_bug_is_an_error_and_a_line_in_the_log(flavour) {
-        // The log is looked at line by line, and a replica has lines of its own in it.
+        // The test counts log lines, and a replica would add some.
         let server = Server::build(flavour).without_follower().start();
         if !cfg!(debug_assertions) {
             let reply = server.call("LOCK.DEBUG PANIC");
@@ -341,7 +341,7 @@ on_every_server! {
         }
         let deadline = server.deadline("plain");
         assert_eq!(stream.writes(&server), [format!("PEXPIREAT plain {deadline}").as_str()]);
-        // The other locks are as they were, and so is what the module keeps for itself.
+        // The other locks and the module's queues are intact.
         for key in ["held", "twice", "hash"] {
             assert_eq!(server.snapshot().get(0, key), stored.get(0, key), "{key}");
         }
@@ -351,17 +351,17 @@ on_every_server! {
         assert!(next > token);
         assert_eq!(server.call("LOCK.RELEASE held x"), 1);
         assert!(server.call("LOCK.ACQUIRE held o 1000000").as_int() > next);
-        // Another argument is no bug.
+        // An unknown argument is an ordinary error.
         let other = Reply::Error("ERR unknown option 'NOPE'".to_owned());
         assert_eq!(server.call("LOCK.DEBUG NOPE"), other);
-        // The hook that wrote the lines goes with the module, and comes back with it.
+        // The panic hook is installed again after a reload.
         unload(&server);
         assert_eq!(load(&server, &module_path()), "OK");
         assert_eq!(server.call("LOCK.DEBUG PANIC"), error);
         assert_eq!(server.log().matches("a bug, the command is given up").count(), 5);
     }
 
-    /// Names from outside come into the log too, where nothing may read them as a format.
+    /// Client-supplied names in the log must not be interpreted as format strings.
     fn a_name_in_the_log_is_no_format(flavour) {
         let server = Server::start(flavour);
         for (key, owner, line) in [
@@ -397,7 +397,7 @@ on_servers! {
         let line = &format!("{line} {}", flavour.name().trim_start_matches("redis-"));
         assert!(own.contains(line), "{own}");
 
-        // Loaded into a server that runs, it is refused too, and the server goes on.
+        // `MODULE LOAD` also fails, and the server keeps running.
         let server = Server::build(flavour).without_module().start();
         assert_eq!(load(&server, &module_path()).error_code(), Some("ERR"));
         assert_eq!(own_lines(&server.log()).len(), 1);

@@ -1,11 +1,10 @@
-//! What one client, one user or another module can do to everybody else on the server: no more than the limits
-//! allow.
+//! Limits on how far one client, one user or another module can affect the rest of the server.
 
 use testkit::guarding::login;
 use testkit::waiters::LONG;
 use testkit::{Reply, Server, on_every_server, wait_until};
 
-/// The answer of a request over a limit.
+/// The error for a request that exceeds a queue limit.
 fn full(limit: &str) -> Reply {
     Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
@@ -56,13 +55,13 @@ on_every_server! {
         }
     }
 
-    /// Servers replace the value of a key that somebody reads in his event handler. A module that has the key
-    /// open meanwhile goes on with memory that is freed.
+    /// The server may reallocate a value that another module reads in its keyspace event handler. If this module still
+    /// had the key open, it would use freed memory.
     fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot) {
         let server = Server::build(flavour).overwriting_freed_memory().start();
         server.load_neighbour();
         for options in ["", "SHARED", "LIMIT 3", "REQID r", "WATCHDOG"] {
-            // One that is only looked at works as ever.
+            // A lock that the other module only reads works normally.
             let token = server.call(format!("LOCK.ACQUIRE k o 50000 {options}")).as_int();
             assert!(token > 0, "{options}");
             assert_eq!(server.call("LOCK.RENEW k o 60000"), 1, "{options}");
@@ -73,7 +72,7 @@ on_every_server! {
             assert!(waiter.read().as_int() > token, "{options}");
             assert_eq!(server.call("LOCK.RELEASE k w"), 1, "{options}");
 
-            // One that is deleted at once is granted, and gone: to the next who asks.
+            // The other module deletes `prey` at once, so each request is granted and leaves the lock free.
             let mut last = 0;
             for owner in ["a", "b"] {
                 let token = server.call(format!("LOCK.ACQUIRE prey {owner} 50000 {options}")).as_int();
@@ -85,7 +84,7 @@ on_every_server! {
         assert!(server.call("LOCK.RACQUIRE prey o 50000").as_int() > 0);
         assert!(server.call("LOCK.MACQUIRE 3 prey:1 k prey:2 o 50000").as_int() > 0);
         assert_eq!(server.call("EXISTS prey prey:1 k prey:2"), 1);
-        // What passes a lock on tells of it, too.
+        // Releasing a foreign lock also triggers the other module's handler.
         assert_eq!(server.call("HSET hash o 1"), 1);
         assert_eq!(server.call("LOCK.RELEASE hash o"), 1);
         assert_eq!(server.call("PING"), "PONG");
@@ -103,10 +102,10 @@ on_every_server! {
             assert_eq!(greedy.call(ask(key)), 0, "{key}");
         }
         assert_eq!(greedy.call(ask("d")), full("lock.max-waiters-per-client"));
-        // To ask again is no place more, and others have their own.
+        // A retry needs no new place, and other connections have their own limit.
         assert_eq!(greedy.call(ask("a")), 0);
         assert_eq!(server.call(ask("d")), 0);
-        // A place that is given up leaves room.
+        // Withdrawing a request frees its place.
         assert!(greedy.call(format!("LOCK.ACQUIRE b w {LONG} QUEUE 0 REQID r")).is_nil());
         let again = format!("LOCK.ACQUIRE b x {LONG} QUEUE 60000 REQID s");
         assert_eq!(greedy.call(&again), 0);
@@ -129,11 +128,11 @@ on_every_server! {
             assert!(first.call(watch(key, LONG)).as_int() > 0, "{key}");
         }
         assert_eq!(first.call(watch("c", LONG)), refused("lock.max-watches-per-client"));
-        // Nobody has what was refused.
+        // The refused request did not take the lock.
         assert_eq!(server.call("EXISTS c"), 0);
         assert!(second.call(watch("c", LONG)).as_int() > 0);
         assert_eq!(second.call(watch("d", LONG)), refused("lock.max-watches-per-user"));
-        // Another user has as many of his own.
+        // Each user has a separate limit.
         let mut other = login(&server, "other", "~* +@all");
         assert!(other.call(watch("d", LONG)).as_int() > 0);
         first.close();
@@ -154,7 +153,7 @@ on_every_server! {
         assert!(server.call("LOCK.MACQUIRE 2 a {a}b o 50000").as_int() > 0);
     }
 
-    /// Whoever releases needs a connection for it.
+    /// Waiters must not use up `maxclients`, or the holder could not connect to release.
     fn those_who_wait_leave_connections_for_those_who_release(flavour) {
         let server = Server::build(flavour).config("maxclients", "50").start();
         assert!(server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int() > 0);
@@ -177,7 +176,7 @@ on_every_server! {
         assert!(waiting[0].read().as_int() > 0);
     }
 
-    /// Whoever may only lock could speak in others' names otherwise.
+    /// Otherwise `NOTIFY` would let a lock-only user publish on other users' channels.
     fn a_grant_is_published_only_where_its_user_may_publish(flavour) {
         let server = Server::start(flavour);
         let mut user = login(&server, "user", "resetchannels &mine:* ~* +@all");
@@ -190,11 +189,11 @@ on_every_server! {
         }
         assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         assert_eq!(server.call("LOCK.RELEASE k w0"), 1);
-        // Both were granted the lock, and one message came.
+        // Both requests were granted, but only the permitted channel got a message.
         assert_eq!(listener.read().items()[1..], ["mine:1", "1"].map(Reply::bulk));
     }
 
-    /// As `BLPOP` does. The lock passes to the next who may have it.
+    /// Permissions are checked again at the grant, as for `BLPOP`. The lock goes to the next waiter.
     fn who_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
         let server = Server::start(flavour);
         for change in ["resetkeys ~other:*", "resetkeys"] {

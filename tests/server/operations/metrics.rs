@@ -55,7 +55,7 @@ const FIELDS: [&str; 42] = [
     "watchdogs",
 ];
 
-/// Commands in order, with what each of them adds to the fields of `INFO lock`.
+/// A sequence of commands, each with the changes that it causes in `INFO lock`.
 const COUNTED: [(&str, &str); 73] = [
     ("LOCK.ACQUIRE k o 100000", "grants 1"),
     ("LOCK.ACQUIRE k o 100000", "refusals 1"),
@@ -88,7 +88,7 @@ const COUNTED: [(&str, &str); 73] = [
     ("LOCK.RELEASE k o", "releases 1"),
     ("LOCK.RELEASE k o", "releases 1, watchdogs -1"),
     ("LOCK.ACQUIRE k * 100000 BLOCK 0", "grants 1"),
-    // What is refused before it is looked at, and what only looks.
+    // Invalid requests and read-only commands change no counter.
     ("RPUSH list a", ""),
     ("LOCK.ACQUIRE list o 100000", ""),
     ("LOCK.ACQUIRE list o 100000 BLOCK 1", ""),
@@ -177,10 +177,10 @@ const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("quorum.max-waiters-per-user", 100_000, 0, 10_000_000),
 ];
 
-/// The settings that are no numbers, without the password: no pattern finds that.
+/// The number of non-numeric settings. The password is excluded, since `CONFIG GET` patterns do not match it.
 const OTHER_SETTINGS: usize = 7;
 
-/// Settings in order, and whether the module warns of each.
+/// A sequence of setting changes, and whether each triggers the eviction warning.
 const EVICTION: [(&str, &str, bool); 10] = [
     // Without a limit nothing is evicted.
     ("maxmemory-policy", "allkeys-lru", false),
@@ -265,7 +265,7 @@ const SHAPES: [(&str, &str); 71] = [
     ("LOCK.NODE END v o", "#"),
     ("LOCK.NODE VOTE v o 60001 5 7", "-ERR"),
     ("LOCK.QUIET END", "+OK"),
-    // Their own tests have the answers of a quorum; this server has no nodes.
+    // This server has no quorum nodes. The quorum tests cover the successful replies.
     ("LOCK.QACQUIRE v o 50000", "-ERR"),
     ("LOCK.QRENEW v o 50000", "-ERR"),
     ("LOCK.QRELEASE v o", "-ERR"),
@@ -295,8 +295,8 @@ const SHAPES: [(&str, &str); 71] = [
     ("LOCK.WATCHED COUNT", "-ERR"),
 ];
 
-/// Requests of `w` that wait for `k`, which `o` holds, the commands that end this, and the shape of
-/// the reply.
+/// Each case has a request of `w` that waits for `k` (held by `o`), the commands that end the wait, and the reply's
+/// shape.
 const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
     (
         "LOCK.ACQUIRE k w 100000 BLOCK 0",
@@ -326,7 +326,7 @@ const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
     ),
 ];
 
-/// The numbers of a section of `INFO` that the module has written.
+/// The module's numeric fields in a section of `INFO`.
 fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     let lines = server.info(section);
     let own = lines.iter().filter_map(|(field, value)| {
@@ -344,7 +344,7 @@ fn is_timed(field: &str) -> bool {
     field.contains("wait_ms") || field.starts_with("hold_ms") || field == "slow_timeouts"
 }
 
-/// `INFO lock` as it was when it was last looked at.
+/// Tracks changes in `INFO lock` between checks.
 struct Ledger<'s> {
     server: &'s Server,
     fields: BTreeMap<String, u64>,
@@ -363,8 +363,8 @@ impl<'s> Ledger<'s> {
         }
     }
 
-    /// Makes sure that `what` has changed the fields in just this way. How long anybody waited is
-    /// left out, because it depends on the machine.
+    /// Asserts that the step `what` changed exactly the `expected` fields. Timings and memory use are ignored, because
+    /// they depend on the machine.
     fn counts(&mut self, what: &str, expected: &str) {
         let now = fields(self.server, "lock");
         let mut changes = Vec::new();
@@ -382,7 +382,7 @@ impl<'s> Ledger<'s> {
     }
 }
 
-/// Waiting, and the ways in which it ends.
+/// Checks the counters for each way in which a wait ends.
 fn count_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     client.call("FLUSHALL");
     client.call("LOCK.ACQUIRE k o 100000");
@@ -420,7 +420,7 @@ fn count_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     ledger.counts("a place that is given up", given_up);
 }
 
-/// Leases that expire, with and without anybody who waits, and a grant that nobody hears of.
+/// Checks the counters for expiries with and without waiters, and for an undelivered grant.
 fn count_expiries(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     let mut waiter = waiting(server, "LOCK.ACQUIRE k v 100000 BLOCK 0 WATCHDOG");
     ledger.counts("a wait", "contended_keys 1, waiters 1");
@@ -450,7 +450,7 @@ fn count_expiries(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     ledger.counts("an unclaimed grant", unclaimed);
 }
 
-/// Requests that may not wait.
+/// Checks the counters for deadlocks and full queues.
 fn count_refused_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     client.call("LOCK.ACQUIRE k o 100000");
     client.call("LOCK.ACQUIRE j p 100000");
@@ -469,7 +469,7 @@ fn count_refused_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_
     ledger.counts("one who hangs up", "contended_keys -1, waiters -1");
 }
 
-/// Renewals by the watchdog, and a loss. How often it renews before that depends on the machine.
+/// Checks the counters for watchdog renewals and a lost lock. The number of renewals depends on the machine.
 fn count_renewals(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     let mut stream = server.replication_stream();
     client.call("LOCK.RENEW k o 1000 WATCHDOG");
@@ -479,20 +479,20 @@ fn count_renewals(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     wait_until("the loss", || fields(server, "lock")["lost"] == 1);
     let writes = stream.writes(server);
     let renewals = writes.iter().filter(|write| write.matches("PEXPIREAT k *"));
-    // The first is that of the client.
+    // The first renewal is the client's `LOCK.RENEW`.
     let renewals = renewals.count() - 1;
     let expected = format!("lost 1, renewals 1, watchdog_renewals {renewals}");
     ledger.counts("a watched hold that is lost", &expected);
 }
 
-/// The events since the last look, of database 0.
+/// The keyspace events since the previous call, which must all be in database 0.
 fn told(events: &mut Events) -> Vec<String> {
     let events = events.so_far();
     let text = |event: &_| format!("{event}").strip_prefix("0 ").unwrap().to_owned();
     events.iter().map(text).collect()
 }
 
-/// A client that waits in `command`.
+/// Sends `command` on a new connection, and returns the connection once it is blocked.
 fn waiting(server: &Server, command: &str) -> Raw {
     let mut client = server.raw();
     let before = server.blocked_clients();
@@ -501,7 +501,7 @@ fn waiting(server: &Server, command: &str) -> Raw {
     client
 }
 
-/// What a subscriber was sent since the last look: channels and messages.
+/// The channels and messages that `subscriber` received since the previous call.
 fn messages(subscriber: &mut Raw) -> Vec<(String, String)> {
     subscriber.send("PING mark");
     let read = || {
@@ -511,15 +511,15 @@ fn messages(subscriber: &mut Raw) -> Vec<(String, String)> {
     std::iter::from_fn(read).collect()
 }
 
-/// The lines of the log that warn of eviction.
+/// The number of eviction warnings in the log.
 fn warnings(server: &Server) -> usize {
     let log = server.log();
     log.matches("redis-lock: maxmemory-policy can evict locks")
         .count()
 }
 
-/// What a reply is made of: `#` for an integer, short strings as they are and `$` for long ones,
-/// `[]` for arrays and `{}` for maps, the code of an error, and one name for every nil.
+/// Describes a reply's structure: `#` for an integer, `$` for a long string, `[]` for an array, `{}` for a map, `-CODE`
+/// for an error, and `nil` for a null. Short strings appear literally.
 fn shape(reply: &Reply) -> String {
     let all = |items: &[Reply]| items.iter().map(shape).collect::<Vec<_>>().join(" ");
     match reply {
@@ -541,7 +541,7 @@ fn shape(reply: &Reply) -> String {
     }
 }
 
-/// Makes sure that a reply has this shape, in the protocol of its client.
+/// Asserts that a reply has the `expected` shape, adjusted for RESP2 or RESP3.
 fn has_shape(reply: &Reply, expected: &str, is_resp3: bool, what: &str) {
     let expected = if is_resp3 {
         expected.to_owned()
@@ -556,7 +556,7 @@ fn has_shape(reply: &Reply, expected: &str, is_resp3: bool, what: &str) {
 }
 
 on_every_server! {
-    /// What a command alone causes stands in `effects.rs`; this is what happens between clients.
+    /// Covers events that involve several clients. `storage/effects.rs` covers those of single commands.
     fn events_tell_what_happens_to_a_lock(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -576,7 +576,7 @@ on_every_server! {
         assert_eq!(told(&mut events), [&["lock.released k"], &passed_on[..]].concat());
         assert!(waiter.read().as_int() > 0);
 
-        // Whoever deletes the key, it passes on.
+        // Deleting the key also causes a hand-over.
         let mut next = waiting(&server, "LOCK.ACQUIRE k o 100000 BLOCK 0");
         holder.call("DEL k");
         assert!(next.read().as_int() > 0);
@@ -584,11 +584,11 @@ on_every_server! {
         holder.call("LOCK.RELEASE k o");
         told(&mut events);
 
-        // A lease that expires is an event of the module's only when somebody waits.
+        // The module emits `lock.expired` only if the lock has waiters.
         holder.call(acquire(1));
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
         assert_eq!(told(&mut events), ["set k", "expire k", "lock.acquired k", "expired k"]);
-        // The watchdog renews without a word of its own, and tells a loss.
+        // A watchdog renewal emits only `expire`. A lost hold emits `lock.lost`.
         holder.call("LOCK.ACQUIRE k o 1000 WATCHDOG");
         told(&mut events);
         let seen = wait_for("a renewal", || {
@@ -613,7 +613,7 @@ on_every_server! {
         holder.call("LOCK.ACQUIRE k o 100000");
         let mut waiter = waiting(&server, "LOCK.ACQUIRE k w 100000 BLOCK 0");
         told(&mut events);
-        // Shorter only now, so that somebody waits on any machine.
+        // Shorten the lease only now, so that it cannot expire before the waiter has queued.
         holder.call("LOCK.RENEW k o 30");
         assert!(waiter.read().as_int() > 0);
         let seen = told(&mut events);
@@ -624,8 +624,8 @@ on_every_server! {
         assert_eq!(seen, expected);
     }
 
-    /// Redis 8 may delete a key in the very millisecond of its deadline. With so short a cycle it
-    /// does so for many of these.
+    /// Redis 8 may delete a key in the same millisecond as its deadline. With `hz 500` that happens to many of these
+    /// keys.
     fn every_lease_that_expires_with_waiters_is_told_and_counted(flavour) {
         const COUNT: i64 = 100;
         let server = Server::build(flavour).config("hz", "500").start();
@@ -745,9 +745,8 @@ on_every_server! {
         }
     }
 
-    /// Each counter counts what it is named for, and nothing else.
     fn every_counter_counts_what_it_says(flavour) needs(cross_slot) {
-        // With such a file it votes at once.
+        // With a synced append-only file, the node can vote without a quiet time.
         let server = Server::build(flavour).aof().start().into_new_node();
         let mut ledger = Ledger::of(&server);
         let mut client = server.raw();
@@ -773,7 +772,7 @@ on_every_server! {
         }
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
-        // Their tests need a server that evicts, one that is promoted, and one that is short of memory.
+        // These fields are tested elsewhere, since they need eviction, a promotion or a memory shortage.
         assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
@@ -803,7 +802,7 @@ on_every_server! {
         }
     }
 
-    /// Each wait is longer than the one before, so that each percentile is one of them.
+    /// The waits get longer each time, so the test knows which one each percentile must report.
     fn percentiles_tell_how_long_clients_waited(flavour) {
         let server = Server::start(flavour);
         let figure = |name: &str| fields(&server, "lock")[&format!("wait_ms_{name}")].cast_signed();
@@ -828,11 +827,11 @@ on_every_server! {
         }
         for (name, wait) in names.into_iter().zip([1, 2, 2, 2, 2]) {
             let (found, wait) = (figure(name), &waits[wait]);
-            // Waits are told apart to a hundredth.
+            // The histogram has a resolution of 1%.
             let range = wait.start() * 99 / 100..=wait.end() * 101 / 100 + 1;
             assert!(range.contains(&found), "{name}: {found}, of {waits:?}");
         }
-        // Who is granted at once, and who waits in vain, is not among them.
+        // Immediate grants and timeouts do not count towards the percentiles.
         let before = names.map(figure);
         server.call("LOCK.ACQUIRE free o 100000 BLOCK 0");
         server.call("LOCK.ACQUIRE k x 100000 BLOCK 1");
@@ -881,7 +880,7 @@ on_every_server! {
                 assert_eq!(get(&server, name), min + 1, "{name} '{bad}'");
             }
         }
-        // All or none.
+        // One invalid value fails the whole `CONFIG SET`.
         let command = "CONFIG SET lock.max-waiters 5 lock.watchdog-max-hold 0";
         assert_eq!(server.call(command).error_code(), Some("ERR"));
         assert_eq!(get(&server, "lock.max-waiters"), 1);
@@ -890,7 +889,7 @@ on_every_server! {
         let present = all.items().chunks(2).filter(|pair| !is_deprecated(pair[0].as_text()));
         assert_eq!(present.count(), SETTINGS.len() + OTHER_SETTINGS, "{all:?}");
 
-        // What is not written down is forgotten.
+        // Without `CONFIG REWRITE`, a restart restores the defaults.
         let server = server.restart();
         assert_eq!(SETTINGS.map(|(name, ..)| get(&server, name)), SETTINGS.map(|row| row.1));
         for (name, ..) in SETTINGS {
@@ -941,11 +940,11 @@ on_every_server! {
         };
         memory_after(2_000);
         let before = memory_after(2_000);
-        // Each command reads fourteen settings: less than a byte for each.
+        // The bound allows less than one leaked byte per setting read.
         wait_until("no growth", || memory_after(10_000) < before + 30_000);
     }
 
-    /// Where locks can be evicted, the server tells the module of each key that goes away.
+    /// With eviction enabled, the module gets a callback for each removed key, which must not leak.
     fn locks_that_expired_cost_no_memory(flavour) {
         let server = Server::build(flavour).without_follower().start();
         server.call("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");
@@ -998,11 +997,11 @@ on_every_server! {
         assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
         let counted = if flavour.at_least_7_2() { 3 } else { 0 };
         assert_eq!(fields(&server, "lock")["evicted_locks"], counted);
-        // Many of them make one line.
+        // Several evictions produce only one log line.
         let line = "redis-lock: a lock was evicted to free memory, 1 since the module was loaded";
         assert_eq!(server.log().matches(line).count(), usize::from(flavour.at_least_7_2()));
         assert_eq!(server.log().matches("was evicted").count(), usize::from(flavour.at_least_7_2()));
-        // A key that goes in another way is not evicted, and nor is one that is no lock.
+        // Other ways of removing a lock do not count as evictions.
         for end in ["DEL a", "LOCK.RELEASE a o", "SET a v", "FLUSHALL"] {
             server.call("LOCK.ACQUIRE a o 1000000");
             server.call(end);
@@ -1010,7 +1009,7 @@ on_every_server! {
         assert_eq!(fields(&server, "lock")["evicted_locks"], counted);
     }
 
-    /// Bytes from outside stand escaped in one line, in the log as in an error.
+    /// Client-supplied bytes are escaped, so that a log entry or an error stays on one line.
     fn odd_names_break_no_line(flavour) {
         let server = Server::start(flavour);
         let names = [&b"%s%n%d"[..], b"a\r\nb", b"\0\xff\x1b[31m", b"'\\\"", &[b'x'; 500]];
@@ -1041,7 +1040,7 @@ on_every_server! {
         }
     }
 
-    /// RESP2 has no maps and another nil.
+    /// RESP2 has no maps and encodes nil differently.
     fn every_reply_has_its_shape_in_both_protocols(flavour) needs(cross_slot) {
         let mut called = BTreeSet::new();
         for is_resp3 in [false, true] {
@@ -1089,7 +1088,7 @@ on_every_server! {
                 server.wait_for_blocked(1);
                 server.call("LOCK.RELEASE k o");
                 has_shape(&waiter.read(), "[# $]", is_resp3, command);
-                // Nobody may wait for one who waits for him.
+                // Two owners that wait for each other get a deadlock error.
                 server.call("LOCK.ACQUIRE j p 100000");
                 server.call("SET k o");
                 waiter.send((command, "k", "p", 1, "BLOCK", 0));

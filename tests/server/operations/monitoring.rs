@@ -1,4 +1,4 @@
-//! What is handed to monitoring: a script for an exporter, and a dashboard of what that exports.
+//! The Prometheus exporter script and the Grafana dashboard.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use testkit::{Server, is_deprecated, on_every_server};
 
-/// A file of the packaging.
+/// Reads a file under `packaging/`.
 fn read(path: &str) -> String {
     let path = testkit::root().join("packaging").join(path);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The names of all figures of both modules.
+/// The names of the `INFO` metrics of both modules.
 fn figures(server: &Server) -> BTreeSet<String> {
     let sections = ["lock", "quorum"].map(|section| server.info(section));
     assert!(sections.iter().all(|figures| !figures.is_empty()));
@@ -25,7 +25,7 @@ fn figures(server: &Server) -> BTreeSet<String> {
         .collect()
 }
 
-/// All texts in some JSON.
+/// All string values in a JSON document.
 fn texts(json: &Value) -> Vec<&str> {
     match json {
         Value::String(text) => vec![text],
@@ -36,7 +36,7 @@ fn texts(json: &Value) -> Vec<&str> {
 }
 
 on_every_server! {
-    /// The exporter wants a list of names and numbers, all of them as text.
+    /// The exporter expects a flat list of names and values, all as strings.
     fn the_script_of_the_exporter_has_every_figure(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k o 60000");
@@ -62,7 +62,7 @@ on_every_server! {
         }
     }
 
-    /// Each figure is in the dashboard, and all that is in the dashboard is a figure.
+    /// The dashboard uses every metric, and refers to none that does not exist.
     fn the_dashboard_shows_every_figure(flavour) {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)
@@ -72,7 +72,7 @@ on_every_server! {
             .collect();
         let mut figures = figures(&Server::start(flavour));
         figures.retain(|name| !is_deprecated(name));
-        // One pattern selects all buckets of a histogram. The last is also its count.
+        // One pattern selects all buckets of a histogram. The `inf` bucket is also used alone, as the count.
         let selector = |name: &String| match name.split_once("_le_") {
             Some((histogram, bound)) if bound != "inf" => format!("{histogram}_le_.*"),
             _ => name.clone(),

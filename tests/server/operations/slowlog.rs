@@ -76,7 +76,7 @@ on_every_server! {
     fn only_the_last_release_of_a_long_hold_is_logged(flavour) {
         let server = start(flavour, "3600000", NEVER);
         hold_and_release(&server, "short");
-        // Acquired twice, two hours ago, as a restart or a failover leaves it.
+        // A lock acquired twice, two hours ago, as inherited after a restart or failover.
         server.call(format!("SET long lk1:{}:2:alice", unix_micros() - 7_200_000_000));
         assert_eq!(server.call("LOCK.RELEASE long alice"), 1);
         assert!(logged(&server).is_empty());
@@ -90,7 +90,7 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k alice 600000");
         server.call("LOCK.ACQUIRE k blocked 1000 BLOCK 1");
         server.call("LOCK.MACQUIRE 2 {k}free k several 1000 BLOCK 1");
-        // The end of a long poll is not the end of its wait.
+        // With `QUEUE`, the `BLOCK` timeout does not end the wait. Only the withdrawal does.
         server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 60000 BLOCK 1");
         server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 0");
         waiter(&server, "LOCK.ACQUIRE k closed 1000 BLOCK 0").close();
@@ -172,11 +172,11 @@ on_every_server! {
                 client.pipeline([format!("LOCK.ACQUIRE {key} {owner} 600000"), format!("LOCK.RELEASE {key} {owner}")]);
             }
             let memory = server.info("memory");
-            // Without the buffers of clients and replicas.
+            // This field excludes client and replica buffers.
             memory["used_memory_dataset"].parse::<i64>().unwrap()
         };
         let full = memory_after(0..300);
-        // Two thousand entries that were kept would take over a megabyte.
+        // Leaking 2,000 entries would take over a megabyte.
         let growth = memory_after(300..2_300) - full;
         assert!(growth < 500_000, "{growth}");
         assert_eq!(logged(&server).len(), 256);

@@ -39,7 +39,7 @@ on_every_server! {
             assert_eq!(replica.call(command).error_code(), Some("READONLY"), "{command}");
         }
         assert_eq!(replica.call("DEL local"), 1);
-        // Two turns of the event loop, in the first of which the timer would grant.
+        // Let the event loop run, so that the timer has a chance to grant the lock.
         assert!(replica.call("BLPOP nothing 0.2").is_nil());
         assert_eq!(replica.call("EXISTS local"), 0);
         assert_eq!(replica.call("SET data v"), "OK");
@@ -60,7 +60,8 @@ on_every_server! {
         assert!(!(doctor(&server) + &server.log()).contains("disabled or renamed"));
     }
 
-    /// The doctor's advice in place of `rename-command`. No other command reaches the file than those that it checks.
+    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. This also verifies that the module writes only the
+    /// commands that the doctor checks for.
     fn locks_are_stored_although_the_acl_denies_those_commands(flavour) needs(own_config) {
         let server = Server::build(flavour).aof().without_follower().start();
         server.call("HSET hash o 2");

@@ -1,8 +1,7 @@
-//! Waiting: `BLOCK` on the two acquires, and the lock passed on in the step that frees it.
+//! Waiting with `BLOCK`, and handing a lock over in the same step that frees it.
 //!
-//! A test that wants a lock to change hands in just one moment sends the commands in one go: the
-//! server runs them one after the other, and nobody comes in between. `DEBUG SLEEP` among them lets
-//! a lease of a millisecond expire there.
+//! Tests that need an exact order pipeline their commands, so that no other client runs in between. A `DEBUG SLEEP` in
+//! the pipeline lets a 1 ms lease expire at that point.
 
 use std::collections::VecDeque;
 use std::thread;
@@ -11,7 +10,7 @@ use std::time::{Duration, Instant};
 use testkit::waiting::{assert_held, assert_nobody_waits, waiter, waiter_in};
 use testkit::{Events, Raw, Reply, Server, ToWord, ToWords, Words, on_every_server, wait_until};
 
-/// Ends the only hold of a lock for which nobody waits.
+/// Releases the last hold of a lock without waiters, and asserts that the key is gone.
 fn release_last(server: &Server, key: impl ToWord, owner: impl ToWord) {
     let key = key.to_word();
     assert_eq!(server.call(("LOCK.RELEASE", &key, owner)), 1);
@@ -32,7 +31,7 @@ fn waited(server: &Server, key: &str) -> i64 {
         .as_int()
 }
 
-/// The numbers of the connections in a queue.
+/// The client ids of the waiters for `key`.
 fn clients(server: &Server, key: &str) -> Vec<i64> {
     let queue = server.call(("LOCK.QUEUE", key));
     let client = |line: &Reply| line.field("client-id").as_int();
@@ -47,7 +46,7 @@ fn transaction<'a>(client: &mut Raw, commands: impl IntoIterator<Item = &'a str>
     replies.last().expect("a reply").items().to_vec()
 }
 
-/// A script that runs the command in its arguments, and the same as a function.
+/// A script that runs the command in its arguments. `RUN_LIBRARY` is the equivalent for `FCALL`.
 const RUN: &str = "return redis.call(unpack(ARGV))";
 const RUN_LIBRARY: &str = "#!lua name=lib\n\
     redis.register_function('run', function(keys, args) return redis.call(unpack(args)) end)";
@@ -58,7 +57,7 @@ fn call_script(kind: &str, script: &str, key: &str, args: &str) -> Words {
     Words(head.chain(args.split_whitespace()).map(Vec::from).collect())
 }
 
-/// What happened to a lock, without what happened to its key.
+/// The module's `lock.*` events, without the generic keyspace events.
 fn lock_events(events: &mut Events) -> Vec<Words> {
     let mut seen = events.so_far();
     seen.retain(|event| event.text(1).starts_with("lock."));
@@ -109,7 +108,7 @@ on_every_server! {
             assert_eq!(server.call(("LOCK.RELEASE", "k", holder)), 1);
             let token = client.read().as_int();
             let expires = server.call("PEXPIRETIME k").as_int();
-            // The record of the next holder over that of the last one is all that is written.
+            // A hand-over is a single `SET` of the next holder's record.
             let write = format!("SET k {marker}:{token}:1:{tail} PXAT {expires}");
             assert_eq!(stream.writes(&server), [write.as_str()]);
             let seen = ["0 lock.released k", "0 set k", "0 expire k", "0 lock.handover k"];
@@ -150,7 +149,7 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k a 600000");
         let mut patient = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
         let mut longest = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 9007199254740991");
-        // Whoever came later and waits for a moment is sent away, and those two are not.
+        // A later request with a short timeout expires, while these two keep waiting.
         assert_eq!(server.raw().call("LOCK.ACQUIRE k d 600000 BLOCK 1"), Reply::NilBulk);
         assert!(!patient.has_reply());
         assert!(!longest.has_reply());
@@ -205,15 +204,15 @@ on_every_server! {
         let (mut resp2, mut resp3) = (server.raw(), server.raw_resp3());
         let start = Instant::now();
         assert_eq!(resp2.call("LOCK.ACQUIRE k b 600000 BLOCK 20"), Reply::NilBulk);
-        // The server counts in whole milliseconds, and the first of them may have begun.
+        // The server counts whole milliseconds, so the wait can be up to 1 ms shorter.
         assert!(start.elapsed() >= Duration::from_millis(19), "{:?}", start.elapsed());
         assert_eq!(resp3.call("LOCK.RACQUIRE k b 600000 BLOCK 1"), Reply::Null);
-        // What a client has sent behind its request comes after it.
+        // A command pipelined behind a blocked request runs after the timeout.
         let replies = resp3.pipeline(["LOCK.ACQUIRE k b 600000 BLOCK 1", "LOCK.RELEASE k b"]);
         assert_eq!(replies, [Reply::Null, Reply::Int(0)]);
         assert_eq!(resp2.call("LOCK.ACQUIRE k * 600000 BLOCK 1"), Reply::NilBulk);
         assert_eq!(queue(&server, "k"), "");
-        // One who leaves from the middle of a queue changes nothing for the others.
+        // A timeout in the middle of the queue does not affect the other waiters.
         let mut first = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 0");
         let mut last = server.raw();
         resp2.send("LOCK.ACQUIRE k b 600000 BLOCK 50");
@@ -255,7 +254,7 @@ on_every_server! {
                     assert!(next.read().as_int() > 0);
                     release_last(&server, "k", "b");
                 }
-                // One who is content to wait gets in line.
+                // A blocking request queues behind the existing waiter.
                 server.call("LOCK.ACQUIRE k a 600000");
                 let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
                 hasty.send_all([free, &format!("{request} BLOCK 0")]);
@@ -276,7 +275,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut events = server.events();
         for request in ["LOCK.ACQUIRE k new 600000", "LOCK.RACQUIRE k new 600000"] {
-            // The newcomer is the first to find that the lease is over.
+            // The new request is the first to detect the expiry.
             server.call("LOCK.ACQUIRE k a 600000");
             let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
             events.so_far();
@@ -286,7 +285,7 @@ on_every_server! {
             let token = next.read().as_int();
             let seen = ["0 lock.renewed k", "0 lock.expired k", "0 lock.handover k"];
             assert_eq!(lock_events(&mut events), seen);
-            // One who is content to wait gets in line.
+            // A blocking request queues behind the existing waiter.
             let mut next = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 0");
             let patient = format!("{request} BLOCK 0");
             hasty.send_all(["LOCK.RENEW k b 1", "DEBUG SLEEP 0.01", &patient]);
@@ -298,7 +297,7 @@ on_every_server! {
             server.call("LOCK.RELEASE k c");
             assert!(hasty.read().as_int() > token);
 
-            // The server is the first to find it, at any moment between many newcomers.
+            // The lease expires at an arbitrary moment during a stream of new requests.
             let mut next = waiter(&server, "LOCK.ACQUIRE k d 600000 BLOCK 0");
             server.call("LOCK.RENEW k new 5");
             wait_until("the grant", || {
@@ -320,7 +319,7 @@ on_every_server! {
         for expiry in [&["PEXPIRE k 200"][..], &["PEXPIRE k 200", "DEBUG SLEEP 0.21"]] {
             server.call("LOCK.ACQUIRE k a 600000");
             let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
-            // With the second command, the server is told late.
+            // With `DEBUG SLEEP`, the lease has already expired when the module rechecks the lock.
             client.pipeline(expiry);
             assert!(next.read().as_int() > 0);
             let seen = ["0 lock.acquired k", "0 lock.expired k", "0 lock.handover k"];
@@ -339,7 +338,7 @@ on_every_server! {
         let release = ["DEBUG SLEEP 0.01", "LOCK.RELEASE k a", "LOCK.RENEW k a 600000"];
         let replies = late.pipeline(["LOCK.ACQUIRE k a 1"].into_iter().chain(release));
         assert_eq!(replies[2..], [Reply::Int(-1), Reply::Int(-1)]);
-        // When somebody waits, it is his by then.
+        // If there is a waiter, it already holds the lock when the late release runs.
         server.call("LOCK.ACQUIRE k a 600000");
         let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
         let replies = late.pipeline(["PEXPIRE k 1"].into_iter().chain(release));
@@ -419,7 +418,7 @@ on_every_server! {
     fn a_request_that_waits_twice_has_one_hold(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
-        // Which of its two connections are killed in the turn in which the grant is on its way.
+        // `killed` lists which of the two connections are killed between the grant and its reply.
         for (id, killed) in [&[][..], &[0], &[1], &[0, 1], &[1, 0]].into_iter().enumerate() {
             let request = &format!("LOCK.RACQUIRE k b 600000 BLOCK 0 REQID {id}");
             let before = server.info_number("lock", "lock_undelivered_grants");
@@ -444,7 +443,7 @@ on_every_server! {
                 assert_held(&server, "k", "b", 1);
                 assert_eq!(queue(&server, "k"), "c");
                 assert!(!next.has_reply());
-                // To send it once more does no harm either.
+                // Another retry gets the same token.
                 assert_eq!(server.call(request), token);
                 assert_eq!(server.call("LOCK.RELEASE k b"), 1);
             }
@@ -455,7 +454,7 @@ on_every_server! {
             assert!(first.matches("SET k * PXAT *"), "{writes:?}");
             assert!(first.text(2).ends_with(&format!(":1:1:{id}:b")), "{writes:?}");
             assert!(last.text(2).ends_with(":1:c"), "{writes:?}");
-            // What is between them renews the lease of a request that was sent again.
+            // Any writes in between are lease restarts caused by the retry.
             let between = &writes[1..writes.len() - 1];
             assert!(between.iter().all(|write| write.matches("PEXPIREAT k *")), "{writes:?}");
             let unclaimed = server.info_number("lock", "lock_undelivered_grants") - before;
@@ -472,7 +471,7 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k a 600000");
         let _lost = waiter(&server, format!("{request} BLOCK 0"));
         let mut next = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 0");
-        // The client has lost its connection, has made a new one and asks what became of it.
+        // The client loses its connection and retries on a new one.
         let kill = format!("CLIENT KILL ID {}", clients(&server, "k")[0]);
         let replies = transaction(&mut server.raw(), ["LOCK.RELEASE k a", &kill, request]);
         let token = replies[2].as_int();
@@ -503,7 +502,7 @@ on_every_server! {
         // The lease is the longer one of the two.
         let write = format!("SET k lk1:{token}:2:b PXAT {}", token / 1_000 + 900_000);
         assert_eq!(stream.writes(&server), [write.as_str()]);
-        // What is not re-entrant stands in line, be it of the same owner.
+        // A non-reentrant request stays queued, even if its owner now holds the lock.
         assert_eq!(queue(&server, "k"), "c b");
         server.call("LOCK.RELEASE k b");
         assert_held(&server, "k", "b", 1);
@@ -563,7 +562,7 @@ on_every_server! {
                     };
                     assert_eq!(*line, expected);
                 }
-                // Who came first has waited longest.
+                // The first waiter has waited longest.
                 let waits = queue.items().iter().map(|line| line.field("waited").as_int());
                 assert!(waits.clone().all(|waited| waited >= 0), "{queue:?}");
                 assert!(waits.is_sorted_by(|first, then| first >= then), "{queue:?}");
@@ -652,14 +651,14 @@ on_every_server! {
         });
         let mut stream = server.replication_stream();
         stream.until_marker(&server);
-        // The first one is passed on by the command, the others by the server itself.
+        // `LOCK.RELEASE` hands over directly. After `DEL` and `PEXPIRE`, a recheck does it.
         for (place, free) in [(1, "LOCK.RELEASE k a"), (0, "DEL k"), (2, "PEXPIRE k 1")] {
             assert_eq!(clients[place].call(free), 1);
             let token = waiting[place].read().as_int();
             let (snapshot, mut written_to) = (server.snapshot(), 0);
             let record = &snapshot.get(databases[place], "k").expect("a lock").value;
             assert_eq!(*record, format!("lk1:{token}:1:b").as_str());
-            // The mark before these commands is in the first database.
+            // The previous marker was written in database 0, so the stream starts there.
             for command in stream.until_marker(&server) {
                 match command.text(0) {
                     "SELECT" => written_to = command.int(1),
@@ -696,7 +695,7 @@ on_every_server! {
         assert_eq!(queue(&server, "held"), "");
         assert!(stream.writes(&server).is_empty());
         assert_eq!(server.snapshot(), before);
-        // A lock that is free is granted there.
+        // A free lock is still granted in a transaction or script.
         let granted = transaction(&mut client, ["LOCK.ACQUIRE free b 600000 BLOCK 0"]);
         assert!(granted[0].as_int() > 0);
         let request = "LOCK.RACQUIRE free b 600000 BLOCK 0";
@@ -717,7 +716,7 @@ on_every_server! {
             stream.writes(&server);
             match way {
                 "MULTI" => {
-                    // The second one is not the holder's any more.
+                    // The second release fails, because the lock has already been handed over.
                     let replies = transaction(&mut client, [release, release]);
                     assert_eq!(replies, [Reply::Int(1), Reply::Int(0)]);
                 }
@@ -749,7 +748,7 @@ on_every_server! {
         let mut watching = server.raw();
         watching.pipeline(["WATCH k", "MULTI", "PING"]);
         let mut stream = server.replication_stream();
-        // All have had it when the answers are sent, be it for no time; one cannot be told.
+        // The lock passes through several waiters before any reply is sent. `c` is killed and gets none.
         let kill = format!("CLIENT KILL ID {}", clients(&server, "k")[1]);
         let turn = ["LOCK.RELEASE k a", "LOCK.RELEASE k b", "LOCK.RELEASE k c", "DEL k", &kill];
         let replies = transaction(&mut server.raw(), turn);
@@ -822,7 +821,7 @@ on_every_server! {
             .map(|owner| (owner, waiter(&server, request(owner))))
             .collect();
         for _ in 0..HAND_OVERS {
-            // Whoever has had its turn goes to the end of the queue in the same step.
+            // The holder releases and rejoins the queue in one pipeline.
             let (owner, client) = &mut holder;
             client.send_all([format!("LOCK.RELEASE k w{owner}"), request(*owner)]);
             assert_eq!(client.read(), 1);
@@ -857,7 +856,7 @@ on_every_server! {
                 scope.spawn(move || {
                     for _ in 0..ROUNDS {
                         let token = client.call(format!("LOCK.ACQUIRE k t{thread} 600000 BLOCK 0"));
-                        // Two holders at a time would lose a step of the sum.
+                        // Two concurrent holders would lose an increment.
                         let seen = client.call("MGET {k}sum {k}token").to_words();
                         assert!(token.as_int() > seen.int(1));
                         client.call(("MSET", "{k}sum", seen.int(0) + 1, "{k}token", token.as_int()));

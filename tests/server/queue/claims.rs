@@ -1,9 +1,9 @@
-//! From the grant to a kept place until its client claims it: the lease, the rank, and who may have it.
+//! The time between a grant to a kept place (`QUEUE`) and the client's claim: lease, queue position and permissions.
 
 use testkit::waiters::{nobody_waits, queue, take};
 use testkit::{Server, on_every_server, wait_until};
 
-/// The request of an owner whose id is its name.
+/// A `QUEUE` request for `k` that uses the owner's name as its request id.
 fn request(owner: &str, ttl: i64, options: &str) -> String {
     format!("LOCK.ACQUIRE k {owner} {ttl} REQID {owner} QUEUE 60000 {options}")
         .trim_end()
@@ -17,7 +17,7 @@ fn lease(server: &Server) -> i64 {
     server.call("PTTL k").as_int()
 }
 
-/// Passes `k` to a kept place, and returns the token.
+/// Queues `request`, hands `k` over to it, and returns the token.
 fn pass_to(server: &Server, request: &str) -> i64 {
     assert_eq!(server.call("SET k a"), "OK");
     assert_eq!(server.call(request), 0);
@@ -98,7 +98,7 @@ on_every_server! {
         assert_eq!(server.call("EXISTS k"), 0);
     }
 
-    /// redis#13619: such a call has no ACL user.
+    /// redis#13619: a call from another module has no ACL user.
     fn another_module_can_keep_a_place(flavour) {
         let server = Server::start(flavour);
         server.load_relay();

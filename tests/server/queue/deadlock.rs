@@ -1,14 +1,14 @@
-//! Waits that could not end well: cycles of owners, and more waiters than there is room for.
+//! Requests that are not allowed to wait: deadlocks and full queues.
 
 use testkit::waiting::{assert_held, assert_nobody_waits, waiter, waiter_in};
 use testkit::{Raw, Reply, Server, Words, on_every_server, wait_until};
 
-/// The answer to a request that would close a cycle.
+/// The error for a request that would close a cycle.
 fn deadlock(cycle: &str) -> Reply {
     Reply::Error(format!("DEADLOCK {cycle}"))
 }
 
-/// The answer to a request for which a limit leaves no room.
+/// The error for a request that exceeds a queue limit.
 fn queue_full(limit: &str) -> Reply {
     Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
@@ -41,19 +41,19 @@ on_every_server! {
                 let reply = b.call(format!("LOCK.{command} x b 600000 BLOCK {timeout}"));
                 assert_eq!(reply, cycle);
             }
-            // One who does not want to wait is only told that the lock is taken.
+            // A non-blocking request just gets nil.
             assert_eq!(b.call(format!("LOCK.{command} x b 600000")), Reply::NilBulk);
             assert_eq!(events.so_far(), ["0 lock.deadlock x"; 3]);
             assert!(stream.writes(&server).is_empty());
             assert_eq!(server.snapshot(), before);
             assert_eq!(server.info_number("lock", "lock_deadlocks"), 3 * round);
-            // The refused request waits for nothing, and the other one goes on.
+            // The refused request is not queued, and `a` keeps waiting.
             assert_eq!(server.blocked_clients(), 1);
             assert_eq!(server.call("LOCK.QUEUE x"), Reply::Array(Vec::new()));
             assert!(!a.has_reply());
             assert_eq!(b.call("LOCK.RELEASE y b"), 1);
             assert!(a.read().as_int() > token);
-            // With that the cycle is open, and the same request waits.
+            // The cycle is now broken, so the same request can wait.
             let mut b = waiter(&server, format!("LOCK.{command} x b 600000 BLOCK 0"));
             for lock in ["y", "x"] {
                 assert_eq!(server.call(("LOCK.RELEASE", lock, "a")), 1);
@@ -73,7 +73,7 @@ on_every_server! {
         let waiting = [
             waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE z b 600000 BLOCK 0"),
-            // Others in the same queues are no part of the cycle, and waiting for one is none.
+            // These waiters use the same queues but are not part of the cycle.
             waiter(&server, "LOCK.ACQUIRE z d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE x e 600000 BLOCK 0"),
         ];
@@ -87,8 +87,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Two applications that both call their workers `1` and `2` have nothing to do with one another. Nor
-    /// may anybody learn names of keys that others wait for.
+    /// Two unrelated applications may both name their workers `1` and `2`. The error must also not reveal another
+    /// user's keys.
     fn a_cycle_is_one_of_a_database_and_a_user(flavour) needs(databases) {
         let server = Server::start(flavour);
         let user = "ACL SETUSER other on nopass ~o:* +@all";
@@ -119,11 +119,11 @@ on_every_server! {
         let cycle = deadlock("a waits for k held by a");
         for request in ["LOCK.ACQUIRE k a 600000 BLOCK 0", "LOCK.ACQUIRE k a 1 REQID s BLOCK 5"] {
             assert_eq!(client.call(request), cycle);
-            // Where nobody waits, there is none.
+            // A request in a transaction cannot block, so it cannot deadlock.
             client.pipeline(["MULTI", request]);
             assert_eq!(client.call("EXEC"), Reply::Array(vec![Reply::NilBulk]));
         }
-        // What is granted at once is none either: a re-entry, and a request that is sent again.
+        // A retry and a re-entry are granted at once, so they cannot deadlock either.
         let token = client.call("LOCK.ACQUIRE k a 600000 BLOCK 0 REQID r");
         assert_eq!(client.call("LOCK.RACQUIRE k a 600000 BLOCK 0"), token);
         assert_held(&server, "k", "a", 2);
@@ -136,7 +136,7 @@ on_every_server! {
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
             server.call(("LOCK.ACQUIRE", lock, owner, 600_000));
         }
-        // A chain, a second way to its end, two that want the same, and one that holds nothing.
+        // A chain a -> b -> c, a shortcut a -> c, and an owner `d` that holds nothing.
         let mut waiting = [
             waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE z b 600000 BLOCK 0"),
@@ -144,14 +144,14 @@ on_every_server! {
             waiter(&server, "LOCK.ACQUIRE x d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE y d 600000 BLOCK 0"),
         ];
-        // Who waited in vain is out of it.
+        // A request that has timed out no longer counts towards a cycle.
         let mut c = server.raw();
         let closing = "LOCK.ACQUIRE x c 600000 BLOCK 0";
         assert_eq!(c.call(closing).error_code(), Some("DEADLOCK"));
         assert_eq!(c.call("LOCK.ACQUIRE w c 600000 BLOCK 0").error_code(), None);
         let mut brief = server.raw();
         assert!(brief.call("LOCK.ACQUIRE w a 600000 BLOCK 1").is_nil());
-        // One that is gone, too: without the waits for `z` the cycle is open.
+        // Killing the waiters for `z` breaks the cycle.
         let [y, _, _, x, y2] = waiting.each_mut();
         assert!(![y, x, y2].into_iter().any(Raw::has_reply));
         for line in server.call("LOCK.QUEUE z").items() {
@@ -162,7 +162,7 @@ on_every_server! {
         c.send(closing);
         server.wait_for_blocked(4);
         assert!(!c.has_reply());
-        // All of them are granted in the end.
+        // All remaining waiters are eventually granted.
         let [y, _, _, x, y2] = &mut waiting;
         for (lock, owner, next) in
             [("y", "b", y), ("y", "a", y2), ("x", "a", x), ("x", "d", &mut c)]
@@ -192,7 +192,7 @@ on_every_server! {
 
     fn holders_that_know_no_module_are_in_the_cycle(flavour) {
         let server = Server::start(flavour);
-        // Both layouts of others, with and without a lease.
+        // Both foreign layouts, string and hash, with and without a lease.
         for leases in [["PERSIST x", "PERSIST y"], ["PEXPIRE x 600000", "PEXPIRE y 600000"]] {
             server.call("SET x a");
             server.call("HSET y b 2");
@@ -201,7 +201,7 @@ on_every_server! {
             for (request, cycle) in [
                 ("ACQUIRE x b", "b waits for x held by a, a waits for y held by b"),
                 ("RACQUIRE x b", "b waits for x held by a, a waits for y held by b"),
-                // Their holds cannot be entered again, so this would be a wait for oneself.
+                // Foreign locks cannot be re-entered, so the owner would wait for itself.
                 ("RACQUIRE x a", "a waits for x held by a"),
                 ("RACQUIRE y b", "b waits for y held by b"),
             ] {
@@ -245,8 +245,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Neither has anything to gain by waiting: what it waits for is its own, or the other's who
-    /// waits for it.
+    /// Each refused request includes a lock held by its own owner, or by an owner that waits for it.
     fn two_owners_that_want_what_both_of_them_have_are_a_deadlock(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x a 600000");
@@ -255,7 +254,7 @@ on_every_server! {
         for keys in ["x {x}y", "{x}y x"] {
             let reply = server.call(format!("LOCK.MACQUIRE 2 {keys} a 600000 BLOCK 0"));
             assert_eq!(reply, deadlock("a waits for x held by a"));
-            // Without a wait there is none.
+            // A non-blocking request just gets nil.
             let reply = server.call(format!("LOCK.MACQUIRE 2 {keys} a 600000"));
             assert_eq!(reply, Reply::NilBulk);
         }
@@ -275,7 +274,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The reader could share the lock with those who hold it, but stands behind a writer who cannot.
+    /// The reader is compatible with the holders, but is queued behind a writer that waits for them.
     fn who_stands_behind_a_writer_waits_for_all_that_he_waits_for(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
@@ -292,7 +291,7 @@ on_every_server! {
         drop(waiters);
     }
 
-    /// The lock is free, but not for the one who asks.
+    /// A free lock can be part of a cycle if a multi-key request is ahead in its queue.
     fn who_stands_before_is_in_the_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}y h 600000");
@@ -306,10 +305,10 @@ on_every_server! {
         ] {
             assert_eq!(server.call(request), cycle, "{request}");
         }
-        // Who holds nothing that the other waits for may stand behind it.
+        // Owners that hold nothing that `m` needs may queue behind it.
         let mut behind = waiter(&server, "LOCK.ACQUIRE x c 600000 BLOCK 0");
         let mut second = waiter(&server, "LOCK.MACQUIRE 2 {x}z x d 600000 BLOCK 0");
-        // Also from far behind.
+        // The cycle is also found through two queues.
         let reply = server.call("LOCK.ACQUIRE {x}z h 600000 BLOCK 0");
         let cycle = "h waits for {x}z behind d, d waits for x behind m, m waits for {x}y held by h";
         assert_eq!(reply, deadlock(cycle));
@@ -321,8 +320,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// A client that has lost its connection asks again while the server has not noticed yet. Its
-    /// first request holds nothing, and waits for nothing that the second one has.
+    /// A client retries before the server has noticed that its old connection is gone. The first request holds nothing,
+    /// so the two do not form a cycle.
     fn a_request_that_waits_twice_is_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x h 600000");
@@ -371,7 +370,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The search remembers which readers wait, which must hide no later change.
+    /// The search caches which readers are waiting. The cache must not hide later changes.
     fn a_reader_that_begins_to_wait_or_to_share_is_in_the_next_cycle(flavour) {
         let server = Server::start(flavour);
         let queue = |lock: &str, owner: &str, mode: &str| {
@@ -400,7 +399,7 @@ on_every_server! {
         assert!(ask_as_a());
     }
 
-    /// Both would wait for the other to give up its share, so the first one is told already.
+    /// Two readers that upgrade would wait for each other, so even the first upgrade is refused.
     fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) {
         let server = Server::start(flavour);
         for owner in ["r1", "r2"] {
@@ -412,7 +411,7 @@ on_every_server! {
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0"),
                 format!("LOCK.RACQUIRE k {owner} 600000 BLOCK 0"),
                 format!("LOCK.MACQUIRE 2 {{k}}free k {owner} 600000 BLOCK 0"),
-                // Nor does it get a second one.
+                // Waiting for a second share is also a deadlock.
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 SHARED"),
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 LIMIT 9"),
             ] {
@@ -422,7 +421,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// A share whose lease has expired holds nobody up, although others keep its set alive.
+    /// An expired share blocks nobody, even while other shares keep the key alive.
     fn a_share_that_has_expired_is_in_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z w 600000");
@@ -437,7 +436,7 @@ on_every_server! {
         ];
         let mut writer = waiter(&server, "LOCK.ACQUIRE {x}s w 600000 BLOCK 0");
         assert_eq!(server.call("LOCK.QUEUE {x}s").items().len(), 1);
-        // A reader that comes behind a writer would wait: the writer goes first.
+        // Let the writer finish first, or the new reader would queue behind it.
         server.call("LOCK.RELEASE {x}s r2");
         assert!(writer.read().as_int() > 0);
         server.call("LOCK.RELEASE {x}s w");
@@ -456,7 +455,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Any one of the permits may become free, so nobody follows all of them.
+    /// Any holder may free a permit, so deadlock detection does not follow `LIMIT` requests.
     fn who_wants_a_permit_waits_without_a_search(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
@@ -464,7 +463,7 @@ on_every_server! {
             assert!(server.call(("LOCK.ACQUIRE", "{x}s", owner, 600_000, "LIMIT", 2)).as_int() > 0);
         }
         let mut p1 = waiter(&server, "LOCK.ACQUIRE {x}z p1 600000 BLOCK 0");
-        // Who wants none to share with waits for all.
+        // An exclusive request waits for all holders.
         for request in ["LOCK.ACQUIRE {x}s a 600000 BLOCK 0", "LOCK.MACQUIRE 2 {x}s {x}free a 600000 BLOCK 0"] {
             let cycle = deadlock("a waits for {x}s held by p1, p1 waits for {x}z held by a");
             assert_eq!(server.call(request), cycle, "{request}");
@@ -479,11 +478,10 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Who waits for those who are in a cycle of their own has closed none, and waits for as long
-    /// as they do.
+    /// A request that waits for owners who are deadlocked among themselves closes no cycle, so it is queued.
     fn a_wait_for_a_cycle_of_others_is_none(flavour) {
         let server = Server::start(flavour);
-        // A cycle that came about by a hand, behind the module's back.
+        // Create a cycle with `SET`, which bypasses deadlock detection.
         server.call("LOCK.ACQUIRE x a 600000");
         server.call("LOCK.ACQUIRE {x}y c 600000");
         let mut a = waiter(&server, "LOCK.ACQUIRE {x}y a 600000 BLOCK 0");
@@ -525,13 +523,13 @@ on_every_server! {
         assert!(text.starts_with("DEADLOCK o199 waits for k0 held by o0, "), "{text}");
         assert!(text.contains(" more"), "{text}");
         assert!(text.len() < 1_000, "{text}");
-        // Even of a build for tests on a machine that is busy.
+        // The bound allows for a debug build on a busy machine.
         assert!(took < 1_000_000, "{took} us");
         clients.into_iter().for_each(Raw::close);
         assert_nobody_waits(&server);
     }
 
-    /// To stand behind many takes a step for each of them, and not one for each two of them.
+    /// The search takes linear, not quadratic, time in the length of the queue.
     fn a_long_queue_for_several_locks_is_gone_through_once(flavour) {
         const OWNERS: usize = 300;
         let server = Server::start(flavour);
@@ -544,7 +542,7 @@ on_every_server! {
             })
             .collect();
         server.wait_for_blocked(OWNERS as u64);
-        // From its end, the head is in the cycle.
+        // The holder of `x` would queue behind requests that all wait for `x`.
         let reply = server.call("LOCK.ACQUIRE {x}y h 600000 BLOCK 0");
         assert_eq!(reply.error_code(), Some("DEADLOCK"), "{reply:?}");
         assert!(reply.as_text().starts_with("DEADLOCK h waits for {x}y behind o"), "{reply:?}");
@@ -572,7 +570,7 @@ on_every_server! {
             assert_eq!(client.call(request), queue_full("lock.max-waiters-per-key"));
         }
         assert!(stream.writes(&server).is_empty());
-        // A queue of the same name in another database is another one, but not another server.
+        // The same key in another database has its own queue, but counts towards the server-wide limit.
         let mut other = connect(&server, 1);
         other.call("LOCK.ACQUIRE x a 600000");
         let third = waiter_in(&server, 1, "LOCK.ACQUIRE x b 600000 BLOCK 0");
@@ -580,18 +578,18 @@ on_every_server! {
         assert_eq!(client.call(request), queue_full("lock.max-waiters"));
         assert_eq!(server.info_number("lock", "lock_queue_full"), 3);
         assert_eq!(server.info_number("lock", "lock_waiters"), 3);
-        // One who does not wait needs no room: refused, granted, granted again.
+        // The limits do not apply to requests that are refused or granted at once.
         assert_eq!(client.call("LOCK.ACQUIRE x d 600000"), Reply::NilBulk);
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);
         assert_eq!(server.call("DEL z"), 1);
-        // A limit that is lowered sends nobody away, and one that is raised lets others in.
+        // Lowering a limit removes no waiter, and raising it admits new ones.
         assert_eq!(server.call("CONFIG SET lock.max-waiters 1"), "OK");
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-key 1"), "OK");
         assert_eq!(server.call("LOCK.QUEUE x").items().len(), 2);
         assert_eq!(server.call("CONFIG SET lock.max-waiters 4"), "OK");
         let fourth = waiter(&server, request);
-        // One that leaves makes room for another.
+        // A waiter that disconnects frees its place.
         fourth.close();
         server.wait_for_blocked(3);
         let fourth = waiter(&server, request);
@@ -642,14 +640,14 @@ on_every_server! {
                 assert_eq!(setting(&server, name), format!("{name} 10000000").as_str());
             }
         }
-        // Load arguments are the defaults, and lines of the configuration go over them.
+        // Load arguments set the defaults, and the configuration file overrides them.
         let server = Server::build(flavour)
             .module_args(&["MAX-WAITERS", "7", "max-waiters-per-key", "6"])
             .config("lock.max-waiters-per-key", "5")
             .start();
         assert_eq!(setting(&server, "lock.max-waiters"), "lock.max-waiters 7");
         assert_eq!(setting(&server, per_key), "lock.max-waiters-per-key 5");
-        // What was set at run time is kept when it is asked for, and only then.
+        // `CONFIG SET` survives a restart only after `CONFIG REWRITE`.
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-key 4"), "OK");
         let server = server.restart();
         assert_eq!(setting(&server, per_key), "lock.max-waiters-per-key 5");

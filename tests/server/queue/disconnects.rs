@@ -1,4 +1,4 @@
-//! A waiter that leaves, in whatever way, takes nothing with it and leaves nothing behind.
+//! However a waiter leaves the queue, it keeps no lock and leaks no state.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use testkit::waiters::{
 };
 use testkit::{Raw, Reply, Server, on_every_server, wait_at_most, wait_until};
 
-/// How a client leaves the queue, and what it is told: nil, an error, or nothing any more.
+/// The ways in which a client leaves the queue, each with its reply: nil, an error code, or `None` if it is
+/// disconnected.
 const WAYS: [(&str, Option<&str>); 6] = [
     (TIME_OUT, Some("nil")),
     ("CLIENT UNBLOCK {id}", Some("nil")),
@@ -19,7 +20,7 @@ const WAYS: [(&str, Option<&str>); 6] = [
 const TIME_OUT: &str = "its time is over";
 const HANG_UP: &str = "it hangs up";
 
-/// Has `client`, which waits, leave.
+/// Makes the waiting `client` leave the queue in the given way, and checks its reply.
 fn leave(server: &Server, mut client: Raw, id: i64, (way, told): (&str, Option<&str>)) {
     match way {
         TIME_OUT => {}
@@ -38,7 +39,7 @@ fn leave(server: &Server, mut client: Raw, id: i64, (way, told): (&str, Option<&
     assert_eq!(client.call("PING"), "PONG", "{way}");
 }
 
-/// Clients that wait for `k` as `b` and `c`, while `a` holds it, and the number of the first.
+/// Acquires `k` for `a`, and queues `b` and `c`. Returns both waiters and the client id of `b`.
 fn contended(server: &Server) -> (Raw, Raw, i64) {
     take(server);
     let mut first = server.raw();
@@ -47,7 +48,7 @@ fn contended(server: &Server) -> (Raw, Raw, i64) {
     (first, waiter(server, "c"), id)
 }
 
-/// Releases `k`, which `a` holds, and kills the client that it is granted to before it is told.
+/// Releases `k` as `a`, and kills the next holder's connection before it gets its reply.
 fn release_and_kill(server: &Server, id: i64) {
     let kill = format!("CLIENT KILL ID {id}");
     let replies = server.raw().pipeline(["LOCK.RELEASE k a", &kill]);
@@ -61,8 +62,7 @@ fn release_last(server: &Server, owner: &str) {
     nobody_waits(server);
 }
 
-/// Lets `width` clients wait at a time: `rounds` times until their time is over, as often until
-/// they are granted, and as often until they hang up.
+/// Runs `width` concurrent waiters through `rounds` timeouts, `rounds` grants and `rounds` disconnects.
 fn waits(server: &Server, width: u64, rounds: i32) {
     let clients = || (0..width).map(|_| server.raw()).collect::<Vec<Raw>>();
     take(server);
@@ -106,7 +106,7 @@ fn waits(server: &Server, width: u64, rounds: i32) {
 }
 
 on_every_server! {
-    /// `redisson#2883`, `redisson#5019`, `redisson#2278`: the queue waits for one that is dead.
+    /// `redisson#2883`, `redisson#5019`, `redisson#2278`: a dead waiter blocked the queue.
     fn a_waiter_may_leave_from_any_place(flavour) {
         const OWNERS: [&str; 3] = ["b", "c", "d"];
         let server = Server::start(flavour);
@@ -141,14 +141,14 @@ on_every_server! {
         unload(&server);
     }
 
-    /// There is no moment at which a connection that ends leaves something behind.
+    /// A disconnect leaks no state, whenever it happens.
     fn a_client_may_hang_up_at_any_moment(flavour) {
         let server = Server::start(flavour);
         take(&server);
         let mut kept = Vec::new();
         for round in 0..400 {
             let mut client = server.raw();
-            // Who is told that it has the lock keeps it up to the end of its lease.
+            // Use a 1 ms lease, since a delivered grant outlives its connection.
             client.send(("LOCK.ACQUIRE", "k", round, 1, "BLOCK", 0));
             match round % 5 {
                 0 => kept.push(client),
@@ -209,12 +209,11 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// Whichever of the two comes first, the client is told, and what it is told is so.
+    /// Whether the grant or `CLIENT UNBLOCK` wins, the client's reply matches the state of the lock.
     ///
-    /// Redis 7.0 itself answers nothing when `CLIENT UNBLOCK` without an error finds a client that
-    /// the module unblocked in the same turn: it asks the module for the answer only to a handle
-    /// that is still blocked, and then takes the client for answered. So there the client is not
-    /// told, but the lock is not its own either, and its connection goes on.
+    /// Redis 7.0 sends no reply if `CLIENT UNBLOCK ... TIMEOUT` finds a client that the module unblocked in the same
+    /// event loop iteration, because it asks the module for a reply only while the handle is still blocked. The client
+    /// then does not hold the lock, and its connection stays usable.
     fn a_grant_and_client_unblock_in_the_same_turn_agree(flavour) {
         for form in ["TIMEOUT", "ERROR"] {
             let server = Server::start(flavour);
@@ -226,7 +225,7 @@ on_every_server! {
             if !is_silent && let Reply::Int(token) = first.read() {
                 assert_eq!(server.call(("LOCK.RELEASE", "k", "b", "TOKEN", token)), 1, "{form}");
             }
-            // There is one reply and not two.
+            // No second reply is pending.
             assert_eq!(first.call("PING"), "PONG", "{form}");
             granted(&server, &mut second, "c");
             release_last(&server, "c");
@@ -234,7 +233,7 @@ on_every_server! {
         }
     }
 
-    /// What a connection is told to forget is not the lock, which belongs to an owner.
+    /// `RESET` clears only connection state. The lock belongs to the owner, so it stays held.
     fn a_reset_waits_for_its_turn_and_leaves_the_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -255,7 +254,7 @@ on_every_server! {
         third.send(("LOCK.ACQUIRE", "l", "b", LONG, "BLOCK", 0));
         server.wait_for_blocked(3);
         let keys = server.snapshot();
-        // Nobody listens there.
+        // Nothing listens on this port.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in [first, second, third] {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));
@@ -270,13 +269,12 @@ on_every_server! {
         unload(&server);
     }
 
-    /// A replica writes nothing of its own accord, not even to give back what was granted to a
-    /// client that it then sent away: its key is that of its primary.
+    /// A replica's keys must match its primary's, so it does not even undo a grant that it could not deliver.
     fn a_grant_just_before_the_server_becomes_a_replica_stays_as_it_is(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server);
         let mut client = waiter(&server, "b");
-        // Nobody listens there, so nothing comes from the primary either.
+        // Nothing listens on this port, so no sync replaces the keys.
         let replies =
             server.raw().pipeline(["LOCK.RELEASE k a", "GET k", "REPLICAOF 127.0.0.1 1"]);
         assert_eq!((&replies[0], &replies[2]), (&Reply::Int(1), &Reply::ok()));
@@ -286,7 +284,7 @@ on_every_server! {
         assert_eq!(server.call("GET k"), replies[1]);
     }
 
-    /// The same for what was to be given back when a pause is over.
+    /// A replica also leaves an undelivered grant in place if undoing it was deferred by `CLIENT PAUSE`.
     fn a_hold_that_is_to_be_given_back_stays_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server);
@@ -298,7 +296,7 @@ on_every_server! {
         server.raw().pipeline(["MULTI", "LOCK.RELEASE k a", &kill, pause, "EXEC"]);
         client.wait_until_closed();
         let record = server.call("GET k");
-        // Nobody listens there.
+        // Nothing listens on this port.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
         unload(&server);
@@ -306,7 +304,7 @@ on_every_server! {
         assert_eq!(server.call("GET k"), record);
     }
 
-    /// Locks that are held need no module, only those that somebody waits for do.
+    /// Waiters prevent unloading, but held locks do not.
     fn the_module_is_unloaded_when_nobody_waits_any_more(flavour) {
         let server = Server::start(flavour);
         let modules = server.call("MODULE LIST");
@@ -344,14 +342,13 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// `redisson#6510`, `redisson#4620`: what locks leave behind fills the memory.
+    /// `redisson#6510`, `redisson#4620`: state left behind by locks filled the memory.
     fn memory_is_back_when_thousands_have_waited(flavour) needs(exact_memory) {
         let server = Server::build(flavour).without_follower().config("slowlog-log-slower-than", "-1").start();
         waits(&server, 4, 2);
         let before = server.info_number("memory", "used_memory");
-        // So many one after the other that 32 bytes for each would be more than what the server keeps for
-        // itself: some clients for those that a module blocks, and longer buffers and tables. And so many
-        // at once that a table of the module would be.
+        // The margin covers the server's own cached clients, buffers and tables. The first case exceeds it if each wait
+        // leaks 32 bytes, and the second if one of the module's tables fails to shrink.
         for (width, rounds) in [(25, 150), (2_000, 1)] {
             waits(&server, width, rounds);
             let mut used = 0;

@@ -1,11 +1,12 @@
-//! Channels that end in `+grant`: the message carries the grant, and a place depends on its connection.
+//! `NOTIFY` channels that end in `+grant`. Their messages carry the grant, and a request whose connection has closed is
+//! skipped.
 
 use std::fs;
 
 use testkit::waiters::{clock_of, nobody_waits, queue, take};
 use testkit::{Raw, Server, on_every_server, wait_until};
 
-/// The request of an owner whose id is its name.
+/// A `QUEUE` request for `k` that uses the owner's name as its request id.
 fn request(owner: &str, ttl: i64) -> String {
     format!("LOCK.ACQUIRE k {owner} {ttl} REQID {owner} QUEUE 60000 NOTIFY inbox+grant")
 }
@@ -20,7 +21,7 @@ fn message(inbox: &mut Raw) -> String {
     inbox.read().items()[2].as_text().to_owned()
 }
 
-/// Reads the token and the span of an owner's grant.
+/// Reads the grant message for `owner`. Returns the token, and the end of the lease in milliseconds since queueing.
 fn grant(inbox: &mut Raw, owner: &str) -> (i64, i64) {
     let message = message(inbox);
     match message.split(' ').collect::<Vec<_>>()[..] {
@@ -50,7 +51,7 @@ on_every_server! {
             let end = server.call("PEXPIRETIME k").as_int();
             assert!(span >= ttl && first + span * 99 / 100 - 3 <= end, "{owner}: {span}");
             assert!(end <= token / 1_000 + ttl, "{owner}");
-            // Unlike a plain grant, it is not shortened by a first claim.
+            // Unlike other grants to a kept place, an announced lease is not shortened by the first retry.
             assert_eq!(server.call(request(owner, 1_000) + mode), token);
             assert_eq!(server.call("PEXPIRETIME k"), end);
             assert_eq!(server.call(format!("LOCK.RELEASE k {owner} TOKEN {token}")), 1);
@@ -91,12 +92,12 @@ on_every_server! {
         let mut inbox = subscribe(&server);
         take(&server);
         assert_eq!(server.call(request("b", 30_000)), 0);
-        // The file is written after the whole pipeline, so an earlier grant would come before the marker.
+        // The file is written after the whole pipeline, so a grant published too early would precede the marker.
         server.raw().pipeline(["LOCK.RELEASE k a", "PUBLISH inbox+grant marker"]);
         assert_eq!(message(&mut inbox), "marker");
         let (token, _) = grant(&mut inbox, "b");
         assert!(is_in_append_only_file(&server, &token.to_string()));
-        // The timer grants this one.
+        // This time the lease expires, so the grant comes from the timer.
         assert_eq!(server.call(request("c", 30_000)), 0);
         assert_eq!(server.call("LOCK.RENEW k b 20"), 1);
         let (token, _) = grant(&mut inbox, "c");

@@ -1,19 +1,19 @@
-//! Places in the queue that are kept without a client that waits: `QUEUE`, `NOTIFY`, and `BLOCK` beside them.
+//! Kept places, which stay in the queue without a blocked client: `QUEUE`, alone or with `NOTIFY` and `BLOCK`.
 
 use testkit::waiters::{LONG, nobody_waits, queue, take, waiter};
 use testkit::{Raw, Reply, Server, on_every_server, wait_until};
 
-/// The question for `k`, as one owner asks it whose id is its name.
+/// A request for `k` that uses the owner's name as its request id.
 fn question(owner: &str, options: &str) -> String {
     format!("LOCK.ACQUIRE k {owner} {LONG} REQID {owner} {options}")
 }
 
-/// Puts somebody into the queue of `k` for a minute, over a connection that ends at once.
+/// Queues `owner` for `k` for a minute, and closes the connection.
 fn leave_in_queue(server: &Server, owner: &str) {
     assert_eq!(server.raw().call(question(owner, "QUEUE 60000")), 0);
 }
 
-/// The next message that a client hears.
+/// Reads the payload of a subscriber's next message.
 fn message(listener: &mut Raw) -> String {
     listener.read().items()[2].as_text().to_owned()
 }
@@ -27,7 +27,7 @@ on_every_server! {
         leave_in_queue(&server, "third");
         assert_eq!(queue(&server), ["first", "second", "third"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
-        // Granted before it asks, by whichever connection.
+        // The lock is already granted, and a retry on any connection returns the token.
         let token = server.raw().call(question("first", "QUEUE 60000")).as_int();
         assert_eq!(*server.call("LOCK.INFO k").field("token"), token);
         assert!(!second.has_reply());
@@ -40,7 +40,7 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// A client that polls has no connection in the queue between two questions.
+    /// Between two polls, the request has no blocked connection.
     fn who_polls_keeps_the_place_between_two_questions(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -49,7 +49,7 @@ on_every_server! {
         let mut newcomer = waiter(&server, "n");
         assert_eq!(client.call(question("p", "BLOCK 1 QUEUE 60000")), 0);
         assert_eq!(queue(&server), ["p", "n"]);
-        // This one is answered by the grant.
+        // This poll blocks until the grant.
         client.send(question("p", "BLOCK 0 QUEUE 60000"));
         server.wait_for_blocked(2);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
@@ -66,7 +66,7 @@ on_every_server! {
         leave_in_queue(&server, "next");
         wait_until("the place to end", || queue(&server) == ["next"]);
         assert_eq!(server.info_number("lock", "lock_kept_places"), 1);
-        // Whoever comes back stands at the end.
+        // A request whose place has expired rejoins at the end.
         leave_in_queue(&server, "gone");
         assert_eq!(queue(&server), ["next", "gone"]);
     }
@@ -77,7 +77,7 @@ on_every_server! {
         leave_in_queue(&server, "b");
         assert!(server.call(question("b", "QUEUE 0")).is_nil());
         nobody_waits(&server);
-        // One that arrives late takes neither lock nor place, also when the last one was faster.
+        // A request that arrives after its withdrawal gets neither lock nor place, even if it was never queued.
         assert!(server.call(question("c", "QUEUE 0")).is_nil());
         for owner in ["b", "c"] {
             for options in ["", "QUEUE 60000", "BLOCK 0"] {
@@ -85,7 +85,7 @@ on_every_server! {
                 assert_eq!(reply.error_code(), Some("ENDED"), "{owner} {options}");
             }
         }
-        // Who was granted the lock in between has it.
+        // If the lock was granted before the withdrawal, `QUEUE 0` returns the token.
         leave_in_queue(&server, "d");
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert!(server.call(question("d", "QUEUE 0")).as_int() > 0);
@@ -104,7 +104,7 @@ on_every_server! {
         }
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert_eq!(message(&mut listener), "b");
-        // The reply of a transaction has no message in it.
+        // Publishing the grant adds nothing to the transaction's reply.
         let mut client = server.raw();
         let replies = client.pipeline(["MULTI", "LOCK.RELEASE k b", "EXEC"]);
         assert_eq!(replies[2], Reply::Array(vec![Reply::Int(1)]));
@@ -155,7 +155,7 @@ on_every_server! {
                 assert!(client.pipeline(questions).iter().all(|reply| *reply == 0));
             }
         };
-        // What the first ones cost the server itself is not theirs.
+        // Warm up first, to exclude the server's one-time allocations.
         ask(0..100);
         let before = server.info_number("memory", "used_memory");
         ask(100..PLACES);
@@ -176,7 +176,7 @@ on_every_server! {
         wait_until("both places", || server.info_number("lock", "lock_waiters") == 2);
         assert_eq!(queue(&server), ["b"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
-        // The newer question is answered with the token, and the older one with that or that it waits on.
+        // The newer request gets the token. The older one gets either the token or 0 (still queued).
         let token = server.call(question("b", "")).as_int();
         let replies = clients.map(|mut client| client.read().as_int());
         assert!(replies.contains(&token), "{replies:?}");

@@ -1,6 +1,6 @@
-//! Waiting for shared locks and permits, and the watchdog over shares.
+//! Waiting for shared locks and permits, and `WATCHDOG` on shares.
 //!
-//! A test that comes from a report about another lock names it as `repository#number`.
+//! A test based on a bug report about another lock library cites it as `repository#number`.
 
 use std::iter;
 
@@ -17,7 +17,7 @@ fn waiter(server: &Server, owner: &str, mode: &str) -> Raw {
     client
 }
 
-/// Sends `client` into the queue of `k`, with options that may have a mode.
+/// Sends a blocking request for `k` with `options`, and waits until `client` is blocked.
 fn wait_in(server: &Server, client: &mut Raw, owner: &str, options: &str) {
     let before = server.blocked_clients();
     client.send(format!("LOCK.ACQUIRE k {owner} {LONG} BLOCK 0 {options}"));
@@ -47,7 +47,7 @@ fn release(server: &Server, owner: &str) {
     assert_eq!(server.call(("LOCK.RELEASE", "k", owner)), 1, "{owner}");
 }
 
-/// Makes sure that nothing is left of the lock and of those who waited, and unloads the module.
+/// Asserts that no keys or waiters remain, and unloads the module.
 fn nothing_is_left(server: &Server) {
     assert_eq!(server.dbsize(), 0);
     nobody_waits(server);
@@ -64,7 +64,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut last = ["a", "b", "c"].map(|owner| share(&server, owner))[2];
         let mut writer = waiter(&server, "w", "");
-        // Who comes now stands behind it, or goes away.
+        // New readers are refused, or queue behind the writer.
         for mode in ["SHARED", "LIMIT 9"] {
             assert!(server.call(format!("LOCK.ACQUIRE k d 1 {mode}")).is_nil());
         }
@@ -103,7 +103,7 @@ on_every_server! {
             ("v", ""), ("f", "LIMIT 1"), ("g", "LIMIT 1"), ("h", "SHARED"),
         ];
         let mut clients = queued.map(|(owner, mode)| (owner, waiter(&server, owner, mode)));
-        // Who is released, and who is granted by that.
+        // Each step has the owner that releases, and the waiters that are granted as a result.
         let steps: [(&str, &[&str]); 10] = [
             ("a", &["b", "c", "d"]), ("c", &[]), ("b", &[]), ("d", &["w"]), ("w", &["e"]),
             ("e", &["v"]), ("v", &["f"]), ("f", &["g", "h"]), ("h", &[]), ("g", &[]),
@@ -150,7 +150,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// Whoever stood behind a head that leaves does not wait for anything to happen to the lock.
+    /// When the first waiter leaves, compatible waiters behind it are granted without any change to the lock.
     fn those_behind_a_head_that_leaves_are_granted_at_once(flavour) {
         let server = Server::start(flavour);
         for way in ["TIMEOUT", "CLIENT UNBLOCK", "CLIENT UNBLOCK ERROR", "CLIENT KILL", "HANG UP"] {
@@ -246,7 +246,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// The set is a plain key, and whoever mends it by hand need not know of those who wait.
+    /// An operator may edit the sorted set with native commands, which must also wake the waiters.
     fn a_permit_is_handed_over_when_somebody_takes_it_out_by_hand(flavour) {
         let server = Server::start(flavour);
         for (commands, freed) in [
@@ -270,7 +270,7 @@ on_every_server! {
             assert_eq!(holders(&server, "k").len(), 2, "{commands}");
             clear(&server);
         }
-        // Without the mark it is no lock any more.
+        // Without the marker member `lk1s`, the set is no longer a lock.
         share(&server, "a");
         let mut client = waiter(&server, "b", "LIMIT 1");
         server.call("ZREM k lk1s");
@@ -302,10 +302,10 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// The key has no TTL then, and each share goes on having its deadline.
+    /// After `PERSIST` the key has no TTL, but each share keeps its deadline.
     fn shares_expire_in_a_key_that_was_made_to_persist(flavour) {
         let server = Server::start(flavour);
-        // 20 ms, or more where servers run slowly: the key has to persist before.
+        // 20 ms, or more on slow servers, so that `PERSIST` runs before the shares expire.
         let brief = deadline().as_millis() / 500;
         let shared = |owner| format!("LOCK.ACQUIRE k {owner} {LONG} SHARED");
         let shorten = |(owner, ttl)| format!("LOCK.RENEW k {owner} {ttl}");
@@ -352,7 +352,7 @@ on_every_server! {
         assert_eq!(server.call("PING"), "PONG");
         assert!(!waiting.has_reply());
         assert_eq!(queue(&server), ["b"]);
-        // The lease that it waits for is the shortest.
+        // Shortening the lease wakes the waiter at the new deadline.
         let renewed = clock_of(&server);
         assert_eq!(client.call("LOCK.RENEW k a 20"), 1);
         let token = waiting.read().as_int();
@@ -375,7 +375,7 @@ on_every_server! {
         assert_eq!(third.read(), token);
         assert!(granted(&server, &mut other, "b") > token);
         assert_eq!(holders(&server, "k"), [b"a", b"b"]);
-        // And so has one that comes when they were answered.
+        // A later retry also gets the same share.
         assert_eq!(server.call("LOCK.ACQUIRE k a 1 SHARED REQID r"), token);
         assert_eq!(members(&server, "k").len(), 6);
         release(&server, "a");
@@ -384,7 +384,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// The copies behind others do not jump the queue for a place of their own.
+    /// Requests with different ids are not duplicates, so the second waits until the first share is released.
     fn two_requests_of_one_owner_have_one_share_after_the_other(flavour) {
         let server = Server::start(flavour);
         server.call(("LOCK.ACQUIRE", "k", "x", LONG));
@@ -432,7 +432,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// A share goes back only when all who were told of it, or were to be, are gone.
+    /// A share is undone only if none of the duplicate requests received the grant.
     fn a_share_of_two_copies_goes_back_when_both_are_gone(flavour) {
         let server = Server::start(flavour);
         for both in [false, true] {
@@ -459,7 +459,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// The release of one of several holders is no business of those who wait for the others.
+    /// Undoing an undelivered share does not affect the other holders.
     fn an_unclaimed_share_leaves_those_of_others(flavour) {
         let server = Server::start(flavour);
         share(&server, "a");
@@ -507,7 +507,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// Every waiter's place is another: it is the shares that are counted, and not the queue.
+    /// A long queue of mixed modes is granted in order. `LIMIT` counts holders, not waiters.
     fn many_readers_and_writers_all_have_their_turn(flavour) {
         let server = Server::start(flavour);
         let owners: Vec<String> = (0..40).map(|number| number.to_string()).collect();
@@ -522,7 +522,7 @@ on_every_server! {
         let mut last = 0;
         for (owner, client) in owners.iter().zip(&mut clients) {
             let mut releases = 0;
-            // With I/O threads the reply can come later than the grant shows.
+            // Check the holders, since with I/O threads the reply can lag behind the grant.
             while let held = holders(&server, "k")
                 && !held.iter().any(|holder| holder == owner.as_bytes())
             {
@@ -560,7 +560,7 @@ on_every_server! {
         assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", tokens[0])), 1);
         assert_eq!(watchdogs(&server), 2);
         ["b", "c"].into_iter().for_each(renewal);
-        // One that is not watched expires beside them, and one that is renewed early stays watched.
+        // An unwatched share still expires, and a share renewed with `LOCK.RENEW` stays watched.
         server.call("LOCK.ACQUIRE k d 1 SHARED");
         assert_eq!(server.call(("LOCK.RENEW", "k", "b", TTL / 2)), 1);
         renewal("b");
@@ -631,7 +631,7 @@ on_every_server! {
         let waiting = [("w", ""), ("b", "SHARED"), ("c", "LIMIT 2")];
         let clients = waiting.map(|(owner, mode)| waiter(&server, owner, mode));
         let stored = server.snapshot();
-        // Nobody listens there.
+        // Nothing listens on this port.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in clients {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));

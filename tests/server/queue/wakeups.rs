@@ -1,4 +1,4 @@
-//! A key that changes under a queue wakes whoever stands first, and never at a bad moment.
+//! A change to a contended key wakes the first waiter, but only when it is safe to grant the lock.
 
 use std::iter;
 
@@ -8,7 +8,7 @@ use testkit::waiters::{
 };
 use testkit::{Flavour, Raw, Reply, Server, ToWords, Words, on_every_server, wait_until};
 
-/// How a client sends commands: as they are, or several of them as one step.
+/// How commands are sent: pipelined, in a transaction, or in a script.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Form {
     Plain,
@@ -16,7 +16,7 @@ enum Form {
     Script,
 }
 
-/// Calls each of the commands in `ARGV`, before each of which stands how many words it has.
+/// Runs the commands in `ARGV`. Each is preceded by its number of words.
 const SCRIPT: &str = "
     local replies, i = {}, 1
     while i <= #ARGV do
@@ -51,24 +51,23 @@ impl Form {
     }
 }
 
-/// What becomes of a client that waits while the key changes.
+/// The expected outcome for a waiter after the key changes.
 #[derive(Clone, Copy, Debug)]
 enum End {
-    /// It is granted.
+    /// The waiter is granted the lock.
     Granted,
-    /// It is granted when a lease of [`BRIEF`] has expired, and not before.
+    /// The waiter is granted the lock once a lease of [`BRIEF`] has expired.
     GrantedAtLapse,
-    /// It goes on waiting, until the key is deleted.
+    /// The waiter stays queued until the key is deleted.
     Waits,
-    /// It is told that the key is no lock.
+    /// The waiter gets a `WRONGTYPE` error.
     WrongType,
 }
 
 /// The length of the leases in `PX 20` and the like, in milliseconds.
 const BRIEF: i64 = 20;
 
-/// Changes after which nobody holds the lock. Commands are divided by semicolons and are one step.
-/// `a` holds the key `k` of database 0, and there are some other keys: see [`prepare`].
+/// Changes that free the lock. Commands separated by semicolons run atomically. See [`prepare`] for the initial keys.
 const RELEASES: [&str; 24] = [
     "LOCK.RELEASE k a",
     "DEL k",
@@ -135,7 +134,7 @@ const OTHER_HOLDS: [&str; 19] = [
     "LOCK.RACQUIRE k a 100000;LOCK.RELEASE k a",
 ];
 
-/// Changes after which the key is no lock.
+/// Changes that replace the lock with a value of the wrong type.
 const OTHER_TYPES: [&str; 5] = [
     "RENAME {k}list k",
     "COPY {k}list k REPLACE",
@@ -144,9 +143,8 @@ const OTHER_TYPES: [&str; 5] = [
     "DEL k;XADD k * f v",
 ];
 
-/// Changes after which the deadline that the holder had is none any more. They make the lock last
-/// longer; or another lock of it; or something that is no lock, of which some servers do not tell
-/// until they are asked at the old deadline.
+/// Changes that invalidate the holder's deadline: they extend the lease, replace the lock, or store another type. On
+/// some servers the module notices the new type only when it rechecks at the old deadline.
 const LATER_DEADLINES: [(&str, End); 9] = [
     ("LOCK.RENEW k a 100000", End::Waits),
     ("LOCK.RACQUIRE k a 100000", End::Waits),
@@ -159,8 +157,8 @@ const LATER_DEADLINES: [(&str, End); 9] = [
     ("SORT {k}list BY none STORE k", End::WrongType),
 ];
 
-/// An empty server but for a lock `k` that `a` holds for `ttl`, and some other keys. In database 2
-/// there is another lock `k`.
+/// Resets the server to a lock `k` held by `a` for `ttl`, a few keys of other types, and another lock `k` in database
+/// 2.
 fn prepare(server: &Server, ttl: i64) {
     clear(server);
     let mut client = server.raw();
@@ -176,7 +174,7 @@ fn prepare(server: &Server, ttl: i64) {
     assert!(server.call(("LOCK.ACQUIRE", "k", "a", ttl)).as_int() > 0);
 }
 
-/// The commands of a line of the tables, to be sent at `now`.
+/// Parses a table row into commands, filling in `{dump}`, and `{brief}` relative to `now`.
 fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
     // A command that arrives in the millisecond of its deadline deletes the key, one millisecond before it would expire.
     let line = line.replace("{brief}", &(now + BRIEF + 1).to_string());
@@ -189,11 +187,11 @@ fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
     commands
 }
 
-/// Has `k` changed in each of these ways, in each form, while somebody waits for it; and once more
-/// with a client that asks for it in the same step, which never gets it.
+/// Applies each change in each [`Form`] while a client waits for `k`, and checks the outcome. Each case is repeated
+/// with a new request right after the change, which must not overtake the waiter.
 fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
     let server = Server::start(flavour);
-    // What comes at a deadline comes by the module's own timer, where it is told of deadlines.
+    // Disable active expiry to test the module's own timer, on servers where the module sees TTL changes.
     if !flavour.misleads_clients() {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
     }
@@ -202,7 +200,7 @@ fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
         .filter(|change| server.has_databases_for(change))
     {
         for form in Form::ALL {
-            // Several commands would not be one step.
+            // Several pipelined commands would not be atomic.
             if form == Form::Plain && change.contains(';') {
                 continue;
             }
@@ -228,7 +226,7 @@ fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
     }
 }
 
-/// A client that came later has been refused.
+/// Asserts that a new request was refused.
 fn refused(reply: &Reply, end: End, what: &str) {
     match end {
         End::WrongType => assert_eq!(reply.error_code(), Some("WRONGTYPE"), "{what}"),
@@ -236,7 +234,7 @@ fn refused(reply: &Reply, end: End, what: &str) {
     }
 }
 
-/// The wait of `client` as `b` ends as `end` says, after a change that came after `start`.
+/// Asserts that the waiter `b` has the outcome `end`. `start` is a server time from before the change.
 fn ends(server: &Server, mut client: Raw, end: End, start: i64, what: &str) {
     if let End::Waits | End::WrongType = end {
         refused(&server.call(("LOCK.ACQUIRE", "k", "c", LONG)), end, what);
@@ -252,7 +250,7 @@ fn ends(server: &Server, mut client: Raw, end: End, start: i64, what: &str) {
     }
     if let End::Waits = end {
         assert!(!client.has_reply(), "{what}");
-        // All tokens are of one clock, so this one comes between what was before and the grant.
+        // All tokens come from one clock, so a higher token proves that the grant came after this point.
         earlier = server.call(("LOCK.ACQUIRE", "other", "c", LONG)).as_int();
         assert_eq!(server.call("DEL k"), 1, "{what}");
     }
@@ -266,8 +264,8 @@ fn ends(server: &Server, mut client: Raw, end: End, start: i64, what: &str) {
     );
 }
 
-/// Ways for a lock to come free by the module's alarm: what, and the commands that begin it. `{id}`
-/// is the first waiter's client.
+/// Cases in which the module's timer hands the lock over, as a description and commands. `{id}` is the first waiter's
+/// client id.
 const ENDS: [(&str, &str); 3] = [
     ("its lease expires", "PEXPIRE k 1"),
     ("somebody deletes it", "DEL k"),
@@ -277,7 +275,7 @@ const ENDS: [(&str, &str); 3] = [
     ),
 ];
 
-/// A client that waits for `key`, the `place`th client that waits, and its number.
+/// Queues a client for `key`, and waits until `place` clients are blocked. Returns the client and its id.
 fn waiter_with_id(server: &Server, place: u64, key: &str, owner: &str, timeout: u64) -> (Raw, i64) {
     let mut client = server.raw();
     let id = client.id();
@@ -286,8 +284,8 @@ fn waiter_with_id(server: &Server, place: u64, key: &str, owner: &str, timeout: 
     (client, id)
 }
 
-/// Runs `commands`, divided by semicolons, and then a pause, as one step, so that nothing that
-/// they bring about comes before the pause.
+/// Runs the semicolon-separated `commands` and `pause` in one transaction, so that no deferred work runs before the
+/// pause.
 fn pause_after(server: &Server, commands: &str, pause: &str) {
     let commands: Vec<&str> = commands.split(';').collect();
     let mut request = vec!["MULTI"];
@@ -300,13 +298,13 @@ fn pause_after(server: &Server, commands: &str, pause: &str) {
 }
 
 on_every_server! {
-    /// `redisson#763`, `redisson#5761`, `redisson#4744`, `python-redis-lock#71`: the one who waits
-    /// misses that the lock is free. `python-redis-lock#58`: a newcomer overtakes.
+    /// `redisson#763`, `redisson#5761`, `redisson#4744`, `python-redis-lock#71`: a waiter missed that the lock became
+    /// free. `python-redis-lock#58`: a new request overtook a waiter.
     fn a_waiter_is_granted_when_the_lock_is_free(flavour) {
         check_changes(flavour, &RELEASES, End::Granted);
     }
 
-    /// `redisson#3891`: the one who waits is not woken when the lease expires.
+    /// `redisson#3891`: a waiter was not woken when the lease expired.
     fn a_waiter_is_granted_when_a_shorter_lease_expires(flavour) {
         check_changes(flavour, &SHORTER_LEASES, End::GrantedAtLapse);
     }
@@ -331,7 +329,7 @@ on_every_server! {
                 let step = [change, "LOCK.QUEUE k"].map(ToWords::to_words);
                 let replies = Form::Transaction.run(&mut server.raw(), &step);
                 let what = format!("{change}: {replies:?}");
-                // The change came upon the lock of `a`, and nobody has been granted it since.
+                // The attempt counts only if `a` still held the lock and the waiter is still queued.
                 let came_upon_it = match &replies[0] {
                     Reply::Int(number) => *number > 0,
                     reply => !reply.is_nil(),
@@ -369,7 +367,7 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// There is no moment at which the lock is free, also for whoever reads from a replica.
+    /// The lock is never free between two holders, even as seen from a replica.
     fn a_release_is_the_next_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -406,8 +404,8 @@ on_every_server! {
 
     fn a_waiter_is_granted_when_the_lock_is_evicted(flavour) {
         let server = Server::build(flavour).config("maxmemory-policy", "volatile-ttl").start();
-        // The lock goes first because its lease is the shorter one, but only with the large key is
-        // it enough: what is granted then is not evicted.
+        // The lock has the shorter TTL and is evicted first. Evicting the large key then frees enough memory for the
+        // new grant to survive.
         server.raw().pipeline(["SETRANGE {k}large 5000000 x", "PEXPIRE {k}large 1000000"]);
         take(&server);
         let mut client = waiter(&server, "b");
@@ -440,7 +438,7 @@ on_every_server! {
         server.raw().pipeline(["RPUSH k v", "SAVE", "DEL k"]);
         take(&server);
         let mut client = waiter(&server, "b");
-        // To merge crashes a server that tells modules of each key which is written over.
+        // `MERGE` crashes servers that notify the module of each overwritten key.
         let way = if flavour.misleads_clients() { "NOSAVE" } else { "MERGE NOFLUSH NOSAVE" };
         assert_eq!(server.call(format!("DEBUG RELOAD {way}")), "OK");
         assert_eq!(client.read().error_code(), Some("WRONGTYPE"));
@@ -458,9 +456,8 @@ on_every_server! {
         assert_eq!(target.snapshot().get(0, "k").unwrap().value, record.get(0, "k").unwrap().value);
     }
 
-    /// While the server is paused nothing may be written: it aborts when something is. Expiry
-    /// stands still then too, so a key that has expired looks free but is still there. A master that
-    /// has too few replicas may have been cut off from them, and another may grant the lock.
+    /// A write during `CLIENT PAUSE` would abort the server. Expiry is paused too, so an expired key looks free but
+    /// still exists. A primary with too few replicas may have been replaced by another that grants the lock.
     fn nothing_is_granted_while_the_server_writes_nothing(flavour) {
         for ((what, commands), (halt, go_on)) in ENDS.into_iter().flat_map(|end| HALTS.map(|halt| (end, halt))) {
             let server = Server::build(flavour).aof().start();
@@ -468,7 +465,7 @@ on_every_server! {
             assert!(server.call("LOCK.ACQUIRE other a 100000").as_int() > 0);
             let (first, id) = waiter_with_id(&server, 1, "k", "b", 0);
             let (second, _) = waiter_with_id(&server, 2, "k", "c", 0);
-            // Its time-out shows that the alarm went off, when all else that was due has been done.
+            // This waiter's timeout proves that the timer has fired and handled all earlier work.
             let (mut alarm, _) = waiter_with_id(&server, 3, "other", "d", 300);
             let commands = commands.replace("{id}", &id.to_string());
             let is_killed = commands.contains("KILL");
@@ -486,7 +483,7 @@ on_every_server! {
         }
     }
 
-    /// `CLIENT PAUSE ALL` stops even the command that would end it.
+    /// `CLIENT PAUSE ALL` also blocks `CLIENT UNPAUSE`, so the pause has to time out.
     fn nothing_is_granted_while_all_is_paused(flavour) {
         for (what, commands) in ENDS {
             let server = Server::build(flavour).aof().start();
@@ -501,10 +498,10 @@ on_every_server! {
         }
     }
 
-    /// A server that ends waits for its replicas to catch up, and is paused for that time.
+    /// During shutdown, a server pauses writes while it waits for its replicas to catch up.
     fn a_lease_may_expire_while_the_server_shuts_down(flavour) {
         let server = Server::build(flavour).config("shutdown-timeout", "1").start();
-        // A replica that never says how far it is.
+        // This fake replica never acknowledges, which delays the shutdown.
         let stream = server.replication_stream();
         assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);
         let (first, _) = waiter_with_id(&server, 1, "k", "b", 0);
@@ -518,9 +515,8 @@ on_every_server! {
         drop(stream);
     }
 
-    /// Servers tell of a change of a key while the command that made it still uses the value that it
-    /// wrote: a module that reads the value then has the server replace it. What the server keeps,
-    /// writes down and answers is all the same what the client sent.
+    /// Servers send a keyspace event while the command still uses the value that it wrote. If the module read the key
+    /// then, the server could reallocate that value. The stored and logged values must match the client's.
     fn a_command_that_changes_a_contended_key_keeps_its_value(flavour) {
         for change in [
             "SET k value",
@@ -549,24 +545,24 @@ on_every_server! {
         }
     }
 
-    /// Where the module does not know that the lease is a shorter one, the server tells it that the key has
-    /// expired, in the middle of the command that finds out.
+    /// If the module has missed that a lease was shortened, it gets the `expired` event in the middle of its own
+    /// command.
     fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) {
         for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE {k}j d 9 BLOCK 1"] {
             let server = Server::start(flavour);
-            // In a cluster the search for a cycle goes by the holder that it knows, and does not open `k`.
+            // In a cluster, deadlock detection uses the cached holder and does not open `k`.
             if server.is_whole_cluster() && look.contains("{k}j") {
                 continue;
             }
             assert_eq!(server.call("SET k a"), "OK");
-            // Whoever has a lock and waits for this one is looked for in a cycle of waits, by way of `k`.
+            // `d` holds a contended lock, so its request for `{k}j` starts a deadlock search, which reaches `k`.
             assert!(server.call("LOCK.ACQUIRE {k}j b 100000").as_int() > 0);
             assert!(server.call("LOCK.ACQUIRE h d 100000").as_int() > 0);
             let mut client = waiter(&server, "b");
             let mut waits_for_d = server.raw();
             waits_for_d.send("LOCK.ACQUIRE h e 100000 BLOCK 0");
             server.wait_for_blocked(2);
-            // Nobody but this command finds it.
+            // With active expiry off, only the command `look` can detect the expiry.
             let mut other = server.raw();
             other.pipeline(["DEBUG SET-ACTIVE-EXPIRE 0", "PEXPIRE k 1", "DEBUG SLEEP 0.01", look]);
             granted(&server, &mut client, "b");
@@ -576,7 +572,7 @@ on_every_server! {
         }
     }
 
-    /// A lock that was taken away has not expired, whatever its deadline was before.
+    /// A flushed lock does not count as expired, even if its deadline had just changed.
     fn a_flush_is_no_expiry(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("SET k a PX 50000"), "OK");
@@ -586,8 +582,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_expiries_with_waiters"), 0);
     }
 
-    /// valkey#4024: a client whose command a module is told of was left in another database, and what it
-    /// did was replicated as if it had been done there.
+    /// valkey#4024: when a module subscribed to keyspace events, `MOVE` and `COPY` left the client in the target
+    /// database, and its writes were replicated there.
     fn others_may_move_keys_while_somebody_waits(flavour) needs(databases, replicaof) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
@@ -615,11 +611,11 @@ on_every_server! {
         assert_eq!(server.call("DEL k"), 1);
         granted(&server, &mut client, "b");
         nobody_waits(&server);
-        // Some servers cannot end what the module has asked for.
+        // Repeat without waiters, since some servers cannot unsubscribe a module from events.
         move_keys(2);
     }
 
-    /// A key that expires with the command that writes it goes after that on replicas too.
+    /// If a key is written with a deadline in the past, its deletion must be replicated after the write.
     fn a_lock_that_is_written_over_by_what_has_expired_leaves_nothing(flavour) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
@@ -628,7 +624,7 @@ on_every_server! {
         client.send("LOCK.MACQUIRE 2 k {k}j b 100000 BLOCK 0");
         server.wait_for_blocked(1);
         assert_eq!(server.call("SET k v PXAT 1"), "OK");
-        // Whoever looks at the key finds that it has expired.
+        // Reading the key triggers lazy expiry.
         assert_eq!(server.call("EXISTS k"), 0);
         replica.wait_in_sync_with(&server);
         for server in [&server, &replica] {
@@ -638,7 +634,7 @@ on_every_server! {
         assert!(client.read().as_int() > 0);
     }
 
-    /// The alarm of a paused server does not keep the module from being unloaded afterwards.
+    /// A timer that was deferred by a pause does not prevent unloading afterwards.
     fn no_alarm_is_left_of_a_pause(flavour) {
         let server = Server::build(flavour).aof().start();
         assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);

@@ -12,7 +12,7 @@ const HOUR_MS: i64 = 3_600_000;
 on_servers! {
     [redis_7_0, redis_8_8]
 
-    /// Its nodes answer after the longest time for which a round waits.
+    /// The slow coordinator gets its replies later than the longest time that a round waits.
     fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -28,7 +28,7 @@ on_servers! {
         assert_eq!(healthy.call("LOCK.QRELEASE k holder"), 1);
         token(&second.read());
 
-        // No vote that would come too late is even asked for.
+        // The slow coordinator does not even request votes that would arrive too late.
         let mut monitor = nodes[0].raw();
         assert_eq!(monitor.call("MONITOR"), "OK");
         let reply = slow.call(("LOCK.QACQUIRE", "other", "o", LONG));
@@ -44,7 +44,7 @@ on_servers! {
         token(&first.read());
     }
 
-    /// Its nodes answer within the timeout, but after the lease that it asks for.
+    /// The distant coordinator gets its replies within the timeout, but after the requested lease has ended.
     fn a_waiter_that_cannot_use_its_turn_passes_it_on(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -71,7 +71,7 @@ on_servers! {
             clock.set_ahead(hours * HOUR_MS);
             let before = unix_micros();
             let token = take(&host, "o");
-            // How long the nodes took to tell their time is the error.
+            // The clock estimate can be off by the round trip to the nodes.
             assert!((token - before).abs() < 60_000_000, "{hours}: {token} at {before}");
             wait_held(&nodes, "o", token);
             assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
@@ -80,12 +80,12 @@ on_servers! {
         wait_until("the log", || host.log().contains("agrees with the nodes again"));
     }
 
-    /// With such a clock, the certificate of a node is not valid.
+    /// Runs without TLS, since a node's certificate is not valid by this clock.
     fn the_first_request_waits_for_the_clocks_of_the_nodes(flavour) needs(plaintext) {
         let node = node(flavour);
         let clock = SetClock::new();
         clock.set_ahead(48 * HOUR_MS);
-        // A machine under load can take longer than the coordinator waits.
+        // Retry, since under load the nodes may report their clocks later than the coordinator waits.
         wait_until("a grant", || {
             let host = Server::build(flavour).coordinator_only().clock(&clock).start();
             set(&host, "quorum.node-timeout", "60000");

@@ -1,4 +1,4 @@
-//! A coordinator follows new nodes, passwords, certificates and addresses without a restart.
+//! A coordinator picks up new nodes, passwords, certificates and addresses without a restart.
 
 use super::relay::{Relay, behind};
 use super::setup::{
@@ -15,7 +15,7 @@ use testkit::{
     on_servers, path, wait_until,
 };
 
-/// A node that demands a certificate of the authority `ours`, and its port for TLS.
+/// Starts a node that requires a client certificate from the CA `ours`. Also returns its TLS port.
 fn node_with_tls(flavour: Flavour, dir: &TempDir) -> (Server, u16) {
     certify(dir.path(), "ours");
     let port = free_port();
@@ -28,7 +28,7 @@ fn node_with_tls(flavour: Flavour, dir: &TempDir) -> (Server, u16) {
     (start_node(builder), port)
 }
 
-/// A coordinator that shows the certificate of this name.
+/// Starts a coordinator that presents the client certificate `name`.
 fn coordinator_with_tls(flavour: Flavour, nodes: &str, dir: &TempDir, name: &str) -> Server {
     coordinator(flavour, nodes)
         .config("quorum.tls", "yes")
@@ -39,7 +39,7 @@ fn coordinator_with_tls(flavour: Flavour, nodes: &str, dir: &TempDir, name: &str
 }
 
 on_every_server! {
-    /// The lock is free on the nodes that were left, and held on the present ones.
+    /// The lock ends up free on the removed nodes and held on the current ones. Waiters must use the current list.
     fn waiters_follow_the_nodes_and_keep_their_order(flavour) {
         let nodes = [(); 5].map(|()| node(flavour));
         let [holders, waiters] = [(); 2].map(|()| {
@@ -137,7 +137,7 @@ on_servers! {
         wait_until("a grant", || ask(&host, "o").error_code().is_none());
     }
 
-    /// The ratio of the default timeout to a round trip of 60 ms, with more room for a machine under load.
+    /// Models the default timeout with a 60 ms round trip, both scaled by five to tolerate load.
     fn logging_in_may_take_longer_than_one_answer(flavour) needs(tls, plaintext) {
         let dir = tempfile::tempdir().unwrap();
         let (_node, port) = node_with_tls(flavour, &dir);
@@ -152,7 +152,7 @@ on_servers! {
 on_servers! {
     [redis_8_8]
 
-    /// Valkey lets nobody take the place of the system's resolver in a module.
+    /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
     ///
     /// Report: redisson#1178.
     fn a_name_that_moves_is_followed_and_one_that_fails_is_kept(flavour) needs(plaintext, fake_resolver) {
@@ -177,7 +177,8 @@ on_servers! {
         assert_eq!(held(&new, "p"), Some(second));
     }
 
-    /// A listener that accepts nobody answers no login. Once its queue is full, it drops all packets.
+    /// A listener that never accepts simulates two faults: no reply to the login, and dropped packets once its backlog
+    /// is full.
     fn the_second_address_of_a_name_is_tried_if_the_first_is_silent(flavour) needs(plaintext, fake_resolver) {
         for drops_packets in [false, true] {
             let node = node(flavour);
@@ -194,7 +195,7 @@ on_servers! {
         }
     }
 
-    /// The thread that looks up a name keeps the library in memory.
+    /// After a DNS lookup, the resolver thread keeps the library mapped despite `MODULE UNLOAD`.
     fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext, fake_resolver) {
         let node = node(flavour);
         let host = Server::build(flavour).without_coordinator().start();

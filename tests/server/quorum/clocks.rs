@@ -1,13 +1,12 @@
-//! Locks over a quorum when the clocks of nodes are set.
+//! Quorum locks when a node's clock jumps.
 
 use testkit::quorum_locking::{ask, held, take, wait_free, wait_held};
 use testkit::waiters::LONG;
 use testkit::{Quorum, Server, SetClock, on_every_server, unix_micros, wait_until};
 
 on_every_server! {
-    /// Two of three nodes vote for a client, and the message to the third is lost. The clock of one of them is set
-    /// forward by more than the lease, and its key expires. That one and the third would be a majority for
-    /// somebody else.
+    /// Two of three nodes vote for a client, and the message to the third is lost. One voter's clock then jumps past
+    /// the lease, so its key expires. It must not form a majority with the third node for another client.
     ///
     /// Report: redis-doc#2106.
     fn a_clock_that_jumps_lets_nobody_in(flavour) {
@@ -24,14 +23,14 @@ on_every_server! {
             assert!(ask(node, "x").is_nil());
         }
         assert_eq!(held(&quorum[0], "o"), Some(token));
-        // When the first gives it up, it is free.
+        // The lock becomes free once the votes are withdrawn.
         for node in &quorum[..2] {
             node.call("LOCK.NODE UNVOTE k o 7");
         }
         assert!(take(&quorum[2], "x") > token);
     }
 
-    /// All nodes have voted for the client. It goes on as ever, and with it the node whose clock was set.
+    /// All nodes have voted. After the clock jump, a renewal succeeds and restores the key on the affected node.
     fn a_lock_outlasts_a_clock_that_jumps(flavour) {
         let clock = SetClock::new();
         let node = || Server::build(flavour).aof();
@@ -47,7 +46,7 @@ on_every_server! {
         assert!(take(&quorum[2], "x") > token);
     }
 
-    /// The key is gone by the clock and the lock is not; then somebody takes it away by hand.
+    /// After a clock jump expires the key, the node still refuses other owners. An explicit `DEL` frees the lock.
     fn a_lock_that_is_deleted_is_free(flavour) {
         let clock = SetClock::new();
         let quorum = Quorum::start_all([Server::build(flavour).aof().clock(&clock)]);
@@ -56,7 +55,7 @@ on_every_server! {
         wait_until("the key to expire", || quorum[0].call("EXISTS k") == 0);
         assert!(ask(&quorum[0], "x").is_nil());
         assert_eq!(held(&quorum[0], "o"), None);
-        // Nobody has it there, so there is nothing to release.
+        // The key is gone, so there is nothing to release.
         assert_eq!(quorum[0].call(("LOCK.QRELEASE", "k", "o", "TOKEN", token)), -1);
         assert_eq!(quorum[0].call("SET k anything"), "OK");
         assert_eq!(quorum[0].call("DEL k"), 1);

@@ -1,5 +1,5 @@
-//! Locks over a quorum when nodes are slow, dead, forgetful or hold something else, and when clients
-//! leave before they are answered.
+//! Quorum locks when nodes are slow, down, have lost data or hold other values, and when clients disconnect before
+//! their reply.
 
 use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
 use testkit::waiters::{LONG, unload_module};
@@ -14,28 +14,28 @@ fn short() -> String {
     (deadline().as_millis() / 50).to_string()
 }
 
-/// Stops these nodes.
+/// Suspends the nodes until the returned guards are dropped.
 fn pause(nodes: &[Server]) -> Vec<Paused> {
     nodes.iter().map(Server::pause).collect()
 }
 
-/// The answer says that there was no majority.
+/// Asserts that the reply is a `NOQUORUM` error.
 fn no_quorum(reply: &Reply) {
     assert_eq!(reply.error_code(), Some("NOQUORUM"), "{reply:?}");
 }
 
-/// The first answer that is not due to nodes which, alive as they are, took longer than [`short`].
+/// Retries `call` while it returns `NOQUORUM`, which happens when live nodes take longer than [`short`].
 fn in_time(mut call: impl FnMut() -> Reply) -> Reply {
     wait_for("nodes that answer in time", || {
         Some(call()).filter(|reply| reply.error_code() != Some("NOQUORUM"))
     })
 }
 
-/// A lock is taken and released while a node stands still, which then gets all that was sent to it
-/// at once. Nothing stays there. False if the others were too slow for this time-out.
+/// Acquires and releases a lock while one node is suspended, and checks that the node is empty after it has caught up.
+/// Returns false if the other nodes exceeded `timeout`.
 fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) -> bool {
     let quorum = Quorum::start(flavour, 5);
-    // It grants another token than the others.
+    // Make the slow node vote with a higher token than the others.
     let ahead = testkit::unix_micros() + 9_000_000;
     quorum[4].call(("LOCK.NODE", "VOTE", "k", "o", LONG, ahead, 7));
     quorum[4].call("LOCK.NODE UNVOTE k o 7");
@@ -67,7 +67,7 @@ fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) ->
     assert_eq!(released, 1);
     wait_free(&quorum[..4]);
     if timeout == short() {
-        // This one waits for the slow node, and when it is over nobody else does.
+        // Once `LOCK.QINFO` has timed out on the slow node, all earlier requests have too.
         wait_until("all but the slow node to be reachable", || {
             quorum[1].call("LOCK.QINFO k").field("reachable") == 4
         });
@@ -78,7 +78,7 @@ fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) ->
     true
 }
 
-/// Waits until so many votes of each of these nodes are counted.
+/// Waits until each node has cast `votes` votes.
 fn wait_voted(nodes: &[Server], votes: u64) {
     wait_until("the votes", || {
         nodes
@@ -102,7 +102,7 @@ on_every_server! {
         wait_held(&quorum, "p", second);
         quorum.set("quorum.node-timeout", &short());
         quorum.kill_last();
-        // What was granted stays where it is, but nobody can say that it is held.
+        // The remaining nodes keep the lock, but are too few to confirm it.
         no_quorum(&quorum[0].call(("LOCK.QRENEW", "k", "p", LONG)));
         wait_held(&quorum, "p", second);
         for node in quorum.iter() {
@@ -124,7 +124,7 @@ on_every_server! {
         quorum.kill_last();
         no_quorum(&ask(&quorum[0], "o"));
         wait_free(&quorum);
-        // It is enough to know that no majority has it.
+        // Half of the nodes are enough to show that no majority has the lock.
         assert_eq!(in_time(|| quorum[1].call(("LOCK.QRENEW", "k", "o", LONG))), -1);
         assert_eq!(in_time(|| quorum[1].call("LOCK.QRELEASE k o")), -1);
         wait_until("the lock to be free for all who are asked", || {
@@ -139,17 +139,18 @@ on_every_server! {
         wait_held(&quorum, "o", first);
         let gone = quorum.kill_last();
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
-        // The release for the dead node waits for the next attempt to connect. This reply comes after that has failed.
+        // The release for the dead node is queued until the next connection attempt. `LOCK.QINFO` replies after that
+        // attempt has failed.
         assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
-        // Both of the others are needed now, and the one that comes back has an old hold.
+        // Both remaining nodes must vote now. The third then returns with a stale hold.
         let second = take(&quorum[0], "p");
         assert!(second > first);
         quorum.rejoin(gone.start(), &addresses);
         assert_eq!(held(&quorum[2], "o"), Some(first));
         assert_eq!(quorum[2].call("LOCK.QRELEASE k o"), 0);
         wait_held(&quorum[..2], "p", second);
-        // It is asked again and tells who has it there, or is told.
+        // With the stale hold released, a renewal copies the current hold to the node.
         wait_until("the node to have what the others have", || {
             quorum[0].call(("LOCK.QRENEW", "k", "p", LONG)).as_int() > 0
                 && held(&quorum[2], "p") == Some(second)
@@ -185,7 +186,7 @@ on_every_server! {
         wait_held(&quorum, "o", low);
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
         wait_free(&quorum);
-        // When it is one of the majority, its token counts for all.
+        // If that node is part of the majority, all nodes settle on its higher token.
         let slow = pause(&quorum[1..2]);
         let high = take(&quorum[0], "o");
         assert!(high > ahead);
@@ -193,7 +194,7 @@ on_every_server! {
         wait_held(&quorum, "o", high);
     }
 
-    /// The vote, the token that counts and the release reach a node in any order.
+    /// `VOTE`, `SETTLE` and the release can reach a node in any order.
     fn a_release_leaves_nothing_on_a_node_that_was_slow(flavour) {
         for has_token in [true, false] {
             assert!(release_past_a_slow_node(flavour, "60000", has_token));
@@ -217,7 +218,7 @@ on_every_server! {
         for (node, snapshot) in quorum.iter().zip(snapshots) {
             assert_eq!(node.snapshot(), snapshot);
         }
-        // A minority of such nodes is no hindrance.
+        // A single-server lock on a minority of nodes does not prevent a grant.
         quorum[0].call("DEL k");
         let token = take(&quorum[4], "o");
         wait_held(&quorum[3..], "o", token);
@@ -230,7 +231,7 @@ on_every_server! {
     fn a_slow_majority_has_no_say_when_the_ttl_is_over(flavour) {
         let quorum = Quorum::start(flavour, 5);
         let slow = pause(&quorum[..3]);
-        // The nodes have a minute, but the lease has not.
+        // The node timeout is a minute, but the round ends when the 100 ms lease does.
         no_quorum(&quorum[3].call("LOCK.QACQUIRE k o 100"));
         wait_free(&quorum[3..]);
         no_quorum(&quorum[4].call("LOCK.QRENEW k o 100"));
@@ -256,13 +257,13 @@ on_every_server! {
         assert_eq!(quorum[4].call(("LOCK.QRENEW", "k", "o", LONG)), -1);
         wait_held(&quorum[3..], "o", token);
         wait_free(&quorum[..3]);
-        // Somebody else gets it from a majority that has forgotten it, and then says so.
+        // The majority that lost the lock grants it to `x`, and the old holder then gets 0.
         let next = take(&quorum[0], "x");
         assert!(next > token);
         assert_eq!(quorum[4].call(("LOCK.QRENEW", "k", "o", LONG)), 0);
         assert_eq!(quorum[4].call(("LOCK.QRELEASE", "k", "o", "TOKEN", token)), 0);
         wait_held(&quorum[..3], "x", next);
-        // The answer is known before the last nodes have carried the release out.
+        // The reply can arrive before the last nodes have processed the release.
         wait_free(&quorum[3..]);
     }
 
@@ -292,7 +293,7 @@ on_every_server! {
         wait_held(&quorum, first.0, first.1);
 
         assert_eq!(quorum[2].call("LOCK.QRELEASE k released"), 1);
-        // One node still has this share, which is no majority.
+        // This leaves the share on only one node, which is not a majority.
         assert_eq!(quorum[0].call("LOCK.RELEASE k evicted"), 1);
         assert_eq!([renew(released), renew(evicted)], [-1, -1]);
 
@@ -322,7 +323,7 @@ on_every_server! {
         for round in 0..10 {
             let slow = [quorum[round % 5].pause(), quorum[(round + 2) % 5].pause()];
             let node = &quorum[(round + 1) % 5];
-            // Messages of the round before can be late at nodes that stood still.
+            // Block, since resumed nodes may still be processing the previous round.
             let owner = format!("o{round}");
             let grant = node.call(("LOCK.QACQUIRE", "k", &owner, LONG, "BLOCK", 0));
             let token = token(&grant);
@@ -397,7 +398,7 @@ on_every_server! {
         let mut client = coordinator.raw();
         client.send(("LOCK.QACQUIRE", "k", "o", LONG));
         wait_asking(coordinator, 1);
-        // The votes and the end of the connection come to it at the same moment.
+        // Suspend the coordinator, so that it sees the votes and the disconnect together.
         let busy = coordinator.pause();
         drop(slow);
         wait_until("the lock on all other nodes", || {
@@ -418,13 +419,13 @@ on_every_server! {
         wait_asking(&quorum[0], 1);
         assert_eq!(quorum[0].call("REPLICAOF 127.0.0.1 1"), "OK");
         assert_eq!(client.read().error_code(), Some("UNBLOCKED"));
-        // The server hangs up on those who were blocked.
+        // A demoted server disconnects its blocked clients.
         client.wait_until_closed();
         wait_asking(&quorum[0], 0);
         let mut client = quorum[0].raw();
         assert_eq!(client.call(("LOCK.QACQUIRE", "k", "b", LONG)).error_code(), Some("READONLY"));
         assert_eq!(*client.call("LOCK.QINFO k").field("state"), *"held");
-        // A replica votes for nobody, and two nodes are enough.
+        // The replica does not vote, but the other two nodes are a majority.
         assert_eq!(quorum[1].call("LOCK.QRELEASE k a"), 1);
         let second = take(&quorum[2], "b");
         wait_held(&quorum[1..], "b", second);
@@ -467,7 +468,7 @@ on_every_server! {
     }
 
     fn what_became_of_each_node_is_told(flavour) needs(replicaof) {
-        /// Asks until a reason is told for each of the last three of five nodes.
+        /// Retries until the `NOQUORUM` error gives the expected reason for each of the last three nodes.
         fn told(addresses: &str, coordinator: &Server, reasons: [&str; 3]) {
             let addresses: Vec<&str> = addresses.split(',').collect();
             wait_until("the reasons", || {
@@ -522,7 +523,7 @@ on_every_server! {
         wait_free(&quorum[..3]);
     }
 
-    /// One that refuses is no reason to say that others have the lock, if too few answer.
+    /// If too few nodes reply, the result is `NOQUORUM` rather than nil, even if one of them refused.
     fn nil_is_the_answer_of_a_majority(flavour) {
         let mut quorum = Quorum::start(flavour, 5);
         quorum.set("quorum.node-timeout", &short());
@@ -540,7 +541,7 @@ on_every_server! {
         let addresses = quorum.addresses();
         let first = take(&quorum[0], "o");
         wait_held(&quorum, "o", first);
-        // Those with a safe file remember.
+        // A node with `appendfsync always` keeps its vote across a crash.
         for _ in 0..3 {
             let again = quorum.kill_last().start();
             assert_eq!(held(&again, "o"), Some(first));
@@ -549,7 +550,7 @@ on_every_server! {
         assert!(ask(&quorum[4], "x").is_nil());
         assert_eq!(quorum[4].call("LOCK.QRELEASE k o"), 1);
         wait_free(&quorum);
-        // Those without do not vote, and the others have to agree all by themselves.
+        // A node with `appendfsync everysec` does not vote after a crash, so the others must form the majority.
         let mut forgetful = Vec::new();
         for count in 1..=3 {
             let port = quorum.last().unwrap().port();
@@ -593,10 +594,9 @@ on_every_server! {
 on_servers! {
     [redis_7_0, redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10]
 
-    /// The system looks names up in a way that waits, for up to 40 seconds. Threads do that, and nobody may wait for
-    /// them.
+    /// DNS lookups can block for 40 seconds. They run on background threads and must not delay the server.
     ///
-    /// Valkey lets nobody take the place of the system's functions in a module.
+    /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
     fn name_servers_that_do_not_answer_stop_nobody(flavour) needs(fake_resolver) {
         let resolver = SilentResolver::new();
         let server = Server::build(flavour).resolver(&resolver).start();
@@ -614,7 +614,7 @@ on_servers! {
                 "{reply:?}"
             );
         }
-        // The module's code must not go away under the threads.
+        // The module must not be unloaded while these threads run its code.
         let refused = server.call("MODULE UNLOAD quorum");
         assert_eq!(refused.error_code(), Some("ERR"), "{refused:?}");
         resolver.answer();

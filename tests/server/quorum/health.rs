@@ -1,4 +1,4 @@
-//! What the operator sees of nodes that do not vote, and what clients are told of requests that cannot succeed.
+//! How non-voting nodes are reported to operators, and the errors for requests that can never succeed.
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting, waiter};
@@ -48,7 +48,7 @@ on_every_server! {
         let host = coordinator(flavour, &listed([&node])).config("quorum.user", "coordinator").start();
         for (rules, votes) in [
             ("~k +lock.info", false),
-            // The deprecated name, without and with the right to every key.
+            // The deprecated command is enough, with access to one key or to all.
             ("+lock.qvote", true),
             ("~*", true),
             ("-lock.qvote", false),
@@ -69,7 +69,7 @@ on_every_server! {
         assert_eq!(figures(&host), [3, 2, 0]);
     }
 
-    /// One node is down, so the round ends before the second one has answered.
+    /// With one node down, the first error already decides the round, before the other live node replies.
     fn nobody_waits_for_what_no_majority_will_ever_grant(flavour) {
         let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
         let all = listed(&nodes);
@@ -132,7 +132,7 @@ on_servers! {
 on_servers! {
     [redis_8_8]
 
-    /// With the same pause throughout, these rounds would take less than half a second.
+    /// Without backoff, these rounds would take less than half a second.
     fn a_waiter_that_will_be_called_asks_ever_less_often(flavour) {
         let nodes = [node(flavour)];
         let host = coordinator(flavour, &listed(&nodes))

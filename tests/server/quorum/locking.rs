@@ -1,4 +1,4 @@
-//! Locks over a quorum, when all goes well: what each command answers, and what the nodes store.
+//! Quorum locks without failures: the reply of each command, and what the nodes store.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +11,7 @@ use testkit::quorum_locking::{
 use testkit::waiters::LONG;
 use testkit::{Quorum, Raw, Reply, Server, on_every_server, wait_until};
 
-/// Runs a command that grants or renews for [`LONG`], and checks the validity that `of` finds in
-/// its answer.
+/// Runs a command that grants or renews for [`LONG`], and checks the validity time that `of` extracts from the reply.
 fn checked(run: impl FnOnce() -> Reply, of: impl FnOnce(&Reply) -> i64) -> Reply {
     let start = Instant::now();
     let reply = run();
@@ -36,7 +35,7 @@ fn there_and_back(quorum: &Quorum) {
         last = token;
         wait_held(quorum, "o", token);
         assert!(ask(next, "x").is_nil());
-        // The owner has no second hold.
+        // Quorum locks are not reentrant.
         assert!(ask(next, "o").is_nil());
         wait_held(quorum, "o", token);
         checked(
@@ -66,7 +65,7 @@ on_every_server! {
             let mut client = quorum[1].raw();
             client.send(("LOCK.QACQUIRE", "k", "b", LONG, "BLOCK", timeout));
             wait_asking(&quorum[1], 1);
-            // Others see through the same coordinator that it is still held.
+            // The coordinator still serves other clients while one waits.
             assert!(ask(&quorum[1], "c").is_nil());
             assert!(!client.has_reply());
             assert_eq!(quorum[0].call("LOCK.QRELEASE k a"), 1);
@@ -91,10 +90,10 @@ on_every_server! {
             let full = format!("QUEUEFULL too many waiters ({limit} reached)");
             let refused = node.call("LOCK.QACQUIRE k c 100000 BLOCK 0");
             assert_eq!(refused, Reply::Error(full));
-            // Who does not wait for a lock is not refused.
+            // The limit does not apply to non-blocking requests.
             assert!(node.call("LOCK.QACQUIRE k c 100000").is_nil());
             assert!(node.call("LOCK.QRENEW k a 100000").as_int() > 0);
-            // Whoever is gone or answered leaves room.
+            // A waiter that disconnects or times out frees its place.
             client.close();
             wait_asking(node, 0);
             assert!(node.call("LOCK.QACQUIRE k c 100000 BLOCK 1").is_nil());
@@ -159,7 +158,7 @@ on_every_server! {
     fn renewals_and_releases_tell_who_holds(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let renew = |owner: &str| quorum[1].call(("LOCK.QRENEW", "k", owner, LONG));
-        // By another owner than the next, since the last node may hear of it after the next grant.
+        // Use a different owner than below, since this release may reach the last node after the next grant.
         assert_eq!(renew("first"), -1);
         assert_eq!(quorum[2].call("LOCK.QRELEASE k first"), -1);
         let token = take(&quorum[0], "o");
@@ -346,7 +345,8 @@ on_every_server! {
     }
 }
 
-/// A setting for one server, such as `activedefrag`, may keep another from starting.
+/// Needs its own configuration, since a setting for one server type, such as `activedefrag`, may stop another from
+/// starting.
 mod needs {
     mod own_config {
         use testkit::{Flavour, Quorum, Server};

@@ -1,5 +1,5 @@
-//! What a node of a quorum does with the messages of a coordinator: the table of the round, message
-//! by message, late ones and repeated ones, and a node that may have forgotten what it granted.
+//! How a quorum node handles each `LOCK.NODE` message, including late and duplicate ones, and how it behaves when it
+//! may have lost its votes.
 
 use std::ops::RangeInclusive;
 
@@ -10,27 +10,27 @@ use testkit::{
     wait_for, wait_until,
 };
 
-/// Longer than [`LONG`], so that it is seen which of both lasts.
+/// Longer than [`LONG`], so that tests can tell which lease is in effect.
 const LONGER: i64 = 4 * LONG;
 
-/// A server that votes at once: what it has granted is on its disk.
+/// Starts a node with a synced append-only file and no quiet time.
 fn node(flavour: Flavour) -> Server {
     let node = Server::build(flavour).aof().start().into_new_node();
     assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 1000000000"), "OK");
     node
 }
 
-/// Both modes, as the word that a message ends with.
+/// The trailing option for exclusive and for shared mode.
 const MODES: [&str; 2] = ["", "SHARED"];
 
-/// Asks for `k`.
+/// Sends `VOTE` for `k`.
 fn vote(node: &Server, owner: &str, ttl: i64, token: i64, attempt: u64, mode: &str) -> Reply {
     node.call(format!(
         "LOCK.NODE VOTE k {owner} {ttl} {token} {attempt} {mode}"
     ))
 }
 
-/// Tells the token of `k`.
+/// Sends `SETTLE` for `k`, which replaces the token `from` with `to`.
 fn settle(node: &Server, owner: &str, attempt: u64, from: i64, to: i64, mode: &str) -> Reply {
     node.call(format!(
         "LOCK.NODE SETTLE k {owner} {LONG} {attempt} {from} {to} {mode}"
@@ -50,7 +50,7 @@ fn hold(node: &Server, owner: &str) -> Option<(i64, i64)> {
     Some((grant.field("token").as_int(), deadline))
 }
 
-/// The time by which a node says since when it has no lock.
+/// The node's current time, as `EXTEND` reports it for a free lock.
 fn time(node: &Server) -> i64 {
     let reply = node.call("LOCK.NODE EXTEND free o 1");
     let [Reply::Int(-1), Reply::Int(at)] = reply.items() else {
@@ -59,19 +59,20 @@ fn time(node: &Server) -> i64 {
     *at
 }
 
-/// A token far enough above all that this node has seen, and near enough to its clock for it to follow.
+/// A token above all that the node has seen, but close enough to its clock to raise its token sequence.
 fn proposal() -> i64 {
     unix_micros() + 9_000_000
 }
 
-/// Runs an action that gives a lease of `ttl`, and returns when that can end.
+/// Runs an action that sets a lease of `ttl`. Returns its reply and the range of possible deadlines.
 fn leased(ttl: i64, action: impl FnOnce() -> Reply) -> (Reply, RangeInclusive<i64>) {
     let before = unix_millis();
     let reply = action();
     (reply, before + ttl..=unix_millis() + ttl)
 }
 
-/// As after an upgrade from a release that kept no ceiling of its tokens: only the records can raise them.
+/// Restarts a node without its token ceiling file, as after an upgrade from an older release. Only stored locks can
+/// then raise its tokens.
 fn restart_without_ceiling(node: Server) -> Server {
     let stopped = node.kill();
     std::fs::remove_file(stopped.dir().join("appendonlydir/appendonly.aof.tokens")).unwrap();
@@ -89,10 +90,10 @@ on_every_server! {
             let (stored, deadline) = hold(&node, "o").unwrap();
             assert_eq!(stored, token);
             assert!(deadlines.contains(&deadline), "{deadline} is not in {deadlines:?}");
-            // What is proposed below it is raised above it, for this lock.
+            // A lower proposal is raised above the last token of this lock.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, token - 5, 8, mode), token + 1, "{mode}");
-            // So it is above a grant of this server alone, which has one sequence for all locks.
+            // It is also raised above a local grant, whose token comes from a sequence shared by all locks.
             node.call("DEL k");
             let third = node.call("LOCK.ACQUIRE k o 100000").as_int();
             assert_eq!(third, token + 2, "{mode}");
@@ -141,7 +142,7 @@ on_every_server! {
             ("LOCK.ACQUIRE k o 100000", &MODES),
             ("LOCK.ACQUIRE k o 100000 REQID 8", &MODES),
             ("LOCK.NODE VOTE k x 100000 5 8 SHARED", &MODES[..1]),
-            // The owner has a share of another attempt, or of none.
+            // The owner already has a share, from another attempt or from `LOCK.ACQUIRE`.
             ("LOCK.NODE VOTE k o 100000 5 7 SHARED", &MODES),
             ("LOCK.ACQUIRE k o 100000 SHARED", &MODES),
             ("SET k o", &MODES),
@@ -166,7 +167,7 @@ on_every_server! {
         let second = vote(&node, "b", LONG, 5, 2, "SHARED").as_int();
         assert_eq!(second, first + 1);
         assert_eq!(holders(&node, "k"), [b"a", b"b"]);
-        // A quorum can give both the same token; each has its own members all the same.
+        // Two shares can settle on the same token, and still have separate members in the set.
         assert_eq!(settle(&node, "b", 2, second, first, "SHARED"), first);
         assert_eq!(hold(&node, "a").unwrap().0, first);
         assert_eq!(hold(&node, "b").unwrap().0, first);
@@ -190,11 +191,11 @@ on_every_server! {
             for (from, to) in [(token, token + 50), (token + 50, token - 50)] {
                 assert_eq!(settle(&node, "o", 7, from, to, mode), to, "{mode}");
                 assert_eq!(hold(&node, "o").unwrap().0, to, "{mode}");
-                // Again, and under that token already.
+                // A duplicate `SETTLE` succeeds again.
                 assert_eq!(settle(&node, "o", 7, from, to, mode), to, "{mode}");
             }
             let stored = node.snapshot();
-            // Late ones: what they replace has been replaced.
+            // A late `SETTLE` is refused, since its `from` token is no longer stored.
             for (from, to) in [(token, token + 50), (token + 50, token), (token + 1, token + 2)] {
                 assert!(settle(&node, "o", 7, from, to, mode).is_nil(), "{mode}");
             }
@@ -205,10 +206,10 @@ on_every_server! {
             let other = if mode.is_empty() { "SHARED" } else { "" };
             assert!(settle(&node, "o", 7, token - 50, token, other).is_nil(), "{mode}");
             assert_eq!(node.snapshot(), stored, "{mode}");
-            // The token was seen, also the one that was replaced by a lower one.
+            // The node remembers the highest token, even after it was replaced by a lower one.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, 5, 9, mode), token + 51, "{mode}");
-            // A free lock is not granted by it.
+            // `SETTLE` does not grant a free lock.
             node.call("DEL k");
             assert!(settle(&node, "o", 7, token, token, mode).is_nil(), "{mode}");
             assert_eq!(node.call("EXISTS k"), 0);
@@ -246,13 +247,13 @@ on_every_server! {
             assert_eq!(node.call("EXISTS k"), 0, "{mode}");
             assert_eq!(node.call(&unvote), 0, "{mode}");
         }
-        // All holds of it.
+        // `UNVOTE` also ends any re-entries.
         vote(&node, "o", LONG, 5, 9, "");
         node.call(("LOCK.RACQUIRE", "k", "o", LONG));
         node.call(("LOCK.RACQUIRE", "k", "o", LONG));
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 9"), 1);
         assert_eq!(node.call("EXISTS k"), 0);
-        // None that no attempt brought about.
+        // `UNVOTE` ignores holds that did not come from a vote.
         for taken in [
             "LOCK.ACQUIRE k o 100000",
             "LOCK.ACQUIRE k o 100000 REQID 7",
@@ -295,7 +296,7 @@ on_every_server! {
                 attempt -= 2;
             }
         }
-        // None that no attempt brought about.
+        // `END` ignores holds that did not come from a vote.
         for taken in [
             "LOCK.ACQUIRE k o 100000",
             "LOCK.ACQUIRE k o 100000 REQID 7",
@@ -314,7 +315,7 @@ on_every_server! {
         assert_eq!(node.call("LOCK.NODE END k o").error_code(), Some("WRONGTYPE"));
     }
 
-    /// Messages of an attempt can arrive after what ends it.
+    /// An attempt's `VOTE` or `RELOCK` can arrive after its `UNVOTE` or `END`.
     fn an_attempt_that_has_ended_is_granted_nothing_more(flavour) {
         let node = node(flavour);
         let mut attempt = 0;
@@ -337,11 +338,11 @@ on_every_server! {
                         assert!(node.call(relock).is_nil(), "{end}");
                         witness.saw_nothing(&end);
                     } else {
-                        // Nothing was there to tell by which attempt.
+                        // `END` found no hold, so the node could not record which attempt had ended.
                         assert_eq!(node.call(relock), 5, "{end}");
                         node.call("DEL k");
                     }
-                    // Another one of the same owner is.
+                    // A new attempt by the same owner is granted.
                     attempt += 1;
                     assert!(vote(&node, "o", LONG, 5, attempt, mode).as_int() > 0, "{end}");
                     node.call("DEL k");
@@ -369,7 +370,7 @@ on_every_server! {
                     let (_, deadline) = hold(&node, "o").unwrap();
                     assert!(deadlines.contains(&deadline), "{mode}");
                 }
-                // Never shorter.
+                // `EXTEND` never shortens a lease.
                 let before = hold(&node, "o");
                 assert_eq!(node.call("LOCK.NODE EXTEND k o 1"), expected, "{mode}");
                 assert_eq!(hold(&node, "o"), before, "{mode}");
@@ -379,7 +380,7 @@ on_every_server! {
                 if mode.is_empty() {
                     assert_eq!(of_other, 0);
                 } else {
-                    // There is room for a copy of that owner's share.
+                    // The node reports the lock as free, since that owner's share could be restored here.
                     assert!(matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)]), "{of_other:?}");
                 }
                 witness.saw_nothing("renewals of others");
@@ -420,7 +421,7 @@ on_every_server! {
             node.call("DEL k");
             let highest = node.call("LOCK.ACQUIRE other o 100000").as_int();
             node.call("DEL other");
-            // Lower than what the node has seen, or higher.
+            // `RELOCK` keeps the token, whether it is below or above the node's highest.
             for token in [highest - 1_000, highest + 1_000_000] {
                 node.call("DEL k");
                 let no_lock = node.call(("LOCK.NODE", "EXTEND", "k", "o", LONG));
@@ -431,7 +432,7 @@ on_every_server! {
                 let (stored, deadline) = hold(&node, "o").unwrap();
                 assert_eq!(stored, token, "{mode}");
                 assert!(deadlines.contains(&deadline), "{mode}");
-                // It is not free any more, be it by the same message.
+                // The lock is now held, so even a duplicate `RELOCK` is refused.
                 assert!(node.call(&request).is_nil(), "{mode}");
                 let renewed = node.call(format!("LOCK.NODE EXTEND k o {LONG} TOKEN {token}"));
                 assert_eq!(*renewed.items()[1].as_text(), *"7", "{mode}");
@@ -451,7 +452,7 @@ on_every_server! {
             for (at, within) in [
                 (now - 2, 1),
                 (0, now - 1),
-                // Of a server that has been started anew since.
+                // Times in the future, as if read before the node restarted.
                 (now + LONGER, LONG),
                 (i64::MAX, LONG),
             ] {
@@ -523,7 +524,7 @@ on_every_server! {
         for (attempt, mode) in (10..).zip(MODES) {
             node.call("DEL k");
             let token = vote(&node, "a", 1, proposal(), attempt, mode).as_int();
-            // A share that lasts keeps the key of one that lapses.
+            // A second, longer share keeps the key alive after the first one expires.
             if !mode.is_empty() {
                 vote(&node, "c", LONG, 5, 3, mode);
             }
@@ -534,8 +535,8 @@ on_every_server! {
         }
     }
 
-    /// A lease that ends before its time, as when the clock is set, frees no lock that was promised for longer. Only
-    /// who takes the lock away does.
+    /// If a key expires early, as after a clock jump, the node still honours its vote. Unrelated releases and deletions
+    /// must not cancel that vote.
     fn a_promise_outlives_releases_of_other_locks_and_of_none(flavour) needs(databases) {
         let node = node(flavour);
         for (attempt, commands) in [
@@ -569,7 +570,7 @@ on_every_server! {
             assert!(vote(&node, "x", LONG, 5, 8, "").is_nil());
             assert_eq!(node.call("LOCK.RELEASE k w"), 1);
         }
-        // A share that comes later does not overtake one who wants the lock alone.
+        // A later shared vote does not overtake an exclusive waiter.
         vote(&node, "o", LONG, 5, 9, "SHARED");
         let mut waiter = node.raw();
         wait_in(&node, &mut waiter, "w", 0);
@@ -581,7 +582,7 @@ on_every_server! {
         assert!(waiter.read().as_int() > 0);
     }
 
-    /// Who waits looks again when the lease ends that lasts longest.
+    /// A local waiter follows changes to the lease of a quorum hold.
     fn a_longer_lease_is_waited_for(flavour) {
         let node = node(flavour);
         let token = vote(&node, "o", LONG, 5, 7, "").as_int();
@@ -672,7 +673,7 @@ on_every_server! {
             }
         }
         witness.saw_nothing("a node that does not vote");
-        // Other commands go on.
+        // Commands that cast no vote still work.
         assert!(node.call("LOCK.ACQUIRE other o 100000").as_int() > 0);
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 7"), 0);
         assert_eq!(node.call("LOCK.NODE EXTEND k o 50000").items()[0], -1);
@@ -690,9 +691,9 @@ on_every_server! {
                 }
             }
         });
-        // It begins with its clock as the highest token.
+        // The node's tokens start from its clock.
         assert!(token > before, "{token} is not after {before}");
-        // Once it votes, it does so for ever.
+        // Raising the limit does not restart a quiet time that has ended.
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 100000000"), "OK");
         node.call("DEL k");
         assert!(vote(&node, "o", LONG, 5, 7, "").as_int() > 0);
@@ -710,10 +711,10 @@ on_every_server! {
         assert_eq!(node.call("CONFIG REWRITE"), "OK");
         let node = node.kill().start();
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
-        // What is set now says nothing of what was on disk before.
+        // Enabling fsync now cannot recover writes lost before the restart.
         assert_eq!(node.call("CONFIG SET appendfsync always"), "OK");
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
-        // Nor does a limit that is lowered now: what was granted before lasts as long.
+        // Lowering the limit does not help either, since earlier grants keep their longer leases.
         assert_eq!(node.call(("CONFIG", "SET", setting, 1)), "OK");
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
     }
@@ -742,12 +743,12 @@ on_every_server! {
         let renewed = node.call(format!("LOCK.NODE EXTEND k o {LONG} TOKEN {}", token + 10));
         assert_eq!(renewed.items()[0], token + 10);
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 7"), 1);
-        // A record that it has come by raises the tokens to come.
+        // A stored token that the node has read raises its future tokens.
         assert_eq!(vote(&node, "x", LONG, 5, 8, ""), token + 11);
         assert!(token > before, "the proposal was ahead of the clock");
     }
 
-    /// The file is not as safe as it says while it is written anew.
+    /// Each of these settings can lose writes. `no-appendfsync-on-rewrite` does so during a rewrite.
     fn a_file_that_is_not_always_safe_does_not_count(flavour) {
         for (name, value) in [
             ("no-appendfsync-on-rewrite", "yes"),
@@ -761,7 +762,7 @@ on_every_server! {
         }
     }
 
-    /// What it has is what its primary sent it, and its own votes of before are gone.
+    /// A promoted replica has only its primary's data, so any votes that it cast itself are lost.
     fn a_promoted_replica_waits(flavour) {
         let primary = node(flavour);
         let token = vote(&primary, "o", LONG, 5, 7, "").as_int();
@@ -777,14 +778,14 @@ on_every_server! {
             assert_eq!(replica.call(request).error_code(), Some("NOVOTE"), "{request}");
         }
         witness.saw_nothing("a promoted replica");
-        // What it has is renewed and ended.
+        // Inherited holds can still be renewed and ended.
         assert_eq!(replica.call("LOCK.NODE EXTEND k o 50000").items()[0], token);
         assert_eq!(replica.call("LOCK.NODE END k o"), Reply::bulk("7"));
         let before = unix_micros();
         assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         let granted = replica.call("LOCK.NODE VOTE other o 1 5 8").as_int();
         assert!(granted > before, "{granted} is not after {before}");
-        // One that has voted does not when it is promoted another time.
+        // Each new promotion starts another quiet time.
         for role in ["127.0.0.1 1", "NO ONE"] {
             assert_eq!(replica.call(format!("REPLICAOF {role}")), "OK");
         }

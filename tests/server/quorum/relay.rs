@@ -1,4 +1,4 @@
-//! The distance between a coordinator and a node.
+//! A TCP relay that simulates network latency between a coordinator and a node.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// An address on loopback that leads to a port, with a delay.
+/// Forwards connections from a loopback address to a port, with an adjustable delay.
 pub(super) struct Relay {
     pub(super) address: SocketAddr,
     round_trip_ms: Arc<AtomicU64>,
@@ -30,7 +30,7 @@ impl Relay {
                 let Some(round_trip_ms) = round_trip_ms.upgrade() else {
                     return;
                 };
-                // A client that cannot be connected sees that.
+                // On failure the client's connection is dropped, so the error needs no other handling.
                 let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).and_then(|far| {
                     pass(near.try_clone()?, far.try_clone()?, &round_trip_ms)?;
                     pass(far, near, &round_trip_ms)
@@ -45,7 +45,7 @@ impl Relay {
     }
 }
 
-/// Passes on one direction of a connection until it ends.
+/// Forwards one direction of a connection until it closes.
 fn pass(mut from: TcpStream, mut to: TcpStream, round_trip_ms: &Arc<AtomicU64>) -> io::Result<()> {
     to.set_nodelay(true)?;
     let round_trip_ms = Arc::clone(round_trip_ms);

@@ -1,11 +1,11 @@
-//! What a node keeps across a restart, what it says while it does not vote, and what it forgets.
+//! A node's tokens and status after a restart, and its cleanup of expired votes.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use testkit::{Server, on_every_server, wait_until};
 
-/// A token from a clock that is so many seconds ahead.
+/// A token from a clock that is `ahead_s` seconds ahead.
 fn token(ahead_s: i64) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     i64::try_from(now.as_micros()).unwrap() + ahead_s * 1_000_000
@@ -42,7 +42,7 @@ on_every_server! {
         assert_eq!(node.log().matches("this node").count(), 2);
     }
 
-    /// At a slice for each turn of the cron, these would take a minute.
+    /// Freeing only one batch per cron tick would take a minute for this many locks.
     fn the_memory_of_expired_locks_is_freed(flavour) needs(exact_memory, own_config) {
         let node = Server::build(flavour).without_follower().start().into_new_node();
         let used = || node.info_number("memory", "used_memory");

@@ -3,7 +3,7 @@
 use testkit::waiters::LONG;
 use testkit::{Flavour, Raw, Server, ServerBuilder, address, wait_until};
 
-/// A node that votes at once and stores nothing.
+/// Starts a node without persistence and without a quiet time.
 pub(super) fn node(flavour: Flavour) -> Server {
     start_node(Server::build(flavour))
 }
@@ -14,7 +14,7 @@ pub(super) fn start_node(builder: ServerBuilder) -> Server {
     node
 }
 
-/// A coordinator of these nodes, for which no load of the machine makes a node late.
+/// A coordinator for `nodes`, with a timeout long enough for a loaded machine.
 pub(super) fn coordinator(flavour: Flavour, nodes: &str) -> ServerBuilder {
     Server::build(flavour)
         .coordinator_only()
@@ -32,14 +32,14 @@ pub(super) fn set(server: &Server, name: &str, value: &str) {
     assert_eq!(server.call(("CONFIG", "SET", name, value)), "OK", "{name}");
 }
 
-/// Waits until a coordinator knows by itself that so many nodes vote.
+/// Waits until the coordinator's background checks report `nodes` voting nodes.
 pub(super) fn wait_voting(coordinator: &Server, nodes: u64) {
     wait_until("the number of nodes that vote", || {
         coordinator.info_number("quorum", "quorum_voting_nodes") == nodes
     });
 }
 
-/// Does something, and waits until each of these nodes has refused a vote since.
+/// Runs `action`, and waits until each node has refused one more vote.
 pub(super) fn until_refused<T>(nodes: &[Server], action: impl FnOnce() -> T) -> T {
     let refused = |node: &Server| node.info_number("lock", "lock_refused_votes");
     let before: Vec<u64> = nodes.iter().map(refused).collect();
@@ -50,7 +50,7 @@ pub(super) fn until_refused<T>(nodes: &[Server], action: impl FnOnce() -> T) -> 
     result
 }
 
-/// A client that waits for `k`, and has its place on all these nodes.
+/// Sends a blocking request for `k`, and returns the client once it is queued on all `nodes`.
 pub(super) fn waiter(coordinator: &Server, owner: &str, nodes: &[Server]) -> Raw {
     let mut client = coordinator.raw();
     until_refused(nodes, || {

@@ -29,7 +29,7 @@ on_every_server! {
         assert_eq!(sidecar.call("LOCK.ACQUIRE k o 1").error_code(), Some("ERR"));
     }
 
-    /// Nodes refuse it for good, so that nobody waits for it.
+    /// The nodes will always refuse this ttl, so even a blocking request fails at once.
     fn who_waits_for_a_ttl_that_no_node_grants_is_told_so(flavour) {
         let node = Server::build(flavour).aof().start().into_new_node();
         assert_eq!(node.call(("CONFIG", "SET", "quorum.nodes", address(&node))), "OK");

@@ -78,7 +78,7 @@ on_servers! {
         token(&client.read());
     }
 
-    /// New settings mean new connections.
+    /// Changing a setting makes the coordinator reconnect.
     fn a_majority_that_is_slow_to_let_the_coordinator_in_still_renews(flavour) {
         let (nodes, host) = quorum(flavour);
         wait_held(&nodes, "o", take(&host, "o"));

@@ -24,7 +24,8 @@ fn race(hosts: &[Server], name: &str, rounds: usize) {
     }
 }
 
-/// Three hosts, each next to another node and 5 ms from the other two, so that every round is a tie.
+/// Three coordinators, each close to a different node and 5 ms from the other two, so that every round splits the
+/// votes.
 fn spread(flavour: Flavour, nodes: &[Server]) -> (Vec<Server>, Vec<[Relay; 2]>) {
     let relays: Vec<[Relay; 2]> = (nodes.iter())
         .map(|node| [(); 2].map(|()| Relay::to(node.port())))
@@ -98,7 +99,7 @@ on_every_server! {
         assert!(ask(&host, "x").is_nil());
         assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
         wait_free(&nodes);
-        // With the settings of this coordinator, a place would keep others out for a minute.
+        // A leaked place in a node's queue would block this vote for the node timeout of one minute.
         set(&host, "quorum.nodes", "");
         for node in &nodes {
             wait_until("a vote", || {

@@ -9,7 +9,7 @@ fn figure(node: &Server, name: &str) -> u64 {
     node.info_number("lock", &format!("lock_{name}"))
 }
 
-/// Gives a request that came so many seconds ago a place on a node where the lock is held.
+/// Queues a request that arrived `age_s` seconds ago on a node where `key` is held.
 fn join(node: &Server, key: &str, owner: &str, age_s: u64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let since = now.as_micros() - u128::from(age_s) * 1_000_000;
@@ -118,7 +118,7 @@ on_every_server! {
         nodes[0].call("DEL k");
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
-        // A copy of the release, a renewal that it overtook, and a client that never had the lock.
+        // Not counted: a duplicate release, a renewal after the release, and a release by a non-holder.
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts("LOCK.QRELEASE k bob".to_owned(), 0);

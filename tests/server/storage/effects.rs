@@ -1,16 +1,14 @@
-//! What the commands leave behind: the stream to replicas, the append only file, the keys, events
-//! and touched `WATCH`es. All of it is what plain commands would leave, so that it means the same
-//! to a server without the module.
+//! The side effects of lock commands: replication, the append-only file, keys, events and `WATCH`. They equal those of
+//! native commands, so a server without the module can apply them.
 
 use testkit::{
     Flavour, Raw, Reply, Server, ServerBuilder, Stopped, Words, on_every_server, unix_millis,
     wait_until,
 };
 
-/// Commands with what they replicate and the events that they cause.
+/// A sequence of commands, each with its replicated command and its events.
 ///
-/// `$value` and `$deadline` stand for what the key, the second word of the replicated command, has
-/// afterwards. Events are without their database.
+/// `$value` and `$deadline` stand for the key's value and expiry time afterwards. Events omit the database.
 const STEPS: [(&str, &str, &[&str]); 35] = [
     (
         "LOCK.ACQUIRE k o 100000",
@@ -213,7 +211,7 @@ fn without_database(events: &[Words]) -> Vec<String> {
     events.iter().map(event).collect()
 }
 
-/// What the server does to a key that it finds to have expired.
+/// The command that the server replicates when `k` expires.
 fn deletion_of_expired(flavour: Flavour) -> &'static str {
     if flavour.is_redis() {
         "DEL k"
@@ -222,13 +220,13 @@ fn deletion_of_expired(flavour: Flavour) -> &'static str {
     }
 }
 
-/// The commands of a stream that change keys, with `MULTI` and `EXEC`.
+/// Removes `SELECT` from a list of commands.
 fn without_select(mut commands: Vec<Words>) -> Vec<Words> {
     commands.retain(|command| command.text(0) != "SELECT");
     commands
 }
 
-/// Calls a command while `WATCH` is on, and tells whether it was touched.
+/// Whether `call` aborts a transaction that is watching `key`.
 fn touches(watcher: &mut Raw, key: &str, call: impl FnOnce()) -> bool {
     assert_eq!(watcher.call(("WATCH", key)), "OK");
     call();
@@ -238,8 +236,7 @@ fn touches(watcher: &mut Raw, key: &str, call: impl FnOnce()) -> bool {
 }
 
 on_every_server! {
-    /// The stream, the append only file and the events are those of the plain commands, so a
-    /// server that never heard of locks comes to the same.
+    /// Replaying the replication stream on a server without the module gives the same keys and keyspace events.
     fn every_command_has_the_effects_of_plain_commands(flavour) needs(databases) {
         let server = Server::build(flavour).aof().start();
         let bare = Server::build(flavour).without_module().start();
@@ -421,7 +418,7 @@ on_every_server! {
         }
         assert_eq!(without_select(server.aof_commands()), writes);
 
-        // What cannot wait does not: nil is false in Lua, and false is nil to the client.
+        // Scripts cannot block, so each request gets nil.
         for refused in [
             "return redis.call('LOCK.ACQUIRE', KEYS[1], 'x', 100000)",
             "return redis.call('LOCK.ACQUIRE', KEYS[1], 'x', 100000, 'BLOCK', 0)",
@@ -438,8 +435,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 1);
     }
 
-    /// The watchdog ends with a connection, and would never end without one. So whoever cannot be
-    /// watched is told, and is granted nothing.
+    /// A watch ends with its connection, and a script has none. The request fails without granting the lock.
     fn a_script_cannot_be_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
@@ -502,7 +498,7 @@ on_every_server! {
         }
         assert_eq!(replica.call("LOCK.INFO free").field("state"), "free");
 
-        // Once it is the primary, the holders hold on, and tokens go on rising.
+        // After promotion, existing holds stay valid and tokens keep rising.
         let highest = token(&replica, "own");
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
         assert_eq!(replica.call("LOCK.ACQUIRE k x 100000"), Reply::NilBulk);
@@ -510,7 +506,7 @@ on_every_server! {
         assert!(replica.call("LOCK.ACQUIRE k x 100000").as_int() > highest);
     }
 
-    /// A replica waits for its primary to delete what has expired, but shows it no more.
+    /// A replica keeps an expired key until its primary deletes it, but reports the lock as free.
     fn an_expired_lock_is_free_on_a_replica_too(flavour) needs(replicaof) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();
@@ -591,12 +587,12 @@ on_every_server! {
         }
     }
 
-    /// From the RDB file of an orderly end.
+    /// Loads the RDB file written by a clean shutdown.
     fn a_snapshot_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour), Server::shutdown);
     }
 
-    /// From the append only file after a crash.
+    /// Loads the append-only file after a crash.
     fn an_append_only_file_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour).aof(), Server::kill);
     }
@@ -618,7 +614,7 @@ on_every_server! {
         assert_ne!(server.call("EXISTS d"), server.call("EXISTS jobs"), "the job is locked, or still in the list");
     }
 
-    /// A full server grants no more, but those who hold locks can keep them and give them back.
+    /// A server at `maxmemory` grants no locks, but holders can still renew and release.
     fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
@@ -657,7 +653,7 @@ on_every_server! {
     }
 }
 
-/// Ends a server that has locks, loads what it stored without the module and then with it again.
+/// Stops a server that has locks, and loads its data first without the module and then with it.
 fn there_and_back(build: impl Fn() -> ServerBuilder, end: fn(Server) -> Stopped) {
     let server = build().start();
     fill(&server);
@@ -673,7 +669,7 @@ fn there_and_back(build: impl Fn() -> ServerBuilder, end: fn(Server) -> Stopped)
     let bare = build().without_module().dir_of(end(server)).start();
     assert_eq!(bare.snapshot(), stored);
     assert_eq!(bare.call("LOCK.INFO held").error_code(), Some("ERR"));
-    // Clients that know nothing of the module read the locks and do away with them.
+    // Without the module, native commands can read and delete the locks.
     assert_eq!(
         bare.call("GET held"),
         format!("lk1r:{token}:1:1:r:o").as_str()

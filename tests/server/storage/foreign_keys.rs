@@ -1,23 +1,23 @@
-//! Keys that something else wrote: locks of other clients, which count as locks while old and new
-//! clients run side by side, and data that is no lock at all, which is never trusted or touched.
+//! Keys written by other software. Locks of other libraries count as held, so that old and new clients can run
+//! together. Any other data is rejected and left unchanged.
 //!
-//! A test that comes from a report names it as `repository#number`.
+//! A test based on a bug report cites it as `repository#number`.
 
 use testkit::{Reply, Server, on_every_server, unix_millis};
 
-/// The release of nearly every client of `SET key token NX PX ttl`.
+/// The usual release script for locks taken with `SET key token NX PX ttl`.
 const COMPARE_AND_DELETE: &str = "\
     if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end \
     return 0";
 
-/// The renewal of such clients.
+/// The usual renewal script for `SET NX` locks.
 const COMPARE_AND_EXPIRE: &str = "\
     if redis.call('GET', KEYS[1]) == ARGV[1] then \
         return redis.call('PEXPIRE', KEYS[1], ARGV[2]) \
     end \
     return 0";
 
-/// The acquire of clients that count holds in a hash. It answers nil when it is granted.
+/// The acquire script of libraries that count holds in a hash. Returns nil on success.
 const ENTER_HASH: &str = "\
     if redis.call('EXISTS', KEYS[1]) == 1 and redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then \
         return redis.call('PTTL', KEYS[1]) \
@@ -26,13 +26,13 @@ const ENTER_HASH: &str = "\
     redis.call('PEXPIRE', KEYS[1], ARGV[2]) \
     return nil";
 
-/// The release of such clients. It answers 1 when the lock is free.
+/// The release script for hash locks. Returns 1 if it freed the lock.
 const LEAVE_HASH: &str = "\
     if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return nil end \
     if redis.call('HINCRBY', KEYS[1], ARGV[1], -1) > 0 then return 0 end \
     return redis.call('DEL', KEYS[1])";
 
-/// Makes sure that `LOCK.INFO` says of `key` just this.
+/// Asserts the complete `LOCK.INFO` reply for a foreign lock.
 fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i64) {
     let earliest = unix_millis();
     let info = server.call(("LOCK.INFO", key));
@@ -42,7 +42,7 @@ fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i6
         -1 => assert_eq!(ttl, -1, "{info:?}"),
         at => assert!((at - latest..=at - earliest).contains(&ttl), "{info:?}"),
     }
-    // A value can have any length, and would be copied several times.
+    // `LOCK.INFO` truncates the owner, since a foreign value can be huge and appears several times in the reply.
     let owner = owner.get(..512).unwrap_or(owner);
     let owners = vec![Reply::bulk(owner), Reply::Int(holds)];
     let grant = vec![
@@ -72,8 +72,8 @@ fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i6
     assert_eq!(info, Reply::Array(expected.collect()));
 }
 
-/// Makes sure that a lock without a token is refused to everybody, is nobody else's, and stays as
-/// it is meanwhile. Its owner is refused too, since there is no token to give again.
+/// Asserts that a foreign lock cannot be acquired, and that other owners cannot renew or release it. Even its owner
+/// cannot re-enter, since there is no token to return.
 fn assert_refused(server: &Server, key: &str, owner: &[u8]) {
     let shown = owner.escape_ascii();
     let before = server.snapshot();
@@ -83,7 +83,7 @@ fn assert_refused(server: &Server, key: &str, owner: &[u8]) {
             assert_eq!(reply, Reply::NilBulk, "{command} of {shown}");
         }
     }
-    // Its owner neither by a token: it has none.
+    // The owner is refused too if it passes `TOKEN`, since the lock has none.
     for (asking, token) in [
         (&b"nobody"[..], &[][..]),
         (b"*", &[]),
@@ -121,7 +121,7 @@ on_every_server! {
         let server = Server::start(flavour);
         for value in [
             &b"5f0c9a8e-3f7e-4a53-9d0e-5a1d7e0f2b11"[..],
-            // The server keeps these as integers, small ones shared with other keys.
+            // The server stores some of these as integers, and shares small integers between keys.
             b"0",
             b"7",
             b"-12345",
@@ -145,7 +145,7 @@ on_every_server! {
         }
     }
 
-    /// However the server keeps the value: it was not always set in one piece.
+    /// Values built by `APPEND`, `INCRBY` and similar commands can have a different internal encoding.
     fn a_value_that_was_put_together_is_one_value(flavour) {
         let server = Server::start(flavour);
         for (write, value) in [
@@ -223,7 +223,7 @@ on_every_server! {
             }
             server.call("DEL k");
         }
-        // A hash that once had many fields is kept in a large table still.
+        // A hash that once had many fields keeps its hash table encoding.
         let fields: Vec<String> = (0..2_000).map(|field| format!("field:{field}")).collect();
         for field in &fields {
             server.call(("HSET", "k", field, 1));
@@ -233,7 +233,7 @@ on_every_server! {
         assert_eq!(server.call(delete), 1_999);
         assert_held(&server, "k", "hash", b"field:0", 1);
         assert_eq!(server.call("LOCK.RELEASE k field:0"), 1);
-        // A field with a time of its own, where there is such a thing.
+        // A field with its own TTL, on servers that support `HPEXPIRE`.
         server.call("HSET k o 2");
         server.call("HPEXPIRE k 100000 FIELDS 1 o");
         assert_held(&server, "k", "hash", b"o", 2);
@@ -313,7 +313,7 @@ on_every_server! {
             "lk1:5:4294967296:o",
             "lk1:5:18446744073709551617:o",
             "lk1:5:99999999999999999999999999999999999999:o",
-            // Requests whose length is not that of what follows.
+            // Records whose request id does not match its length prefix.
             "lk1r:5:1:o",
             "lk1r:5:1:1:",
             "lk1r:5:1:1:r",
@@ -329,11 +329,11 @@ on_every_server! {
             server.call(("SET", "k", value, "PX", 100_000));
             assert_held(&server, "k", "plain", value.as_bytes(), 1);
             assert_refused(&server, "k", value.as_bytes());
-            // It is nobody's but that of whoever knows the whole value.
+            // The owner is the whole value, not the `o` inside it.
             assert_eq!(server.call("LOCK.RELEASE k o"), 0, "{value}");
             assert_usable(&server, "k", value.as_bytes());
         }
-        // The owner in it is as long as owners can be, so this one is a record.
+        // A long owner still makes a valid record, until it exceeds 512 bytes.
         server.call(("SET", "k", &long_owner));
         assert_eq!(server.call("LOCK.INFO k").field("layout"), "module");
         server.call(("SET", "k", format!("{}ooooooooo", &long_owner)));
@@ -382,12 +382,12 @@ on_every_server! {
         let server = Server::start(flavour);
         server.call("SET k lk1:5:1:o");
         assert_eq!(server.call("LOCK.INFO k").field("ttl"), -1);
-        // What lasts for ever is the longer lease, also of two holds.
+        // A re-entry never shortens a lease, so the lock still has no TTL.
         assert_eq!(server.call("LOCK.RACQUIRE k o 100000"), 5);
         assert_eq!((server.call("GET k"), server.deadline("k")), (Reply::bulk("lk1:5:2:o"), -1));
         assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         assert_eq!((server.call("GET k"), server.deadline("k")), (Reply::bulk("lk1:5:1:o"), -1));
-        // A renewal says how long it is to last from now on.
+        // A renewal does set a TTL.
         assert_eq!(server.leased("k", 100_000, || server.call("LOCK.RENEW k o 100000")), 1);
     }
 
@@ -405,7 +405,7 @@ on_every_server! {
         assert_eq!(server.call("GET k"), "old");
         assert_eq!(old(COMPARE_AND_DELETE), 1);
 
-        // The new client has it, also under the very name that the old one uses.
+        // The new client has the lock. The old one is excluded even if both use the same owner name.
         for owner in ["new", "old"] {
             assert!(server.call(("LOCK.ACQUIRE", "k", owner, 100_000)).as_int() > 0);
             let before = server.snapshot();
@@ -417,7 +417,7 @@ on_every_server! {
         }
         assert_eq!(server.call("SET k old NX PX 100000"), "OK");
 
-        // An application that changes sides half-way gives back what it had taken before.
+        // An application can renew and release an old-style lock with the module's commands.
         assert_eq!(server.call("LOCK.RENEW k old 200000"), 1);
         assert_eq!(old(COMPARE_AND_EXPIRE), 1);
         assert_eq!(server.call("LOCK.RELEASE k old"), 1);
@@ -429,7 +429,7 @@ on_every_server! {
         let enter = || server.call(("EVAL", ENTER_HASH, 1, "k", "old", 100_000));
         let leave = || server.call(("EVAL", LEAVE_HASH, 1, "k", "old"));
 
-        // The old client has the lock, twice; either command ends a hold.
+        // The old client has three holds. Its own script and `LOCK.RELEASE` each end one.
         for _ in 0..3 {
             assert_eq!(enter(), Reply::NilBulk);
         }
@@ -452,7 +452,7 @@ on_every_server! {
     }
 }
 
-/// Makes sure that no command takes what `k` holds for a lock, or changes it.
+/// Asserts that each of the basic lock commands rejects `k` with `WRONGTYPE` and leaves it unchanged.
 fn refuse_all(server: &Server, what: &str) {
     let before = server.snapshot();
     for command in [

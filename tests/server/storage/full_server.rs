@@ -9,8 +9,8 @@ struct Full {
 }
 
 impl Full {
-    /// A full server with the lock `k`, the string `{k}old` and the list `{k}jobs`. The module has noticed that it is
-    /// full, and knows the commands that the tests guard.
+    /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`. The module has
+    /// already detected the shortage and looked up the commands that the tests guard.
     fn start(flavour: Flavour) -> Self {
         let server = Server::build(flavour).without_follower().start();
         let mut client = server.raw();
@@ -38,7 +38,7 @@ impl Full {
         format!("LOCK.GUARD k {} {command}", self.token)
     }
 
-    /// The reply to `EXEC`. Another client renews a lock after each command.
+    /// Runs a transaction and returns the reply to `EXEC`. Another client renews a lock after each queued command.
     fn transaction(&mut self, commands: &[&str]) -> Reply {
         for command in ["MULTI"].iter().chain(commands) {
             self.client.call(*command);
@@ -60,7 +60,7 @@ impl Full {
     }
 }
 
-/// Redis 7.0 and 7.2 refuse to queue any command while it is full.
+/// Whether a transaction was refused for lack of memory. Redis 7.0 and 7.2 already refuse to queue its commands.
 fn is_refused(reply: &Reply) -> bool {
     match reply {
         Reply::Error(text) => text.starts_with("EXECABORT"),
@@ -116,7 +116,7 @@ on_every_server! {
         }
     }
 
-    /// The server takes any guard for a write, after which it refuses nothing in that script.
+    /// The server counts every guard as a write, and raises no `OOM` error after a script's first write.
     fn a_script_that_begins_with_a_guarded_read_is_refused_only_if_it_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let commands = [&*full.guard("GET {k}old"), "SET {k}new v"];
@@ -140,7 +140,7 @@ on_every_server! {
         assert!(full.exists("{k}done") && full.exists("{k}job") && !full.exists("{k}jobs"));
     }
 
-    /// What SECURITY.md advises for requests that `maxmemory` does not limit.
+    /// Tests the workaround in SECURITY.md for batches that would otherwise bypass `maxmemory`.
     fn the_server_itself_refuses_a_batch_that_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let set = full.guard("SET {k}new v");
@@ -155,7 +155,7 @@ on_every_server! {
         }
     }
 
-    /// The server answers other clients while a script runs for too long. Their scripts do not begin.
+    /// During a slow script, the server reads other clients' `EVAL` commands but rejects them with `BUSY`.
     fn a_script_of_another_client_does_not_hide_the_write_of_a_slow_one(flavour) {
         let mut full = Full::start(flavour);
         assert_eq!(full.server.call("CONFIG SET busy-reply-threshold 1"), "OK");

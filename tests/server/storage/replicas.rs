@@ -1,5 +1,5 @@
-//! What replicas get, and what they answer. What they get are plain commands, so a replica without
-//! the module has the same keys as one with it.
+//! Replication of locks, and lock commands on replicas. Only native commands are replicated, so a replica has the same
+//! keys with or without the module.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +9,17 @@ use testkit::{
     unix_millis, wait_for, wait_until,
 };
 
-/// What to do before a command, the command, and what is replicated of the command.
+/// Setup commands, the command under test, and the commands that it should replicate.
 ///
-/// A request that begins with `&` waits, and is granted by the command. Of what is replicated `*`
-/// stands for one word, and several commands are in a transaction. `$token` stands for the token of
-/// `k`, `$next` for one that is higher, `$now` for the time, and `$attempt` for a number that no
-/// other case has.
+/// A setup command that starts with `&` blocks. In the replicated commands, `*` matches any one word. `$token` is the
+/// token of `k`, `$next` a higher token, `$now` the time, and `$attempt` a number unique to the case.
 type Case = (
     &'static [&'static str],
     &'static str,
     &'static [&'static str],
 );
 
-/// Each command that writes, in each way that it does.
+/// Every write command, with a case for each kind of write.
 const WRITES: [Case; 45] = [
     (&[], "LOCK.ACQUIRE k o 100000", &["SET k * PXAT *"]),
     (
@@ -126,7 +124,7 @@ const WRITES: [Case; 45] = [
         "LOCK.NODE RELOCK k o 50000 $now $attempt 5 9007199254740991",
         &["SET k * PXAT *"],
     ),
-    // What becomes of other commands when somebody waits.
+    // Native commands on a lock that has a waiter.
     (&[HOLD, WAIT], "DEL k", &["DEL k", "SET k * PXAT *"]),
     (&[HOLD, WAIT], "UNLINK k", &["UNLINK k", "SET k * PXAT *"]),
     (
@@ -149,7 +147,7 @@ const QUORUM: &str = "LOCK.QACQUIRE k o 50000";
 const VOTE: &str = "LOCK.NODE VOTE k o 50000 $next $attempt";
 const WAIT: &str = "&LOCK.ACQUIRE k w 100000 BLOCK 0";
 
-/// Puts in what a command says with `$`.
+/// Replaces the `$` placeholders in `command`.
 fn fill(server: &Server, command: &str, case: usize) -> String {
     let word = |word: &str| match word {
         "$token" => server
@@ -158,7 +156,7 @@ fn fill(server: &Server, command: &str, case: usize) -> String {
             .as_int()
             .to_string(),
         "$now" => unix_millis().to_string(),
-        // Above all that the server has seen, and less than it takes for a mistake.
+        // Above every token so far, but not so far ahead that the node rejects it.
         "$next" => (unix_micros() + 3_600_000_000).to_string(),
         "$attempt" => (case + 1).to_string(),
         word => word.to_owned(),
@@ -166,7 +164,7 @@ fn fill(server: &Server, command: &str, case: usize) -> String {
     command.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Does what is to be done before a command. The clients that come back wait.
+/// Runs a case's setup commands, and returns the clients that are blocked.
 fn prepare(server: &Server, steps: &[&str], case: usize) -> Vec<Raw> {
     let mut waiting = Vec::new();
     for step in steps {
@@ -186,7 +184,7 @@ fn prepare(server: &Server, steps: &[&str], case: usize) -> Vec<Raw> {
     waiting
 }
 
-/// Checks that these commands were replicated: one, or several in one transaction or in two.
+/// Asserts that the `expected` commands were replicated, ignoring `MULTI` and `EXEC`.
 fn check_replicated(seen: &[Words], expected: &[&str], what: &str) {
     let writes: Vec<&Words> = seen
         .iter()
@@ -203,7 +201,7 @@ fn check_replicated(seen: &[Words], expected: &[&str], what: &str) {
     );
 }
 
-/// Checks that what one lock command writes is one step for a replica too.
+/// Asserts that the writes were replicated atomically: as at most one command, or as one transaction.
 fn check_is_one_step(seen: &[Words], what: &str) {
     let is_one = match seen {
         [] | [_] => true,
@@ -218,7 +216,7 @@ fn check_is_one_step(seen: &[Words], what: &str) {
     assert!(is_one, "{what} replicated {seen:?}");
 }
 
-/// Waits until the replicas have what the primary has.
+/// Waits for the replicas to catch up, and asserts that their data equals the primary's.
 fn assert_same(primary: &Server, replicas: &[Server], what: &str) {
     for replica in replicas {
         replica.wait_in_sync_with(primary);
@@ -226,7 +224,7 @@ fn assert_same(primary: &Server, replicas: &[Server], what: &str) {
     }
 }
 
-/// A primary that is also a quorum of its own, and its replicas: one with the module, one without.
+/// Starts a primary that is also a one-node quorum, and two replicas: one with the module, one without.
 fn start(flavour: Flavour) -> (Quorum, [Server; 2]) {
     let quorum = Quorum::start(flavour, 1);
     let replicas = [
@@ -239,7 +237,7 @@ fn start(flavour: Flavour) -> (Quorum, [Server; 2]) {
     (quorum, replicas)
 }
 
-/// Reads what is replicated until there is something that is no `PING` and no `SELECT`.
+/// The next replicated command other than `PING`, `SELECT` or `MULTI`.
 fn next_write(stream: &mut ReplicationStream) -> Words {
     wait_for("a write", || {
         Some(stream.read()).filter(|write| !matches!(write.text(0), "PING" | "SELECT" | "MULTI"))
@@ -247,7 +245,7 @@ fn next_write(stream: &mut ReplicationStream) -> Words {
 }
 
 on_every_server! {
-    /// The server's own answer, to each command that may write, however it comes.
+    /// Every write command gets the server's `READONLY` error: directly, in a transaction and in a script.
     fn a_replica_refuses_to_write(flavour) {
         let (quorum, [replica, _]) = start(flavour);
         quorum[0].call(HOLD);
@@ -274,8 +272,7 @@ on_every_server! {
         assert_eq!(replica.info_number("lock", "lock_grants"), 0);
     }
 
-    /// Each command that cannot write answers. Who waits, and which leases are renewed, is known to
-    /// the primary only.
+    /// Read-only commands work on a replica, but only the primary knows the waiters and watches.
     fn a_replica_shows_what_there_is(flavour) {
         let (quorum, [replica, _]) = start(flavour);
         let primary = &quorum[0];
@@ -287,7 +284,7 @@ on_every_server! {
         assert_eq!(replica.call("CONFIG SET quorum.node-timeout 60000"), "OK");
         let mut shown = BTreeSet::new();
         for command in COMMANDS.iter().filter(|command| !command.writes()) {
-            // A panic on purpose, in debug builds.
+            // This command of debug builds panics on purpose.
             if command.name == "LOCK.DEBUG" {
                 continue;
             }
@@ -312,7 +309,7 @@ on_every_server! {
                     }
                 }
                 "LOCK.HELP" | "LOCK.QUIET" => assert_eq!(reply, there),
-                // A replica has none of its own.
+                // The advice differs between a replica and its primary.
                 "LOCK.DOCTOR" => assert!(!reply.items().is_empty()),
                 other => panic!("what {other} answers on a replica is not looked at"),
             }
@@ -332,7 +329,7 @@ on_every_server! {
             let filled = fill(primary, command, case);
             let reply = primary.call(&filled);
             assert_eq!(reply.error_code(), None, "{filled}: {reply:?}");
-            // A lease that is made longer is waited for.
+            // `PEXPIRE` only extends the lease, so the waiter gets no grant.
             if command.starts_with("PEXPIRE") {
                 drop(clients);
             } else {
@@ -346,7 +343,7 @@ on_every_server! {
                 check_is_one_step(&seen, command);
             }
             assert_same(primary, &replicas, command);
-            // The next one finds no key and nobody who waits.
+            // Reset the server for the next case.
             primary.wait_for_blocked(0);
             assert_eq!(primary.call("FLUSHALL"), "OK");
         }
@@ -360,7 +357,7 @@ on_every_server! {
         assert_eq!(covered, writing, "each command that writes is in the table, and no other");
     }
 
-    /// The watchdog and the end of a lease, for which no client sends anything.
+    /// Covers writes made by the timer: watchdog renewals, and the hand-over after an expiry.
     fn what_time_brings_is_replicated_as_plain_commands(flavour) {
         let (quorum, replicas) = start(flavour);
         let primary = &quorum[0];

@@ -1,22 +1,22 @@
-//! What shared locks leave behind: the stream to replicas, the append only file and the events.
-//! All of it is what plain commands would leave, with absolute times.
+//! The side effects of shared locks: replication, the append-only file and events. They equal those of native commands
+//! with absolute expiry times.
 
 use testkit::sharing::{holders, members, outwait, share};
 use testkit::waiters::LONG;
 use testkit::waiting::waiter;
 use testkit::{Events, Flavour, Raw, ReplicationStream, Reply, Server, Words, on_every_server};
 
-/// Commands with what they replicate and the events that they cause, one after the other on `k`.
+/// A sequence of commands on `k`, each with its replicated commands and its events.
 ///
-/// `$o:x`, `$t:x` and `$key` stand for the score of that member and the key's deadline afterwards.
-/// A command that replicates several has them in a transaction.
+/// `$o:x` and `$t:x` stand for that member's score afterwards, and `$key` for the key's deadline. Several replicated
+/// commands are wrapped in a transaction.
 const STEPS: [(&str, &[&str], &[&str]); 17] = [
     (
         "LOCK.ACQUIRE k a 200000 SHARED",
         &["ZADD k 0 lk1s $o:a o:a $t:a t:a", "PEXPIREAT k $key"],
         &["zadd", "expire", "lock.acquired"],
     ),
-    // Beside a longer lease.
+    // A shorter share does not change the key's TTL.
     (
         "LOCK.ACQUIRE k b 100000 SHARED",
         &["ZADD k $o:b o:b $t:b t:b"],
@@ -30,7 +30,7 @@ const STEPS: [(&str, &[&str], &[&str]); 17] = [
         ],
         &["zadd", "expire", "lock.acquired"],
     ),
-    // The lease of a request that is sent again begins anew.
+    // A retry restarts the lease.
     (
         "LOCK.ACQUIRE k c 300000 LIMIT 3 REQID r:1",
         &["ZADD k $o:c o:c", "PEXPIREAT k $key"],
@@ -60,13 +60,13 @@ const STEPS: [(&str, &[&str], &[&str]); 17] = [
         &["ZREM k t:a o:a"],
         &["lock.released", "zrem"],
     ),
-    // The longest lease.
+    // Releasing the longest share shortens the key's TTL.
     (
         "LOCK.RELEASE k c",
         &["ZREM k r:3:r:1:c t:c o:c", "PEXPIREAT k $key"],
         &["lock.released", "zrem", "expire"],
     ),
-    // The last one.
+    // Releasing the last share deletes the key.
     ("LOCK.RELEASE k b", &["DEL k"], &["lock.released", "del"]),
     (
         "LOCK.ACQUIRE k a 100000 LIMIT 1 WATCHDOG",
@@ -82,7 +82,7 @@ const STEPS: [(&str, &[&str], &[&str]); 17] = [
     ),
 ];
 
-/// Puts what the key `k` says now in the places of a text that are marked by `$`.
+/// Replaces the `$` placeholders in `text` with the current scores and deadline of `k`.
 fn fill(server: &Server, text: &str) -> String {
     let members = members(server, "k");
     let word = |word: &str| match word.strip_prefix('$') {
@@ -93,12 +93,12 @@ fn fill(server: &Server, text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// What the commands of a stream read like, several of them in a transaction.
+/// Formats commands as strings.
 fn shown(commands: &[Words]) -> Vec<String> {
     commands.iter().map(Words::to_string).collect()
 }
 
-/// These commands, in a transaction if they are several.
+/// Wraps `commands` in `MULTI` and `EXEC` if there is more than one.
 fn in_transaction(mut commands: Vec<String>) -> Vec<String> {
     if commands.len() > 1 {
         commands.insert(0, "MULTI".to_owned());
@@ -116,13 +116,13 @@ fn names(events: &[Words]) -> Vec<String> {
     events.iter().map(name).collect()
 }
 
-/// The first word of a deletion by the server itself, of a key that it finds to have expired.
+/// The command that the server replicates when `k` expires.
 fn deletion_of_expired(flavour: Flavour) -> String {
     let command = if flavour.is_redis() { "DEL" } else { "UNLINK" };
     format!("{command} k")
 }
 
-/// Sees what is replicated of `k` and which events are told.
+/// Records the replicated commands and keyspace events for `k`.
 struct Onlooker<'s> {
     server: &'s Server,
     stream: ReplicationStream,
@@ -138,14 +138,13 @@ impl<'s> Onlooker<'s> {
         }
     }
 
-    /// Forgets what it has seen.
+    /// Discards everything recorded so far.
     fn skip(&mut self) {
         self.stream.writes(self.server);
         self.events.so_far();
     }
 
-    /// Makes sure that these commands were replicated and these events told since the last look.
-    /// The commands are filled with what the key says now.
+    /// Asserts the commands and events recorded since the previous check. Placeholders are replaced by [`fill`].
     fn saw(&mut self, commands: &[&str], events: &[&str], what: &str) {
         let expected = commands.iter().map(|command| fill(self.server, command));
         let expected = in_transaction(expected.collect());
@@ -154,7 +153,7 @@ impl<'s> Onlooker<'s> {
     }
 }
 
-/// Releases `k`, and reads the grants that come of it.
+/// Releases `k`, and returns the tokens granted to `clients`.
 fn hand_over<const N: usize>(server: &Server, owner: &str, clients: [&mut Raw; N]) -> [i64; N] {
     assert_eq!(server.call(("LOCK.RELEASE", "k", owner)), 1);
     clients.map(|client| client.read().as_int())
@@ -221,7 +220,7 @@ on_every_server! {
             server.call(command);
             onlooker.saw(&writes, &events, command);
         }
-        // Who only looks writes nothing.
+        // A read-only command does not remove expired shares.
         server.call("LOCK.ACQUIRE k b 1 SHARED REQID r");
         outwait(1);
         onlooker.skip();
@@ -230,7 +229,7 @@ on_every_server! {
         assert_eq!(members(&server, "k").len(), 6);
     }
 
-    /// The key's TTL is that of the last share, so the server does away with it by itself.
+    /// The key expires with its last share, so the server deletes it without the module's help.
     fn a_key_whose_last_share_expired_is_deleted_by_the_server(flavour) {
         let server = Server::start(flavour);
         server.call("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -288,10 +287,10 @@ on_every_server! {
         }
         let mut client = waiter(&server, "LOCK.ACQUIRE k c 100000 BLOCK 0 LIMIT 2");
         let mut onlooker = Onlooker::of(&server);
-        // Given back.
+        // Hand-over after a release.
         hand_over(&server, "a", [&mut client]);
         let mut seen = shown(&onlooker.stream.writes(&server));
-        // The key's deadline is moved only if it was that of the one that is gone.
+        // The key's deadline changes only if the released share had the longest lease.
         seen.retain(|command| !command.starts_with("PEXPIREAT"));
         let writes = ["ZREM k t:a o:a", "ZADD k $o:c o:c $t:c t:c"];
         let writes = writes.map(|write| fill(&server, write));
@@ -299,7 +298,7 @@ on_every_server! {
         let mut seen = names(&onlooker.events.so_far());
         seen.retain(|event| event != "expire");
         assert_eq!(seen, ["lock.released", "zrem", "zadd", "lock.handover"]);
-        // Lapsed.
+        // Hand-over after an expiry.
         let mut client = waiter(&server, "LOCK.ACQUIRE k d 100000 BLOCK 0 LIMIT 2");
         // The expiry may follow the renewal at once, so a first renewal shows how much to skip.
         onlooker.skip();
@@ -323,7 +322,7 @@ on_every_server! {
         for (command, is_write) in [
             ("LOCK.ACQUIRE k a 100000 SHARED", true),
             ("LOCK.ACQUIRE k b 100000 LIMIT 2 REQID r", true),
-            // Its lease begins anew.
+            // A retry restarts the lease, which is a write.
             ("LOCK.ACQUIRE k b 150000 LIMIT 2 REQID r", true),
             ("LOCK.ACQUIRE k c 100000 LIMIT 2", false),
             ("LOCK.ACQUIRE k w 100000", false),
@@ -342,7 +341,7 @@ on_every_server! {
         }
     }
 
-    /// A server that never heard of locks loads them, and those who have them can still see it.
+    /// A server without the module loads a shared lock as an ordinary sorted set.
     fn shares_load_without_the_module_and_with_it_again(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = server.call("LOCK.ACQUIRE k a 1000000 LIMIT 2 REQID r").as_int();
@@ -366,7 +365,7 @@ on_every_server! {
         outwait(1);
         replica.wait_in_sync_with(&primary);
         let stored = replica.snapshot();
-        // What has expired is shown no more, and stays until the primary takes it out.
+        // The expired share is hidden, but stays in the set until the primary removes it.
         assert_eq!(holders(&replica, "k"), [b"a", b"b"]);
         for command in [
             "LOCK.ACQUIRE k d 1 SHARED", "LOCK.ACQUIRE k d 1 LIMIT 9 BLOCK 0",
@@ -384,7 +383,7 @@ on_every_server! {
         assert_eq!(members(&replica, "k").len(), 5);
     }
 
-    /// Those who have shares can keep them and give them back.
+    /// Holders can still renew and release their shares.
     fn a_server_out_of_memory_grants_no_shares(flavour) {
         let server = Server::start(flavour);
         for owner in ["a", "b"] {
