@@ -71,7 +71,7 @@ fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     assert!(python.wait().unwrap().success());
 }
 
-/// Counted as by `wc -w`, so with code, tables and the figures that the benchmarks write.
+/// Counts like `wc -w`, including code, tables and generated benchmark figures.
 #[test]
 fn the_readme_has_at_most_850_words() {
     let words = Page::read("README.md").text.split_whitespace().count();

@@ -1,5 +1,4 @@
-//! No link is broken: neither a link of a page, nor the name of a page in a message, a comment, an
-//! alert or a configuration file.
+//! Checks Markdown links, and references to pages in messages, comments, alerts and configuration files.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -77,7 +76,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The path from the root to what a page links to, or `None` if that is outside of the project.
+/// Resolves a page's link to a path from the project root. Returns `None` if it points outside the project.
 fn resolve(page: &str, link: &str) -> Option<String> {
     if link.is_empty() {
         return Some(page.to_owned());
@@ -159,8 +158,8 @@ impl Project {
         }
     }
 
-    /// A path with `docs/` counts from the root, also where a package has installed that folder. Any
-    /// other may count from a folder that only its program knows, so it has to be the end of a page's path.
+    /// Whether a mentioned page exists. A path that contains `docs/` is resolved from the project root, ignoring any
+    /// install prefix. Other paths have an unknown base, so they only need to match the end of a page's path.
     fn has_mentioned(&self, path: &str, anchor: &str) -> bool {
         let parts: Vec<&str> = path.split('/').collect();
         if let Some(docs) = parts.iter().rposition(|part| *part == "docs") {

@@ -1,22 +1,21 @@
-//! What the pages show is what happens.
+//! Tests that the documentation's examples work.
 //!
-//! The pages are those in the root, in `docs` and in `examples`, in any language. Every fenced block has a
-//! language that says how it is checked. There is none that is just shown, and one that is not in this list
-//! fails:
+//! This covers the pages that [`pages`] lists, including translations. Each fenced block is checked according to its
+//! language tag, and any other tag fails:
 //!
-//! - `redis`: a session, played on every server; see [`play`]. `redis resp3`: by RESP3 clients.
-//!   `redis quorum`: by RESP3 clients of three servers that are the nodes of a quorum.
-//! - `conf`: lines of a configuration that every server starts with.
-//! - `sh`: lines that [`check_shell`] knows.
-//! - `bash`: only on the pages that `tests/runbooks` executes; see [`RUNBOOKS`].
-//! - `sql`: tables that are created, and writes that must keep out who has a lower token.
-//! - `syntax`: what `LOCK.HELP` says.
-//! - `mermaid`: the messages to a server are commands that it has.
-//! - `tree`: files and folders that exist.
-//! - Programming languages, `yaml` and `dockerfile`: a part of a file that other tests run or check; see
-//!   [`SOURCES`]. The Python of the guide is run itself; see [`PASTED`].
+//! - `redis`: a session, replayed on every server by [`play`]. `redis resp3` uses RESP3, and `redis quorum` uses RESP3
+//!   on a quorum of three servers.
+//! - `conf`: configuration lines, with which every server must start.
+//! - `sh`: commands that [`check_shell`] recognises.
+//! - `bash`: allowed only on the pages that `tests/runbooks` executes. See [`RUNBOOKS`].
+//! - `sql`: table definitions, and writes that must reject a lower token.
+//! - `syntax`: must match `LOCK.HELP`.
+//! - `mermaid`: the lock commands and options in a diagram must exist.
+//! - `tree`: the files and folders must exist.
+//! - Programming languages, `yaml` and `dockerfile`: must be an excerpt of a file in [`SOURCES`], which other tests
+//!   cover. The guide's Python is run directly. See [`PASTED`].
 
-// A test says what it expects by panicking when it does not get it.
+// Tests report failure by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -42,20 +41,20 @@ use testkit::{
 
 /// A page of the documentation.
 struct Page {
-    /// Where it is, seen from the root of the project.
+    /// The path relative to the project root.
     path: PathBuf,
     text: String,
 }
 
 /// A fenced block of a page.
 struct Block {
-    /// For the message of a failure.
+    /// The file and line, for failure messages.
     place: String,
     language: String,
     lines: Vec<String>,
 }
 
-/// Languages of code that is part of a file which is run or checked elsewhere.
+/// Languages whose blocks must be excerpts of a file in [`SOURCES`].
 const CODE: [&str; 11] = [
     "c",
     "dockerfile",
@@ -70,8 +69,8 @@ const CODE: [&str; 11] = [
     "yaml",
 ];
 
-/// Where these files are. `make test-clients` runs the examples and the mixed fleets, each client package runs its own and the
-/// code of its README, and CI builds and checks what is in `packaging`.
+/// The folders from which code blocks may be excerpted. `make test-clients` runs the examples and interoperability
+/// tests, each client package tests its own examples and README, and CI builds and checks `packaging`.
 const SOURCES: [&str; 5] = [
     "clients",
     "examples",
@@ -126,8 +125,7 @@ impl Page {
         Self { path, text }
     }
 
-    /// All fenced blocks. A block that is indented, or a fence of another kind, would escape, so
-    /// there must be none.
+    /// All fenced blocks. Panics on indented blocks and other fence styles, which would go unchecked.
     fn blocks(&self) -> Vec<Block> {
         let mut blocks: Vec<Block> = Vec::new();
         let mut is_open = false;
@@ -170,8 +168,7 @@ fn blocks_in(language: &str) -> Vec<Block> {
     blocks
 }
 
-/// The text of a command in words, as `redis-cli` splits it: `"..."` is one word and may contain
-/// backslashes before quotes.
+/// Splits a command line as `redis-cli` does: `"..."` is one word, and may contain escaped quotes.
 fn split(command: &str) -> Words {
     let mut words: Vec<Vec<u8>> = Vec::new();
     let mut chars = command.chars().peekable();
@@ -235,7 +232,7 @@ fn show_lines(
             if let Some(value) = value {
                 let value = show(value, &inner);
                 line += " =>";
-                // What is longer than a line begins below its name.
+                // A multi-line value starts on the line below its key.
                 if value.contains('\n') {
                     line.push('\n');
                     line += &inner;
@@ -250,7 +247,7 @@ fn show_lines(
     lines.join("\n")
 }
 
-/// What `<name>` stands for in the lines of a session.
+/// The values bound to a session's `<name>` placeholders.
 #[derive(Default)]
 struct Names(HashMap<String, String>);
 
@@ -263,7 +260,7 @@ impl Names {
         (!name.is_empty() && name.chars().all(is_name)).then_some((before, name, after))
     }
 
-    /// A line with every name replaced by what it stands for.
+    /// Replaces each placeholder in `line` with its value.
     fn fill_in(&self, line: &str) -> String {
         match Self::first_in(line) {
             None => line.to_owned(),
@@ -275,8 +272,8 @@ impl Names {
         }
     }
 
-    /// Whether a line is what was expected. A name that is new stands for what is found there from
-    /// now on: letters, digits and some signs, up to what follows in the expected line.
+    /// Whether `found` matches `expected`. A new placeholder binds to the longest run of letters, digits and `-_.:` at
+    /// its position.
     fn accept(&mut self, expected: &str, found: &str) -> bool {
         let Some((before, name, after)) = Self::first_in(expected) else {
             return match expected.strip_suffix("...") {
@@ -299,11 +296,11 @@ impl Names {
     }
 }
 
-/// What a line of a session says.
+/// A parsed line of a session.
 enum Line<'a> {
     /// `> COMMAND`, or `alice> COMMAND` for one of several clients.
     Command(&'a str, &'a str),
-    /// `alice: REPLY`: what a client that waited, or that listens, gets at last.
+    /// `alice: REPLY`: a delayed reply to a blocked client, or a message to a subscriber.
     Late(&'a str, &'a str),
     /// The whole or a part of a reply.
     Reply(&'a str),
@@ -320,7 +317,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// So many servers that are the nodes of a quorum. A busy machine has time to answer.
+/// Starts a quorum of `count` servers, with a node timeout long enough for a busy machine.
 fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
     let start = |_| {
         let server = Server::build(flavour).aof();
@@ -333,7 +330,8 @@ fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
     for server in &servers {
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", nodes.as_str()));
         assert_eq!(reply, "OK");
-        // A node that is still being connected to would miss the first grant, and the session then stops another.
+        // Wait for all connections. A node that missed the first grant would break a session that then stops another
+        // node.
         let info = server.call("LOCK.QINFO any");
         assert_eq!(usize::try_from(info.field("reachable").as_int()), Ok(count));
     }
@@ -343,9 +341,9 @@ fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
 /// The servers of a session and who is connected to them.
 struct Scene<'a> {
     is_resp3: bool,
-    /// `None` for one that was shut down.
+    /// An entry is `None` after its server has shut down.
     servers: Vec<Option<Server>>,
-    /// The server of each client: of several, the next for each client that is new.
+    /// The index of each client's server. New clients are assigned round-robin.
     places: HashMap<&'a str, usize>,
     clients: BTreeMap<&'a str, Raw>,
 }
@@ -364,7 +362,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// The place of a client's server.
+    /// The index of a client's server, assigned on first use.
     fn place(&mut self, name: &'a str) -> usize {
         let next = self.places.len() % self.servers.len();
         *self.places.entry(name).or_insert(next)
@@ -385,18 +383,18 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// Plays a session on a server of its own, or on three, and compares every reply.
+/// Replays a session on a new server, or on a quorum of three, and compares every reply.
 ///
-/// - `> COMMAND` is sent; the lines up to the next command are the reply, as `redis-cli --no-raw`
-///   shows it. With several clients each has a name: `alice> COMMAND`.
-/// - `(waits)` in place of a reply: there is none yet. It stands below, as `alice: REPLY`.
-/// - `alice: (hung up)`: the server ends the connection. As the reply to a command: and itself.
-/// - `<name>` in a reply stands for something that differs each time, and then for the same in all
-///   that follows, commands too.
-/// - `...` at the end of a line stands for the rest of it, where servers word it differently.
+/// - `> COMMAND` is sent. The lines up to the next command are the reply, as `redis-cli --no-raw` shows it. With
+///   several clients, each has a name: `alice> COMMAND`.
+/// - `(waits)` instead of a reply means that the client blocks. Its reply appears later, as `alice: REPLY`.
+/// - `alice: (hung up)` means that the server closes the connection. As the reply to a command, `(hung up)` means that
+///   the server exits.
+/// - `<name>` in a reply matches a varying value, and stands for that value in all later replies and commands.
+/// - `...` at the end of a line matches the rest of it, for text that differs between servers.
 /// - Lines that begin with `# ` are comments.
 ///
-/// All replies are shown: when the session ends, none is left.
+/// A session must show every reply.
 fn play(block: &Block, flavour: Flavour) {
     let mut scene = Scene::new(&block.language, flavour);
     let mut waiting: Vec<&str> = Vec::new();
@@ -470,7 +468,7 @@ fn play(block: &Block, flavour: Flavour) {
             found.join("\n")
         );
     }
-    // Whatever was on its way is there once the servers have answered this.
+    // After this round trip, any outstanding replies have been sent.
     for server in scene.servers.iter().flatten() {
         server.call("PING");
     }
@@ -483,8 +481,7 @@ fn play(block: &Block, flavour: Flavour) {
     }
 }
 
-/// The commands of both modules, each with its syntax and its summary, without the one that only
-/// builds for tests have.
+/// The syntax and summary of each command in `LOCK.HELP`, except `LOCK.DEBUG`.
 fn help(server: &Server) -> Vec<(String, String)> {
     let lines = server.call("LOCK.HELP");
     let lines = lines
@@ -527,7 +524,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
             exists(makefile.lines().any(is_rule), target)
         }
-        // `cli/tests/cli/page.rs` runs those of docs/cli.md.
+        // `cli/tests/cli/page.rs` runs the full commands in docs/cli.md.
         ["redis-lock", subcommand, ..] => {
             let help = cli::command("redis-lock")
                 .args([subcommand, "--help"])
@@ -537,14 +534,14 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
         }
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
-        // Whoever runs this test builds and tests like this.
+        // Building this test has already exercised the command.
         ["cargo", "build", "--locked", ..] => Ok(()),
         ["scripts/test", suite, "-k", filter, ..] => {
             let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
             exists(root().join(file).is_file(), filter)
         }
-        // `scripts/test-package` and `tests/server/operations/config.rs` do what these say. Here the files that they
-        // name must be there, and packages must be of this version.
+        // `scripts/test-package` and `tests/server/operations/config.rs` cover these steps. Here, check only that the
+        // named files exist and that package names have the current version.
         [
             "apk" | "docker" | "helm" | "mvn" | "redis-cli" | "redis_exporter" | "sudo",
             ..,
@@ -573,13 +570,13 @@ fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a s
         .collect()
 }
 
-/// Starts a server with these lines and asks it for the settings. The path of the library, the
-/// port and the folder are those of the test.
+/// Starts a server with these configuration lines, and checks that they took effect. The module path, address and port
+/// are replaced with the test's own.
 fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
     let mut builder = Server::build(flavour);
     for (name, value) in lines {
         match *name {
-            // Every server of the tests has it.
+            // Test servers load the coordinator by default.
             "loadmodule" if value.ends_with("/libredis_quorum.so") => {}
             "loadmodule" => {
                 let mut words = value.split(' ');
@@ -610,7 +607,7 @@ on_every_server! {
         }
     }
 
-    /// The reference says of each command what the server says of it.
+    /// The command reference matches each command's syntax, summary, complexity and ACL categories on the server.
     fn the_reference_is_complete(flavour) {
         let server = Server::start(flavour);
         let help = help(&server);
@@ -638,7 +635,7 @@ on_every_server! {
                 .iter()
                 .map(|category| format!("`{}`", category.as_text()))
                 .collect();
-            // Redis 7.0 has none for commands of modules.
+            // Redis 7.0 has no ACL categories for module commands.
             assert_eq!(categories.is_empty(), !flavour.at_least_7_2());
             let own = if flavour.has_lock_category() { "" } else { " `@lock`" };
             let row = format!("| ACL categories | {}{own} |", categories.join(" "));
@@ -646,9 +643,8 @@ on_every_server! {
         }
     }
 
-    /// The operating guide says what each setting and each figure is.
+    /// The operating guide lists every setting with its default, and every `INFO` field.
     fn the_operating_guide_is_complete(flavour) {
-        // Other tests have leases renewed more often.
         let server = Server::start(flavour);
         let text = Page::read("docs/operations.md").text;
 
@@ -670,14 +666,14 @@ on_every_server! {
                 assert!(text.contains(&format!("`{histogram}_le_N`")) && text.contains(&format!("`{bound}`")), "{figure}");
                 continue;
             }
-            // The percentiles share a row and the start of their names.
+            // The percentiles share one table row, which abbreviates all but the first to a suffix.
             let end = name.strip_prefix("wait_ms").filter(|end| !["_p50", "_sum"].contains(end));
             let name = format!("`{}`", end.unwrap_or(name));
             assert!(text.contains(&name), "{figure}");
         }
     }
 
-    /// What a diagram sends to a server are commands with options that they have.
+    /// Diagrams use only commands and options that exist.
     fn diagrams_show_real_commands(flavour) {
         let help = help(&Server::start(flavour));
         for block in blocks_in("mermaid") {
@@ -700,7 +696,7 @@ on_every_server! {
         }
     }
 
-    /// With the lines that are commented out: one that costs time, and those of a quorum.
+    /// Also enables the commented-out settings for keyspace notifications and for the modules.
     fn the_example_configuration_starts_a_server(flavour) {
         let text = fs::read_to_string(root().join("redis.conf.example")).unwrap();
         let text = text.replace("# notify-", "notify-").replace("# lock.", "lock.").replace("# quorum.", "quorum.");
@@ -747,7 +743,7 @@ fn every_block_is_checked() {
     }
 }
 
-/// All files in a folder but those that were built or fetched there.
+/// All files under `folder`, except build output and downloads.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join(folder)).unwrap();
     let paths = entries.map(|entry| folder.join(entry.unwrap().file_name()));
@@ -811,9 +807,8 @@ fn trees_show_what_is_there() {
     }
 }
 
-/// Every statement is run by the database that comes with `python3`. One that writes under a
-/// `:token` is run three times: by a holder, by the one before it, whose write is late, and by the
-/// holder once more.
+/// Runs the `sql` blocks in Python's `sqlite3`. Each write with a `:token` runs three times: with the current token,
+/// with a stale one, and with the current one again.
 #[test]
 fn a_database_that_checks_tokens_keeps_late_writers_out() {
     const PROGRAM: &str = r#"

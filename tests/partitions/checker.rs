@@ -1,12 +1,11 @@
-//! Gives holds to the checker of `tests/system/faults`, and prints what it finds.
+//! A command-line front end for the history checker in `tests/system/faults`. `checker.py` compiles it.
 //!
-//! Each line of the input is a hold: the number of its lock, its token, and the nanoseconds from which
-//! and until which it was certainly held. Each line of the output is a broken rule, and the indices of
-//! the holds that show it. `checker.py` compiles this file.
+//! Each input line is a hold: the lock's number, the token, and the start and end in nanoseconds of the time when it
+//! was definitely held. Each output line is a broken rule, with the indexes of the holds involved.
 
 #[path = "../system/faults"]
 mod faults {
-    // The rest of these two serves the other tests.
+    // This program uses only part of these two modules.
     #[allow(dead_code)]
     mod check;
     #[allow(dead_code)]
@@ -14,7 +13,7 @@ mod faults {
 
     use history::{History, Kind, MS, Mode, NEVER, Op, Outcome};
 
-    /// A grant that is known at once, and lasts until a release that is never answered.
+    /// Converts a hold into an instant grant at its start and an unanswered release at its end.
     fn requests(owner: u32, line: &str) -> [Op; 2] {
         let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().unwrap()).collect();
         let [key, token, since, until] = numbers.try_into().unwrap();

@@ -1,6 +1,6 @@
 //! The slow tests: clusters, failovers, faults and random workloads. `scripts/test system` runs them.
 
-// A test says what it expects by panicking when it does not get it.
+// Tests report failure by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -9,7 +9,7 @@ fn is_refused(reply: &Reply) -> bool {
 }
 
 on_every_server! {
-    /// Valkey blocks the command until its replicas have it, and crashes if a module has called it.
+    /// Valkey blocks `CLUSTER SETSLOT` until it is replicated, and crashes if the caller is a module.
     fn setslot_is_refused_only_where_it_would_block(flavour) {
         let (primary, replica) = two_nodes(flavour);
         let token = primary.call("LOCK.ACQUIRE k o 600000").as_int();
@@ -35,7 +35,7 @@ on_every_server! {
 on_servers! {
     [valkey_9_0, valkey_9_1]
 
-    /// The server would keep the client of the module's call as the link of the migration.
+    /// The server would keep the module's temporary client as the connection for the migration.
     fn the_handshake_of_a_slot_migration_is_refused(flavour) needs(migrateslots) {
         let (target, source) = two_nodes(flavour);
         let token = target.call("LOCK.ACQUIRE k o 600000").as_int();

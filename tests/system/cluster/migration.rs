@@ -62,7 +62,7 @@ on_every_server! {
         }
     }
 
-    /// The transaction stands for a lease that ends after the server has routed a request, and before it runs that.
+    /// The transaction simulates a lease that expires between the routing of a request and its execution.
     fn a_lock_is_not_granted_here_once_its_waiters_are_sent_there(flavour) {
         let (source, target) = two_nodes(flavour);
         let cases = [
@@ -89,7 +89,7 @@ on_every_server! {
         assert_eq!(source.dbsize(), 0);
     }
 
-    /// Shared leases end by the clock of the module, which runs on in a transaction. The server still sees both keys.
+    /// Shares expire by the module's clock, which keeps running during a transaction. The server still sees both keys.
     fn such_a_lock_is_not_granted_here_as_one_of_several_either(flavour) {
         let (source, target) = two_nodes(flavour);
         for key in ["{t}a", "{t}b"] {
@@ -105,7 +105,7 @@ on_every_server! {
         let replies = source.raw().pipeline(["MULTI", end_a, end_b, "DEBUG SLEEP 0.1", request, "EXEC"]).remove(5);
         assert_eq!(waiter.read().error_code(), Some("ASK"));
         assert_eq!(replies.items()[3].error_code(), Some("TRYAGAIN"), "{replies:?}");
-        // `DBSIZE` also counts a key that has expired, until the server gets to it.
+        // Use `KEYS`, since `DBSIZE` also counts expired keys that have not been deleted yet.
         let keys = source.call("KEYS *");
         assert!(keys.items().is_empty(), "{keys:?}");
     }

@@ -5,7 +5,7 @@ mod migration;
 
 use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
 
-/// A server of a cluster, which does not mind that slots are not served.
+/// A cluster node that does not require full slot coverage.
 fn node(flavour: Flavour) -> Server {
     Server::build(flavour)
         .config("cluster-enabled", "yes")
@@ -40,8 +40,8 @@ fn two_nodes(flavour: Flavour) -> (Server, Server) {
 }
 
 on_every_server! {
-    /// The key goes away because it moves, not because the lock is free: who waits for it must not
-    /// get it here, while its holder has it there. It is told where, as if it had just asked.
+    /// A migrated key disappears from the source while its lock is still held. The waiter must be redirected to the
+    /// target instead of being granted the lock.
     fn a_waiter_is_not_granted_a_lock_that_moves_to_another_server(flavour) {
         let (source, target) = two_nodes(flavour);
         let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
@@ -59,7 +59,7 @@ on_every_server! {
         let migrate = format!("MIGRATE 127.0.0.1 {} job 0 5000", target.port());
         assert_eq!(source.call(migrate), "OK");
 
-        // Few clients send a command again on their own that was answered otherwise.
+        // The reply must be a standard redirect, since few clients retry after any other error.
         let told = waiter.read();
         assert_eq!(told, Reply::Error(format!("ASK {slot} 127.0.0.1:{}", target.port())));
         source.wait_for_blocked(0);
@@ -75,7 +75,7 @@ on_every_server! {
         assert_eq!(target.call("LOCK.RELEASE job holder"), 1);
     }
 
-    /// A command does not see the keys of other slots, on newer servers.
+    /// On newer servers, a command cannot read keys in other slots.
     fn a_deadlock_over_several_slots_is_found(flavour) {
         let server = whole_cluster(flavour);
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
@@ -102,7 +102,7 @@ on_every_server! {
             server.wait_for_blocked(1);
             let wait = "LOCK.ACQUIRE z a 600000 BLOCK 1";
             assert_eq!(server.call(wait).error_code(), Some("DEADLOCK"));
-            // Before the timer has seen the key, and after.
+            // The first wait starts before the timer has rechecked the key, and the second after.
             let replies = server.raw().pipeline([free, wait, wait]);
             assert!(replies[1..].iter().all(Reply::is_nil), "{free}: {replies:?}");
             waiter.close();
@@ -110,7 +110,7 @@ on_every_server! {
         }
     }
 
-    /// Nor does it see a lock whose new holder is gone, and that is to be passed on.
+    /// A command for another slot cannot read the lock of an undelivered grant, and must not lose its hand-over.
     fn a_grant_that_reaches_nobody_is_passed_on_whatever_command_comes_next(flavour) {
         let server = whole_cluster(flavour);
         let mut other = server.raw();
@@ -131,7 +131,7 @@ on_every_server! {
         }
     }
 
-    /// A slot that stays changes nothing.
+    /// Without a migration, deleting the key frees the lock as usual.
     fn a_waiter_is_granted_a_lock_whose_key_is_deleted_in_a_cluster(flavour) {
         let server = whole_cluster(flavour);
         let first = server.call("LOCK.ACQUIRE job holder 600000").as_int();
@@ -142,7 +142,7 @@ on_every_server! {
         assert!(waiter.read().as_int() > first);
     }
 
-    /// The other servers may have made a replica of this one a master, and that one grants.
+    /// The rest of the cluster may have promoted this node's replica, which could grant the same locks.
     fn nothing_is_granted_while_the_cluster_is_down(flavour) {
         for settings in ["cluster-allow-reads-when-down no", "cluster-allow-reads-when-down yes"] {
             let server = node(flavour);
@@ -172,8 +172,8 @@ on_every_server! {
             server.raw().pipeline(down);
             wait_until("the cluster is down", || is("cluster_state:fail"));
 
-            // Some servers send away whoever is blocked then. Where they do not, the time-out of the
-            // last one shows that the alarm went off after the others could have been granted.
+            // Some servers unblock all clients when the cluster goes down. On the others, this timeout proves that the
+            // timer has fired since the two leases expired.
             let reply = waiters[2].read();
             assert!(reply.is_nil() || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
             assert_eq!(server.info_number("lock", "lock_handovers"), 0, "{settings}");
@@ -187,7 +187,7 @@ on_every_server! {
         }
     }
 
-    /// One of the locks is elsewhere, so the request is, too. What is left here goes on.
+    /// The multi-key request gets `TRYAGAIN`. Waiters for the locks that have not moved are still served.
     fn who_waits_for_several_is_sent_on_when_one_of_them_moves(flavour) {
         let (source, target) = two_nodes(flavour);
         let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
@@ -203,7 +203,7 @@ on_every_server! {
         let mut single = source.raw();
         single.send("LOCK.ACQUIRE {t}y other 600000 BLOCK 0");
         source.wait_for_blocked(2);
-        // In one turn, so that it is the release that finds the other lock gone.
+        // Pipeline the commands, so that the release detects the migration before the timer does.
         let migrate = format!("MIGRATE 127.0.0.1 {} {{t}}x 0 5000", target.port());
         let release = "LOCK.RELEASE {t}y holder";
         let replies = source.raw().pipeline([&migrating, &migrate, release]);
@@ -211,7 +211,7 @@ on_every_server! {
         assert_eq!(replies[2], 1);
         assert_eq!(several.read().error_code(), Some("TRYAGAIN"));
         assert!(single.read().as_int() > 0);
-        // Some servers look at the first key alone, and send the request to where that is.
+        // Some servers check only the first key, and redirect with `ASK`.
         let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
         assert!(matches!(again.error_code(), Some("ASK" | "TRYAGAIN")), "{again:?}");
         assert_eq!(source.call("LOCK.INFO {t}y").field("owners").items()[0], "other");
@@ -231,7 +231,7 @@ on_every_server! {
     }
 }
 
-/// A slot that moves in one step takes its locks along, and who waits there hears of it.
+/// An atomic slot migration moves the locks and redirects their waiters.
 fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
     let (source, target) = two_nodes(flavour);
     let slot = source.call("CLUSTER KEYSLOT job").as_int();
@@ -256,8 +256,8 @@ fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
 testkit::on_servers! {
     [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
 
-    /// The event of Redis tells of the slot, and those of Valkey tell of the keys. Valkey would refuse if the module
-    /// did not say that it can handle that.
+    /// Redis notifies the module per slot, and Valkey per key. Valkey refuses the migration unless the module declares
+    /// support for it.
     fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
         a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
     }

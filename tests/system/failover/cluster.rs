@@ -5,7 +5,7 @@ use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server, wait_until};
 const TAKE: &str = "LOCK.ACQUIRE k a 100000";
 const OTHER: &str = "LOCK.ACQUIRE {k}other b 100000";
 
-/// A cluster, and which of its masters has `k`.
+/// Starts a cluster and acquires `k`. Also returns the index of the primary that has `k`.
 fn start(flavour: Flavour) -> (Cluster, usize) {
     let cluster = Cluster::start(flavour);
     for node in &cluster.nodes {
@@ -20,7 +20,7 @@ fn is_quiet(server: &Server) -> bool {
     server.call(OTHER).error_code() == Some("QUIET")
 }
 
-/// Sends the replica away, and grants a lock that it does not get.
+/// Disconnects the replica, and then grants a lock that is not replicated.
 fn lose_a_grant(master: &Server, replica: &Server) {
     replica.wait_in_sync_with(master);
     assert_eq!(master.call("CONFIG SET requirepass secret"), "OK");
@@ -29,7 +29,7 @@ fn lose_a_grant(master: &Server, replica: &Server) {
 }
 
 on_every_server! {
-    /// The master waits until its replica has everything, and sends its proof over the bus.
+    /// The old primary waits for its replica to catch up, and sends its failover proof over the cluster bus.
     fn a_replica_takes_over_as_planned(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         cluster.fail_over(master);
@@ -37,7 +37,7 @@ on_every_server! {
         assert_eq!(next.call("LOCK.RENEW k a 100000"), 1);
         assert!(next.call(format!("{OTHER} BLOCK 0")).as_int() > 0);
         assert!(next.log().contains("accepted the old primary's proof"));
-        // The server would deliver the next message to code that is gone.
+        // Unloading is refused, since the next bus message would call into unloaded code.
         assert_eq!(next.call("MODULE UNLOAD lock").error_code(), Some("ERR"));
     }
 
@@ -66,10 +66,10 @@ on_every_server! {
         assert_eq!(next.call("LOCK.ACQUIRE {k}lost b 100000").error_code(), Some("QUIET"));
     }
 
-    /// So slots are not to be moved before the quiet time is over.
+    /// The quiet time does not move with a slot, so operators must not reshard until it has ended.
     fn a_slot_is_not_quiet_at_its_new_owner(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
-        // A master without the setting has no proof.
+        // A primary without `lock.max-ttl` issues no proof, so its successor stays quiet.
         assert_eq!(cluster.nodes[master].call("CONFIG SET lock.max-ttl 0"), "OK");
         cluster.fail_over(master);
         assert!(is_quiet(&cluster.nodes[master]));

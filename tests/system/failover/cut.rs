@@ -1,5 +1,5 @@
-//! The network is cut between a primary and its sentinels. `a`, who holds a lock, goes on at the new primary. `b`,
-//! who waits for it at the old one, gets it when the lease that is known there is over, if that still grants.
+//! A partition separates a primary from its Sentinels. The holder `a` renews on the new primary, while `b` waits on the
+//! old one. If the old primary still grants locks, `b` becomes a second holder when the lease expires there.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ fn settings(to_write: u32, max_lag: u32) -> [(&'static str, String); 3] {
     ]
 }
 
-/// Has a primary stand still until another one has taken its place, and the lease that it knows is over. None if the
-/// holder could not renew the lock before.
+/// Suspends a primary until it has been replaced and its copy of the lease has expired.
 ///
-/// Returns what `c` is answered, who asked for the lock meanwhile, and whether `b` is granted it, who waits there.
+/// Returns the reply to `c`, which sent a request meanwhile, and whether the waiter `b` was granted the lock. Returns
+/// `None` if the holder could not renew on the new primary in time.
 fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     let site: Site = Site::start(flavour, &settings(1, 2));
     let primary = &site.primary;
@@ -35,7 +35,7 @@ fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     primary.server.wait_for_blocked(1);
     let paused = primary.server.pause();
     asking.send("LOCK.ACQUIRE k c 100000");
-    // Nothing tells the primary that its replicas have left it.
+    // Drop all traffic, so that the primary does not see its replicas disconnect.
     primary.network.cut_off_from_all_but(&[]);
     site.sentinels.replace(primary.port());
     if ask(&site.replicas[0].server, RENEW) != 1 {
@@ -51,7 +51,7 @@ fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     Some((answer, waiting.has_reply()))
 }
 
-/// A site with as many replicas, after the cut and after the failover.
+/// A deployment with `REPLICAS` replicas, after the partition and the failover.
 struct Cut<const REPLICAS: usize> {
     site: Site<REPLICAS>,
     /// The connection of `b`.
@@ -59,7 +59,8 @@ struct Cut<const REPLICAS: usize> {
 }
 
 impl<const REPLICAS: usize> Cut<REPLICAS> {
-    /// `beside` replicas stay on the side of the old primary. `down_after` is what the sentinels are set to.
+    /// `beside` is the number of replicas on the old primary's side. `down_after` is the Sentinels' failure timeout in
+    /// milliseconds.
     fn make(
         flavour: Flavour,
         (to_write, max_lag): (u32, u32),
@@ -87,7 +88,7 @@ impl<const REPLICAS: usize> Cut<REPLICAS> {
         Self { site, waiting }
     }
 
-    /// Whether `a` can go on at the new primary.
+    /// Whether `a` can renew on the new primary.
     fn is_renewed(&self) -> bool {
         ask(&self.site.replicas[0].server, RENEW) == 1
     }
@@ -104,14 +105,14 @@ impl<const REPLICAS: usize> Cut<REPLICAS> {
 }
 
 on_every_server! {
-    /// So the lag is 2 seconds, and `down-after-milliseconds` 5000.
+    /// Shows why the documented maximum lag (2 seconds) is below `down-after-milliseconds` (5000).
     fn a_primary_must_refuse_writes_before_a_replica_is_promoted(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {
                 let mut cut = Cut::<2>::make(flavour, (1, 2), 0, 5_000);
                 assert!(cut.is_renewed() && !cut.is_granted_twice());
             });
-            // On a slow machine the failover may take longer than the default of 10 seconds.
+            // Also try longer lags, since on a slow machine the failover can outlast the default of 10 seconds.
             let is_granted_twice = [10, 20, 40].into_iter().any(|max_lag| {
                 let mut cut = Cut::<2>::make(flavour, (1, max_lag), 0, 5_000);
                 cut.is_renewed() && cut.is_granted_twice()
@@ -120,14 +121,14 @@ on_every_server! {
         });
     }
 
-    /// Its clock has gone on, and it has not looked at its replicas yet.
+    /// On waking, the primary sees the lease as expired before it notices that its replicas are gone.
     fn a_primary_that_stood_still_grants_nothing(flavour) needs(replicaof, plaintext) {
         let seen = [5_000, 10_000, 20_000, 40_000].into_iter().find_map(|lease| stand_still(flavour, lease));
         let (answer, is_granted) = seen.expect("a renewal");
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");
     }
 
-    /// Only one side of a cut has half of the replicas beside a primary.
+    /// If a primary needs at least half of the replicas, only one side of a partition can accept writes.
     fn half_of_the_replicas_are_needed_to_write(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {

@@ -1,5 +1,5 @@
-//! Each failure is made twice. With the settings that servers have by themselves the lock has two holders
-//! afterwards. With those of `docs/failures.md` nobody else is granted it before the first lease is over.
+//! Each failure is injected twice. With the server's defaults, the lock ends up with two holders. With the settings of
+//! `docs/failures.md`, it is not granted again before the first lease ends.
 
 use std::env;
 use std::thread;
@@ -12,23 +12,23 @@ use testkit::{
     wait_until,
 };
 
-/// The longest lease where somebody waits for its end, in milliseconds: more than a failover takes.
+/// The lease in milliseconds for runs that wait for it to expire. It is longer than a failover takes.
 const WAITED_FOR: i64 = 10_000;
 
-/// How many runs of a test there are at a time. They wait most of the time.
+/// The number of concurrent runs of a test. They are mostly idle.
 const AT_ONCE: usize = 2;
 
-/// What a failure leaves behind.
+/// The state after a failure.
 struct Aftermath {
-    /// Who serves the clients now.
+    /// The current primary.
     next: Member,
     _others: Vec<Member>,
-    /// A lock that `a` was granted, and until when he counts on having it.
+    /// The lock that `a` was granted, and believes it holds until `held_until`.
     key: String,
     held_until: Instant,
 }
 
-/// A site in which a failure is to be made.
+/// A deployment into which a failure will be injected.
 struct Scene {
     site: Site,
     /// In milliseconds.
@@ -51,7 +51,7 @@ impl Scene {
         }
     }
 
-    /// Takes a lock for `a` on the primary, and returns when the lease is over.
+    /// Acquires `k` for `a` on the primary, and returns the time at which the lease ends.
     fn take(&self) -> Instant {
         let request = format!("LOCK.ACQUIRE k a {}", self.lease);
         assert!(self.site.primary.server.call(request).as_int() > 0);
@@ -109,8 +109,7 @@ fn promote_the_wrong_replica(scene: Scene) -> Aftermath {
     scene.crash(held_until)
 }
 
-/// A primary without files comes back empty before the sentinels notice that it was gone, and its replicas copy
-/// that.
+/// A primary without persistence restarts before the Sentinels notice, and its replicas sync the empty dataset.
 fn restart_empty(mut scene: Scene) -> Aftermath {
     let held_until = scene.take();
     scene.all_replicas_have(1);
@@ -126,11 +125,11 @@ fn restart_empty(mut scene: Scene) -> Aftermath {
     }
 }
 
-/// The holder is on the primary's side of a cut, and renews for as long as it may.
+/// The holder is partitioned together with the primary, and renews there.
 fn cut_the_primary_off(scene: Scene) -> Aftermath {
     let primary = &scene.site.primary;
     let renew = format!("LOCK.RENEW k a {}", scene.lease);
-    // What the replicas know of the lease is over soon. On a slow machine it can be before the renewal.
+    // The replicas know only the short initial lease. Retry if it expires before the renewal.
     let mut held_until = wait_for("a renewal that the replicas lack", || {
         primary.network.heal();
         assert!(ask(&primary.server, "LOCK.ACQUIRE k a 1000").as_int() > 0);
@@ -164,8 +163,8 @@ fn cut_the_primary_off(scene: Scene) -> Aftermath {
     }
 }
 
-/// `SENTINEL FAILOVER` promotes a replica, and tells the old primary seconds later. That grants locks until then, or
-/// until it misses its replicas.
+/// `SENTINEL FAILOVER` demotes the old primary only seconds after the promotion. It keeps granting locks until then, or
+/// until it notices that its replicas are gone.
 fn plan_a_failover(scene: Scene) -> Aftermath {
     let Site {
         sentinels,
@@ -183,8 +182,8 @@ fn plan_a_failover(scene: Scene) -> Aftermath {
     }
 }
 
-/// Takes `k0`, `k1` and so on for `a` while a server is replaced, until that is no primary any more. Returns how many
-/// locks he got, and when he got the last.
+/// Acquires `k0`, `k1` and so on while `replace` runs, until `primary` stops granting. Returns the number of grants and
+/// the time of the last one.
 fn take_meanwhile(primary: &Server, lease: i64, replace: impl FnOnce() + Send) -> (i64, Instant) {
     let mut holder = primary.raw();
     let mut take = |number| {
@@ -208,27 +207,28 @@ fn take_meanwhile(primary: &Server, lease: i64, replace: impl FnOnce() + Send) -
     (locks, last)
 }
 
-/// Replaces a primary that is well, in a way by which the new one gets all locks.
+/// Replaces a healthy primary with `replace`, and asserts that the new one has every lock.
 fn fail_over_without_loss(flavour: Flavour, replace: impl FnOnce(&Site) + Send) {
     let site = Site::start(flavour, &[]);
     let (locks, _) = take_meanwhile(&site.primary.server, LONG, || replace(&site));
     assert_eq!(ask(&site.replicas[0].server, "DBSIZE"), locks);
 }
 
-/// With the settings that a server has by itself.
+/// Asserts that the failure causes two holders with the server's default settings.
 fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     let after = fail(Scene::start(flavour, LONG, false));
     let request = format!("LOCK.ACQUIRE {} b {LONG}", after.key);
     wait_until("a grant", || match ask(&after.next.server, &request) {
         Reply::Int(_) => true,
-        // What the server knows of the first lease is not over.
+        // The server's copy of the first lease has not expired yet.
         reply if reply.is_nil() => false,
         reply => panic!("{reply:?}"),
     });
     assert!(Instant::now() < after.held_until);
 }
 
-/// With those of `docs/failures.md`. Whether the quiet time is long enough is seen by its length, or when it is over.
+/// Asserts that the settings of `docs/failures.md` prevent a second holder. With `waits`, waits for the next grant.
+/// Otherwise checks the reported length of the quiet time.
 fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: bool) {
     let lease = if waits { WAITED_FOR } else { LONG };
     let after = fail(Scene::start(flavour, lease, true));
@@ -240,7 +240,7 @@ fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: boo
         "{reply:?}"
     );
     if waits {
-        // A client does not wait for an answer for so long.
+        // Block in short steps to stay within the client's read timeout.
         while !matches!(ask(server, &format!("{request} BLOCK 5000")), Reply::Int(_)) {}
         assert!(
             Instant::now() > after.held_until,
@@ -263,7 +263,7 @@ fn ms(ms: i64) -> Duration {
     Duration::from_millis(ms.unsigned_abs())
 }
 
-/// Makes a failure with both settings, side by side: once, or as often as it is wanted.
+/// Injects a failure under both configurations concurrently, once or `REDIS_LOCK_FAILOVERS` times.
 fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     let wanted = env::var("REDIS_LOCK_FAILOVERS");
     let waits = wanted.is_ok();
@@ -305,7 +305,7 @@ on_every_server! {
 on_servers! {
     [redis_8_8, redis_8_10]
 
-    /// `CLIENT PAUSE` is the same on all servers.
+    /// Runs on few servers, since `CLIENT PAUSE` behaves the same on all.
     fn nothing_is_lost_if_writes_are_stopped_before(flavour) needs(replicaof, plaintext) {
         fail_over_without_loss(flavour, |site| {
             let paused = site.primary.server.call("CLIENT PAUSE 15000 WRITE");
@@ -318,7 +318,7 @@ on_servers! {
 on_servers! {
     [redis_8_8, redis_8_10, valkey_9_1]
 
-    /// The lease starts anew, and that is a write to wait for.
+    /// A retry restarts the lease, so `WAIT` has a write to wait for on the new connection too.
     fn wait_also_waits_for_a_request_that_is_repeated(flavour) needs(replicaof, plaintext) {
         let site: Site = Site::start(flavour, &[]);
         let Member { network, server } = &site.primary;

@@ -10,13 +10,12 @@ use super::returns::{Servers, build};
 
 const TTL: i64 = 4_400;
 
-/// Returns the holder's connection and the end of its lease, when the primary has woken up. It may `lag`: then
-/// its replicas get nothing, but go on sending acknowledgements.
+/// Freezes and resumes a primary. Returns the servers, the holder's connection and the lease's deadline. With `lags`,
+/// the replicas receive nothing but keep sending acknowledgements.
 ///
-/// A server counts its replicas once a second. If that is its first act after a freeze, it refuses all writes until the
-/// next count, which is longer than the watchdog waits. In that case the holder must be warned in time, and the freeze is
-/// tried anew. Each attempt begins with a delay of its own: without that, all would meet the count at the same point of
-/// its second.
+/// A server counts its replicas once a second. If it does so right after the freeze, it refuses writes until the next
+/// count, which is longer than the watchdog waits. The holder must then be disconnected in time, and the freeze is
+/// retried. Each attempt starts after a different delay, so that it hits a different phase of that cycle.
 fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
     let attempt = |delay| {
         let servers = Servers::<2>::start(|| build(flavour, LONG));

@@ -1,4 +1,4 @@
-//! What a server takes over: records that may be stale, and a quiet time that is not over.
+//! State that a server inherits after a failover or restart: possibly stale locks, and an unfinished quiet time.
 
 use testkit::waiters::{LONG, nobody_waits};
 use testkit::{Flavour, Server, on_every_server, wait_until};
@@ -12,7 +12,7 @@ fn start(flavour: Flavour, max_ttl: i64) -> Server {
         .into_new_node()
 }
 
-/// Nobody is at that address, so the keys stay as they are.
+/// Makes the server a replica of an unused port, so that no sync replaces its keys.
 fn demote(server: &Server) {
     assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
 }
@@ -45,7 +45,7 @@ on_every_server! {
         }
     }
 
-    /// The queue waits for their owner, so they must not wait for the queue.
+    /// The holder's retries and re-entries must skip the queue, since the queue is waiting for that holder.
     fn requests_that_were_held_back_are_granted_ahead_of_the_queue(flavour) needs(replicaof) {
         let server = start(flavour, LONG);
         let token = server.call("LOCK.ACQUIRE k a 90000 REQID r").as_int();
@@ -81,7 +81,7 @@ on_every_server! {
     }
 
     fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
-        // The second is a replica that is promoted by a start without `replicaof`.
+        // After `demote`, the restart itself promotes the server, since its file has no `replicaof`.
         for change_role in [fail_over, demote] {
             let mut server = start(flavour, LONG);
             assert_eq!(server.call("SET other v"), "OK");

@@ -22,7 +22,7 @@ struct Outage {
 
 impl Outage {
     fn begin(flavour: Flavour, allows_migration: &str) -> Self {
-        // A primary without a replica would get the spare one first.
+        // Give the third shard a replica, or the spare replica would migrate there first.
         let [shard, spares, voters] = shards::start([3, 3, 2], || {
             Server::build(flavour)
                 .without_coordinator()
@@ -51,7 +51,7 @@ impl Outage {
         }
     }
 
-    /// Starts the two servers, which reach nobody else, and returns when the old primary granted the lock.
+    /// Restarts the two servers behind a partition, and returns the time at which the old primary granted `k`.
     fn end_behind_partition(self) -> i64 {
         let _paused: Vec<_> = (self.others.iter().chain([&self.new]))
             .map(Server::pause)
@@ -78,7 +78,7 @@ on_servers! {
             outages.map(|outage| outage.join().unwrap())
         });
         eventually("the new primary to grant", || is_granted(&default.new, "k", "b"));
-        // The other cluster has had as long.
+        // In the same time, the cluster without migration has gained no replica.
         assert_eq!(field(&documented.new, "connected_slaves"), "0");
         assert_eq!(field(&documented.new, "lock_quiet_reason"), LACKS_REPLICAS);
         assert!(!is_granted(&documented.new, "k", "b"));

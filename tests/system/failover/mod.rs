@@ -1,22 +1,21 @@
-//! Failures that lose locks, and the quiet time after them: what `docs/failures.md` says.
+//! Verifies `docs/failures.md`: failures that lose locks, and the quiet time after them.
 //!
-//! - `failures`: each failure of a primary gives a lock two holders, and one with the settings of that page.
-//!   `make test-failover` makes them over and over: `REDIS_LOCK_FAILOVERS` says how often.
-//! - `cut`: a holder that moves to the new primary, while somebody waits at the old one, which is cut off or
-//!   stands still.
-//! - `cluster`: replicas that take over in a cluster, and slots that leave a server in its quiet time.
-//! - `quiet`: what is answered meanwhile.
-//! - `proof`: which failovers end it early. `make test-failover` repeats those that must not.
-//! - `returns`: a primary that loses its replicas and gets one back.
-//! - `costs`: the table of what ordinary events cost.
-//! - `freeze`: a `WATCHDOG` on a primary that wakes up.
-//! - `migration`: a replica that a cluster moves to another shard.
-//! - `settings`: what the rigs set beyond the pages.
-//! - `files`: which append-only files a start trusts.
-//! - `inherited`: holds and quiet times that a server takes over, from its primary or from before a restart.
+//! - `failures`: each failure of a primary causes two holders by default, and one with the documented settings.
+//!   `make test-failover` repeats them `REDIS_LOCK_FAILOVERS` times.
+//! - `cut`: a holder moves to the new primary, while a waiter stays on the partitioned or frozen old one.
+//! - `cluster`: cluster failovers, and slots that migrate during a quiet time.
+//! - `quiet`: replies during a quiet time.
+//! - `proof`: which failovers end the quiet time early. `make test-failover` repeats those that must not.
+//! - `returns`: a primary loses its replicas and gets one back.
+//! - `costs`: the documented cost of routine events.
+//! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
+//! - `migration`: a cluster moves a replica to another shard.
+//! - `settings`: every setting that the test deployments change is documented.
+//! - `files`: which append-only files a server trusts at startup.
+//! - `inherited`: holds and quiet times inherited from a primary or across a restart.
 //!
-//! After how many seconds a sentinel tells the old primary, and what `WAIT` did before Redis 7.0.12, is the servers'
-//! own, and not tried here.
+//! Two facts about the servers themselves are not tested: how soon Sentinel demotes the old primary, and how `WAIT`
+//! behaved before Redis 7.0.12.
 
 mod cluster;
 mod costs;

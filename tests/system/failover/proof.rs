@@ -1,4 +1,4 @@
-//! A proof ends the quiet time after a planned failover, and after no other.
+//! The old primary's proof (`LOCK.QUIET PROOF`) ends the new primary's quiet time only after a planned failover.
 
 use std::{env, fs, thread};
 
@@ -77,7 +77,7 @@ fn fail_over(old: &Server, new: &Server, options: &str) {
     });
 }
 
-/// Carries one proof, and returns the first error or `OK`.
+/// Fetches a proof from `old` and presents it to `new`. Returns the first error, or `OK`.
 fn carry_once(old: &Server, new: &Server) -> Reply {
     match old.call("LOCK.QUIET PROOF") {
         error @ Reply::Error(_) => error,
@@ -102,7 +102,7 @@ fn assert_refused(reply: &Reply, why: &str) {
     assert!(reply.as_text().contains(why), "{reply:?}");
 }
 
-/// Waits until `INFO`, the doctor and the log all give a reason.
+/// Waits until `INFO`, `LOCK.DOCTOR` and the log all report this reason for the quiet time.
 fn wait_for_reason(server: &Server, number: u64, text: &str) {
     wait_until(text, || {
         server.info_number("lock", "lock_quiet_reason") == number
@@ -259,7 +259,7 @@ on_every_server! {
         });
     }
 
-    /// That grant is never replicated, and the offset does not show it.
+    /// A grant in the same transaction as `REPLICAOF` is neither replicated nor counted in the offset.
     fn a_demotion_in_the_transaction_of_a_grant_proves_nothing(flavour) needs(replicaof, plaintext) {
         let Trio { old, new, .. } = &Trio::start(flavour);
         ok(new, "REPLICAOF NO ONE");

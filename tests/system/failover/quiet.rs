@@ -1,4 +1,4 @@
-//! What a server answers in its quiet time, and when there is one.
+//! When a server has a quiet time (it grants no new locks), and how it replies meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ fn promote(replica: &Server) {
 }
 
 on_every_server! {
-    /// Holders go on, whoever waits goes on waiting, and the end of the quiet time is the grant to the first.
+    /// Holders can renew and release, waiters stay queued, and the first waiter is granted when the quiet time ends.
     fn who_waits_is_granted_when_the_quiet_time_ends(flavour) needs(replicaof, plaintext) {
         let primary = start(flavour, 0);
         let replica = Server::build(flavour)
@@ -81,7 +81,7 @@ on_every_server! {
         });
     }
 
-    /// It needs no replicas, so it has nobody to look for after a slow command.
+    /// A server that requires no replicas does not have to recheck them after a stall.
     fn a_server_alone_grants_locks_after_it_stood_still(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, LONG);
         wait_until("the server to have run for a while", || {
@@ -104,7 +104,7 @@ on_every_server! {
         }
     }
 
-    /// For a failover that lost nothing.
+    /// `LOCK.QUIET END` is for an operator who knows that no lock was lost.
     fn the_quiet_time_can_be_ended(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).config("lock.max-ttl", "100000").start();
         let mut waiting = server.raw();
@@ -115,7 +115,7 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE other b 1000").as_int() > 0);
     }
 
-    /// It has every grant on its disk.
+    /// With `appendfsync always`, a crash loses no grant.
     fn a_server_with_a_safe_file_is_not_quiet(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
         assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
@@ -142,7 +142,7 @@ on_every_server! {
         witness.saw_nothing("a ttl that is too long");
     }
 
-    /// Without replicas that it needs, a primary that is cut off grants for ever.
+    /// Unless it requires replicas, a partitioned primary keeps granting locks indefinitely.
     fn a_setting_that_protects_nobody_is_warned_of(flavour) needs(replicaof, plaintext) {
         const WARNING: &str = "min-replicas-to-write is 0";
         let primary = start(flavour, LONG);

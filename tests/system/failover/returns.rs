@@ -1,4 +1,5 @@
-//! A primary loses its replicas and gets one back. It pauses if that one may have followed another primary.
+//! A primary loses its replicas and gets one back. It starts a quiet time if that replica is a *stranger*, meaning that
+//! it may have followed another primary.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ pub(super) fn build(flavour: Flavour, max_ttl: i64) -> ServerBuilder {
         .config("min-replicas-max-lag", "2")
 }
 
-/// A primary that grants, and replicas that reach it through the network.
+/// A primary that grants locks, and replicas that connect to it through the proxy `network`.
 pub(super) struct Servers<const REPLICAS: usize> {
     pub(super) network: Proxy,
     pub(super) old: Server,
@@ -57,12 +58,12 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
     fn wait_for_acknowledgements(&self) {
         let mut connection = self.old.raw();
         let all = i64::try_from(REPLICAS).unwrap();
-        // `WAIT` is for what came before this connection's last write.
+        // `WAIT` covers only the stream up to this connection's last write, so make one.
         connection.call("PUBLISH nobody nothing");
         wait_until("the replicas to have all", || {
             connection.call(("WAIT", all, 100)) == all
         });
-        // The module looks at the acknowledgements with the next turn of the cron.
+        // The module reads the acknowledgements on the next cron tick.
         let uptime = || self.old.info_number("server", "uptime_in_seconds");
         let acknowledged_at = uptime();
         wait_until("a second to pass", || uptime() > acknowledged_at + 1);
@@ -99,7 +100,7 @@ fn follow(replica: &Server, primary: &Server) {
     });
 }
 
-/// Sends `PSYNC` and `SYNC` without the right to, and `PSYNC` with an offset that is no number.
+/// Sends sync requests that fail: `PSYNC` and `SYNC` without permission, and `PSYNC` with an invalid offset.
 fn ask_in_vain(primary: &Server) {
     assert_eq!(primary.call("ACL SETUSER stray on nopass"), "OK");
     let mut stray = primary.raw();
@@ -111,7 +112,7 @@ fn ask_in_vain(primary: &Server) {
     }
 }
 
-/// Fetches a snapshot as an operator does, with a user that has these rights.
+/// Runs `redis-cli --rdb` as a user with the ACL rules `rights`.
 fn back_up(primary: &Server, rights: &str) {
     let user = format!("ACL SETUSER backup reset on >secret {rights}");
     assert_eq!(primary.call(user), "OK");
@@ -135,7 +136,7 @@ fn assert_pauses(server: &Server) {
     wait_until("a line in the log", || server.log().contains(why));
 }
 
-/// A stall of the machine ends within the tests' deadline, and a quiet time for leases of `LONG` does not.
+/// Waits for a grant. The timeout tolerates a brief stall, but not a quiet time for leases of `LONG`.
 fn assert_grants(server: &Server, key: &str) {
     wait_until("a grant", || {
         matches!(
@@ -159,17 +160,17 @@ fn comes_back_from_another_primary(build: impl Fn() -> ServerBuilder) {
 on_servers! {
     [valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// The statistics count this kind of full sync as a partial one, too.
+    /// Valkey's statistics count a dual-channel full sync as a partial sync too.
     fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext, dual_channel) {
         comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
     }
 }
 
-// Redis 7.0 does not tell whose `SYNC` it is.
+// Redis 7.0 is excluded, since it does not tell a command filter which client sent `SYNC`.
 on_servers! {
     [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// The test plays that replica, since a real one acknowledges offsets that are right only by chance.
+    /// The test fakes the replica, since after `SYNC` a real one acknowledges the right offset only by chance.
     fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext, filter_client_id) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -200,7 +201,7 @@ on_every_server! {
         assert!(left_other_primary.elapsed() > Duration::from_secs(3 + 4));
     }
 
-    /// It resyncs partially, as if it had never been away.
+    /// The restored replica gets a partial resync, which hides that it followed another primary.
     fn a_replica_comes_back_from_an_old_snapshot(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         assert_eq!(servers.replicas[1].call("SAVE"), "OK");
@@ -225,7 +226,7 @@ on_every_server! {
         assert_eq!(old.call("LOCK.ACQUIRE k b 1000").error_code(), Some("QUIET"));
     }
 
-    /// The network delivers what the replicas sent before they left. The server counts them again.
+    /// Delayed acknowledgements make the server count replicas that have already left.
     fn late_acknowledgements_allow_no_grant_and_no_renewal(flavour) needs(replicaof, plaintext) {
         let old = build(flavour, LONG).start().into_new_node();
         let [mut replica, _other] = [(); 2].map(|()| old.replication_stream());
@@ -245,8 +246,8 @@ on_every_server! {
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 
-    /// Each of them would be a stranger, and two strangers outweigh both replicas. `costs` has the other events that
-    /// cost nothing.
+    /// If these requests counted as unknown replicas, two would cancel out both real ones and start a quiet time.
+    /// `costs` covers the other harmless events.
     fn refused_requests_and_backups_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -259,7 +260,7 @@ on_every_server! {
         assert_grants(&servers.old, "k");
     }
 
-    /// They have one address, and on Redis 8 each of them has two connections.
+    /// Both replicas announce the same address, and on Redis 8 each opens two connections.
     fn two_strangers_among_refused_requests_are_both_counted(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG).config("replica-announce-port", "6379"));
         servers.cut();

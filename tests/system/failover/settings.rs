@@ -1,4 +1,5 @@
-//! Keeps `docs/contributing/test-deployments.md` in step with the settings that the rigs name, in Rust and in Python.
+//! Checks that `docs/contributing/test-deployments.md` lists exactly the settings that the Rust and Python test
+//! deployments use.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +22,7 @@ const RIGS: [&str; 10] = [
     "tools/testkit/server.py",
 ];
 
-/// `CONFIG GET *` lacks these.
+/// Sentinel's settings, which `CONFIG GET *` does not list.
 const OF_SENTINEL: [&str; 8] = [
     "down-after-milliseconds",
     "failover-timeout",

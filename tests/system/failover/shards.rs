@@ -1,10 +1,11 @@
-//! A cluster with the settings of `docs/failures.md`, whose first shard has all slots but one for each other shard.
+//! A cluster with the settings of `docs/failures.md`. Each shard but the first has one slot, and the first has the
+//! rest.
 
 use testkit::{Server, ServerBuilder, free_port};
 
 use super::site::eventually;
 
-/// Starts shards of so many servers. The first server of each is its primary, and has no quiet time.
+/// Starts shards of the given sizes. The first server of each is its primary, and has no quiet time.
 pub(super) fn start<const SHARDS: usize>(
     sizes: [usize; SHARDS],
     build: impl Fn() -> ServerBuilder,
@@ -40,7 +41,7 @@ pub(super) fn start<const SHARDS: usize>(
     }
     for shard in &shards {
         let primary = id(&shard[0]);
-        // A primary is named on its own line, and on those of its replicas.
+        // In `CLUSTER NODES`, a primary's id appears on its own line and on each of its replicas' lines.
         let knows_shard = |node: &Server| {
             let nodes = node.call("CLUSTER NODES");
             nodes.as_text().matches(&primary).count() == shard.len() && is_up(node)

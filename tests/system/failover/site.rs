@@ -1,5 +1,5 @@
-//! A primary and its replicas under three sentinels. All reach one another through proxies, and clients are
-//! beside the server that they ask.
+//! A primary and its replicas, monitored by three Sentinels. Replicas and Sentinels connect through proxies. Test
+//! clients connect directly, so partitions do not affect them.
 
 use std::array;
 use std::thread;
@@ -10,7 +10,7 @@ use testkit::{Flavour, Proxy, Reply, Sentinels, Server, ToWords, wait_at_most, w
 /// How long an election, a full resync or a lease may take, with the servers' own timing.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A server, and the network between it and the others.
+/// A server and the proxy in front of it.
 pub(super) struct Member {
     pub(super) network: Proxy,
     pub(super) server: Server,
@@ -19,12 +19,12 @@ pub(super) struct Member {
 pub(super) struct Site<const REPLICAS: usize = 2> {
     pub(super) sentinels: Sentinels,
     pub(super) primary: Member,
-    /// Sentinels promote the first.
+    /// The Sentinels always promote the first replica.
     pub(super) replicas: [Member; REPLICAS],
 }
 
 impl<const REPLICAS: usize> Site<REPLICAS> {
-    /// Starts all of them with these settings.
+    /// Starts the servers with `settings`, and then the Sentinels.
     pub(super) fn start(flavour: Flavour, settings: &[(&str, String)]) -> Self {
         let primary = Member::start(flavour, settings, &[]);
         let primary = Member {
@@ -36,7 +36,7 @@ impl<const REPLICAS: usize> Site<REPLICAS> {
             let address = &*address;
             let starting: [_; REPLICAS] = array::from_fn(|index| {
                 scope.spawn(move || {
-                    // Priority 0 rules the others out, also when the first is slow to reply.
+                    // Priority 0 prevents promoting the other replicas, even if the first is slow to reply.
                     let priority = u8::from(index == 0).to_string();
                     let own = [("replicaof", address), ("replica-priority", &priority)];
                     Member::start(flavour, settings, &own)
@@ -71,14 +71,14 @@ impl Member {
         Self { network, server }
     }
 
-    /// Where sentinels and replicas reach it.
+    /// The proxy port that Sentinels and replicas connect to.
     pub(super) fn port(&self) -> u16 {
         self.network.port()
     }
 }
 
-/// What a server answers to a request once it has a replica that it needs, over a connection of its own:
-/// sentinels end those of all clients when they make a server something else.
+/// Sends a request, retrying on `NOREPLICAS`. Uses a new connection, since Sentinel disconnects all clients when it
+/// changes a server's role.
 pub(super) fn ask(server: &Server, request: &str) -> Reply {
     wait_for("an answer", || {
         let reply = server.raw().call(request);
@@ -86,7 +86,7 @@ pub(super) fn ask(server: &Server, request: &str) -> Reply {
     })
 }
 
-/// A field of `INFO`, or nothing, over a connection of its own.
+/// Reads an `INFO` field on a new connection. Returns an empty string if the field is missing.
 pub(super) fn field(server: &Server, name: &str) -> String {
     let info = wait_for("an answer", || {
         let mut connection = server.raw();
@@ -99,7 +99,7 @@ pub(super) fn field(server: &Server, name: &str) -> String {
     value.unwrap_or_default().to_owned()
 }
 
-/// Waits for something slow, and so looks seldom.
+/// Waits for a slow condition, polling every 50 ms.
 pub(super) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
     let look = || {
         let is_done = done();

@@ -1,20 +1,16 @@
-//! Whether a history can be true of locks that keep their promises.
+//! Checks a recorded history of requests against the lock guarantees.
 //!
-//! [`check`] is a function of what was written down and knows nothing of servers. It never guesses:
-//! what it calls a violation is one, however slow the machine was.
+//! [`check`] is a pure function of the history. It reports only definite violations, however slow the machine was.
 //!
-//! - **A definite hold** begins when its client is told of the grant. It ends when the client sends
-//!   its last release, or when its lease may have expired, which is `ttl` after the request was sent,
-//!   or when something happens that may end it, whichever is first. That a release or a renewal or a
-//!   guard found the hold proves that it lasted until that was sent, whatever was feared before.
-//! - **Answers** to the owner of a definite hold: it is found, and found as often as it was granted.
-//! - **Tokens**: a grant that was asked for after another had been told of has the higher token. A
-//!   re-entry has that of the hold.
-//! - **Order**: those who were seen in a queue are granted in its order, and before all who asked
-//!   after that.
-//! - **A failover that loses writes** ends no hold. The owner of a lost grant or renewal may be told
-//!   that it has no lock, but it counts as a holder until then, or until its lease ends. The one
-//!   exemption is a lost re-entry: the lock may then be free one release early.
+//! - **A definite hold** begins when the client receives the grant. It ends at the earliest of: the client sending its
+//!   last release, `ttl` after the request was sent, or a fault that may end it. A successful release, renewal or guard
+//!   proves that the hold lasted until that request was sent.
+//! - **Replies**: the server must recognise a definite hold, and accept exactly one release per grant.
+//! - **Tokens**: a request sent after another grant was received gets a higher token. A re-entry keeps its token.
+//! - **Order**: waiters observed in a queue are granted in that order, and before any request sent later.
+//! - **A failover that loses writes** ends no hold. The owner of a lost grant or renewal may be told that it has no
+//!   lock, but it counts as a holder until then, or until its lease ends. The one exemption is a lost re-entry: the
+//!   lock may then be free one release early.
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
 //! - **Leases** never exceed `lock.max-ttl`, nor the longest ttl of a holder that knows of its grant.
 //! - **Guarded [counters]** add up.
@@ -25,14 +21,14 @@ use std::collections::HashMap;
 
 use super::history::{Break, History, Kind, Leap, MS, Mode, NEVER, Op, Outcome};
 
-/// What was broken.
+/// The rule that a violation breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
     /// Two definite holds of a lock at the same time, of which one is exclusive.
     Overlap,
-    /// More definite holds of a lock than the last of them wanted.
+    /// More definite holds of a lock than the `LIMIT` of the latest grant allows.
     OverLimit,
-    /// A token that is not higher than those before it, or another one for the same hold.
+    /// A token did not increase, or changed during a hold.
     Token,
     /// A later request was granted first.
     Order,
@@ -48,18 +44,18 @@ pub(super) enum Rule {
     Counter,
 }
 
-/// What is wrong, and the requests that show it.
+/// A broken rule, and the requests that demonstrate it.
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     pub(super) rule: Rule,
     pub(super) ops: Vec<Op>,
 }
 
-/// The time by which a lease can be shorter than its ttl: the server counts in milliseconds, and can
-/// look for expired keys at the beginning of one.
+/// How much shorter than its ttl a lease can be. The server rounds to milliseconds, and may expire a key at the start
+/// of its last one.
 const SLACK: u64 = 2 * MS;
 
-/// All that is wrong in a history.
+/// Returns all violations in a history.
 pub(super) fn check(history: &History) -> Vec<Violation> {
     let mut checker = Checker {
         history,
@@ -84,13 +80,13 @@ struct Hold {
     op: Op,
     mode: Mode,
     token: i64,
-    /// How often it was granted, less how often it was ended.
+    /// The number of grants and re-entries, minus releases.
     count: u64,
-    /// When its lease may end at the earliest.
+    /// The earliest time at which the lease can expire.
     lease: u64,
-    /// Until when it lasts for certain.
+    /// The time until which the hold definitely lasts.
     until: u64,
-    /// When its lease may end on a server that lost writes. [`NEVER`] if none of its own can be lost.
+    /// The earliest expiry on a server that lost writes, or [`NEVER`] if no write of this hold can be lost.
     replicated_lease: u64,
     /// How many of its re-entries a failover may have lost.
     doubtful: u64,
@@ -98,12 +94,12 @@ struct Hold {
     longest_ttl: u64,
 }
 
-/// What may end a hold that its owner does not end.
+/// The faults and clock jumps that can end a hold early.
 struct Limits {
-    /// For each lock and for all of them: ends of breaks, rising, and the earliest beginning of those
-    /// that end then or later.
+    /// Faults per lock, with `None` for those that affect all locks. Each entry has a fault's end time, in ascending
+    /// order, and the earliest start of any fault that ends then or later.
     breaks: HashMap<Option<usize>, Vec<(u64, u64)>>,
-    /// In the order in which they came.
+    /// Forward clock jumps, in chronological order.
     leaps: Vec<Leap>,
 }
 
@@ -127,7 +123,7 @@ impl Limits {
         }
     }
 
-    /// When the lease of a request may end at the earliest.
+    /// The earliest expiry of a lease requested at `sent`, allowing for clock jumps.
     fn lease(&self, sent: u64, ttl: u64) -> u64 {
         let mut end = sent + (ttl * MS).saturating_sub(SLACK);
         for leap in self.leaps.iter().filter(|leap| leap.to >= sent) {
@@ -139,7 +135,7 @@ impl Limits {
         end
     }
 
-    /// When something that is not over at this moment may have ended a hold of the lock.
+    /// The earliest start of a fault on `key` that has not ended before `after`.
     fn next_break(&self, key: usize, after: u64) -> u64 {
         let first = |of: &Option<usize>| {
             let breaks = self.breaks.get(of)?;
@@ -176,13 +172,13 @@ impl Hold {
         self.until = self.until.max(proven);
     }
 
-    /// The lease ends at this moment, or something else ends it before.
+    /// Sets the lease's deadline. The hold is definite until then, or until the next fault.
     fn lasts_until(&mut self, lease: u64, after: u64, limits: &Limits) {
         self.lease = lease;
         self.until = lease.min(limits.next_break(self.op.key, after));
     }
 
-    /// Something that was sent at this moment found the hold.
+    /// Records that a request sent at `sent` confirmed the hold.
     fn was_found(&mut self, sent: u64, limits: &Limits) {
         let lease = self.lease;
         self.lasts_until(lease, sent, limits);
@@ -202,7 +198,7 @@ impl Checker<'_> {
         self.violations.push(Violation { rule, ops });
     }
 
-    /// All holds that somebody was told of. Looks whether the answers to each owner fit together.
+    /// Reconstructs all holds that clients were granted, and checks that each owner's replies are consistent.
     fn holds(&mut self) -> Vec<Hold> {
         let mut open: HashMap<(u32, usize), Hold> = HashMap::new();
         let mut closed = Vec::new();
@@ -219,8 +215,7 @@ impl Checker<'_> {
         closed
     }
 
-    /// What a request tells of the hold that its owner had before: whether it is over, and what the
-    /// owner has now.
+    /// Applies a request to its owner's previous hold. Returns the hold that ended and the current hold, if any.
     fn follow(&mut self, op: &Op, hold: Option<Hold>) -> (Option<Hold>, Option<Hold>) {
         if op.outcome == Outcome::Open {
             self.wrong(Rule::Open, &[*op]);
@@ -282,7 +277,7 @@ impl Checker<'_> {
         // A failover may have lost the claim that shortened the lease.
         let claimed = hold.filter(|hold| hold.replicated_lease == NEVER);
         let longest = claimed.map_or(max_ttl, |hold| hold.longest_ttl.min(max_ttl));
-        // A lease that never ends is -1.
+        // A lock without a TTL reports -1, which is also a violation.
         if let Outcome::Value(left) = op.outcome
             && !u64::try_from(left).is_ok_and(|left| left <= longest + SLACK / MS)
         {
@@ -347,7 +342,7 @@ impl Checker<'_> {
             return (None, None);
         };
         match op.outcome {
-            // What the dead have asked for last can have been more than they knew.
+            // A crashed client may have more holds than it knew of, so its count cannot be checked.
             _ if op.is_for_dead => (None, Some(ended(hold, op.sent))),
             Outcome::Answer(1) => {
                 hold.was_found(op.sent, &self.limits);
@@ -373,7 +368,7 @@ impl Checker<'_> {
         }
     }
 
-    /// A renewal, or something under a guard, which leaves the lease as it is.
+    /// Applies a request that uses an existing hold. `lease` is the new deadline if the request is a renewal.
     fn follow_use(
         &mut self,
         op: &Op,
@@ -401,7 +396,7 @@ impl Checker<'_> {
                 return (Some(ended(hold, op.sent)), None);
             }
             Outcome::Refused => {}
-            // The lease may be shorter now.
+            // The outcome is unknown, so the request may have shortened the lease.
             _ => {
                 let shorter = lease.unwrap_or(op.sent).max(op.sent);
                 hold.until = hold.until.min(shorter);
@@ -410,14 +405,14 @@ impl Checker<'_> {
         (None, Some(hold))
     }
 
-    /// Looks at the holds of one lock, in the order in which they were told.
+    /// Checks one lock for conflicting holds. `holds` must be sorted by the time of their replies.
     fn check_overlap(&mut self, holds: &[Hold]) {
-        // The holds that lasted longest of those before.
+        // The exclusive and the shared hold with the latest end so far.
         let (mut alone, mut beside): (Option<Hold>, Option<Hold>) = (None, None);
         let mut sharing: Vec<Hold> = Vec::new();
         for hold in holds {
             let overlaps = |other: &Hold| {
-                // The grant lies between the two times of its request.
+                // The grant happened at some point between `sent` and `returned`.
                 let is_certain = hold.until > hold.op.returned || other.op.returned <= hold.op.sent;
                 other.until > hold.op.returned && is_certain
             };
@@ -445,7 +440,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Looks at the tokens of one lock, whose holds are in the order in which they were told.
+    /// Checks that one lock's tokens increase. `holds` must be sorted by the time of their replies.
     fn check_tokens(&mut self, holds: &[Hold]) {
         let mut asked: Vec<&Hold> = holds.iter().collect();
         asked.sort_unstable_by_key(|hold| hold.op.sent);
@@ -463,7 +458,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Looks whether who stood in a queue was granted in its order. The holds are sorted by lock.
+    /// Checks that waiters were granted in the observed queue order. `holds` must be sorted by lock.
     fn check_order(&mut self, holds: &[Hold]) {
         let mut waits: HashMap<(u32, usize), Vec<&Op>> = HashMap::new();
         for op in &self.history.ops {
@@ -471,7 +466,7 @@ impl Checker<'_> {
                 waits.entry((op.owner, op.key)).or_default().push(op);
             }
         }
-        // For each lock: when its grants were asked for, and the lowest token from there on.
+        // Per lock: each granted request's send time, with the lowest-token hold requested then or later.
         let mut later: HashMap<usize, Vec<(u64, &Hold)>> = HashMap::new();
         for hold in holds {
             let of_key = later.entry(hold.op.key).or_default();
@@ -496,7 +491,7 @@ impl Checker<'_> {
                     .iter()
                     .take_while(|op| op.sent <= look.returned)
                     .collect();
-                // One who began to wait anew meanwhile could be either.
+                // Skip an owner with several requests during the observation, since any of them could be the one seen.
                 let [op] = now[..] else { continue };
                 let Outcome::Granted(token) = op.outcome else {
                     continue;
@@ -517,7 +512,7 @@ impl Checker<'_> {
     }
 }
 
-/// The hold as it is when its end was asked for at this moment.
+/// Ends the definite part of `hold` no later than `sent`.
 fn ended(mut hold: Hold, sent: u64) -> Hold {
     hold.until = hold.until.min(sent);
     hold

@@ -1,4 +1,4 @@
-//! The clock of a server is set, ahead and back.
+//! A server's wall clock jumps forwards and backwards.
 
 use super::run::run;
 use super::server::STRICT;
@@ -6,7 +6,7 @@ use super::stage::Stage;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server, SetClock, on_every_server, unix_micros, wait_until};
 
-/// By how many milliseconds it is set. A lease of a test is longer, unless it is to expire.
+/// The size of a clock jump in milliseconds. Leases that are not meant to expire are longer.
 const STEP: i64 = 3_000;
 
 /// A server with a clock that can be set.
@@ -22,7 +22,7 @@ fn seconds(server: &Server) -> i64 {
 }
 
 on_every_server! {
-    /// Both the server and the module go by the clock that is set, or else nothing would be tested.
+    /// Verifies that both the server and the module use the fake clock, which the other tests rely on.
     fn the_clock_of_a_server_can_be_set(flavour) {
         let (server, clock) = server(flavour);
         clock.set_ahead(3_600_000);
@@ -30,7 +30,7 @@ on_every_server! {
         wait_until("the server to see it", || seconds(&server) >= now / 1_000_000 + 3_599);
         let token = server.call("LOCK.ACQUIRE k ahead 100000").as_int();
         assert!(token >= now + 3_599_000_000, "{token}");
-        // The lease is over by this clock only.
+        // Expire the lease by advancing only the fake clock.
         clock.set_ahead(3_600_000 + 200_000);
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
         let next = server.call("LOCK.ACQUIRE k next 100000").as_int();
@@ -39,7 +39,7 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE k back 100000").as_int() > next);
     }
 
-    /// A server that has not seen yet that its clock was set would take the lease for one that is over.
+    /// If the server still used its cached time from before the jump, the new lease would look expired.
     fn a_lease_begins_right_after_the_clock_was_set_back(flavour) {
         let (server, clock) = server(flavour);
         for _ in 0..20 {
@@ -52,8 +52,8 @@ on_every_server! {
         }
     }
 
-    /// Leases end earlier by a step ahead and later by a step back; tokens rise all the same, and no
-    /// wait is longer or shorter.
+    /// A forward jump shortens leases and a backward jump lengthens them. Tokens still rise, and timeouts are
+    /// unaffected.
     fn the_clock_is_set(flavour) {
         let (server, clock) = server(flavour);
         let stage = Stage::new(&server);

@@ -1,5 +1,4 @@
-//! Faults of a cluster of three masters and three replicas: slots of locks that are waited for move
-//! there and back, and replicas take over.
+//! Slot migrations of contended locks, and failovers, in a cluster of three primaries and three replicas.
 
 use super::driver::Manners;
 use super::run::run;
@@ -7,7 +6,7 @@ use super::stage::{LOCKS, Stage};
 use testkit::waiters::nobody_waits;
 use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server};
 
-/// Servers that send a client on to another, and those away who wait for what has moved.
+/// The redirects and errors that clients must expect from a cluster.
 const CLUSTER: Manners = Manners {
     errors: &["MOVED", "ASK", "TRYAGAIN", "UNBLOCKED", "CLUSTERDOWN"],
     is_cluster: true,
@@ -43,8 +42,7 @@ impl Locks {
         stage
     }
 
-    /// Moves the slot of a lock to another master, a key at a time, and lets clients work when the
-    /// locks of the slot are on their way.
+    /// Migrates a lock's slot to another primary key by key, and lets clients run during the migration.
     fn migrate(&mut self, key: usize, target: usize, stage: &Stage) {
         let (slot, source) = self.at[key];
         let (from, to) = (&self.cluster.nodes[source], &self.cluster.nodes[target]);
@@ -88,7 +86,7 @@ impl Locks {
         }
     }
 
-    /// A replica takes over from its master, which waits until it has everything.
+    /// Runs a planned failover, in which the primary waits for its replica to catch up.
     fn fail_over(&mut self, master: usize, stage: &Stage) {
         self.cluster.fail_over(master);
         for (key, (_, at)) in self.at.iter().enumerate() {
@@ -104,13 +102,13 @@ impl Locks {
     }
 }
 
-/// Another master than that one, in turn.
+/// Picks one of the two other primaries, alternating as `turn` grows.
 fn other(master: usize, turn: usize) -> usize {
     (master + 1 + turn / LOCKS % 2) % MASTERS
 }
 
 on_every_server! {
-    /// A waiter of a lock that goes away is sent after it, and is not granted what is held elsewhere.
+    /// A waiter for a migrated lock is redirected, and never granted the lock on the old node.
     fn slots_move(flavour) {
         let mut locks = Locks::start(flavour);
         let stage = locks.stage();

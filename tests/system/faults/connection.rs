@@ -1,4 +1,4 @@
-//! A connection that never waits, one of many that one thread drives.
+//! A non-blocking connection, so that one thread can drive many clients.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Read, Write};
@@ -11,12 +11,12 @@ use testkit::Reply;
 pub(super) struct Connection {
     stream: mio::net::TcpStream,
     port: u16,
-    /// What came and has not been read as a reply.
+    /// Received bytes that have not been parsed yet.
     received: Vec<u8>,
 }
 
 impl Connection {
-    /// Connects to the server on this port. A server that stands still is connected to as well.
+    /// Connects to `port`. This succeeds even if the server is suspended.
     pub(super) fn open(port: u16, registry: &Registry, token: usize) -> io::Result<Self> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_nodelay(true)?;
@@ -35,12 +35,12 @@ impl Connection {
         self.port
     }
 
-    /// Sends a request. It is small, and no other is on its way, so there is room for it.
+    /// Sends a request. It is small and the only one in flight, so the write cannot block.
     pub(super) fn send(&mut self, request: &[u8]) -> io::Result<()> {
         self.stream.write_all(request)
     }
 
-    /// Takes all that is there. False when the connection has ended.
+    /// Reads all available bytes. Returns false if the connection has closed.
     pub(super) fn receive(&mut self) -> bool {
         let mut bytes = [0; 4096];
         loop {
@@ -58,7 +58,7 @@ impl Connection {
         }
     }
 
-    /// The next reply, if all of it has come.
+    /// Parses the next reply, if it has arrived completely.
     pub(super) fn next_reply(&mut self) -> Option<Reply> {
         if !self.received.ends_with(b"\r\n") {
             return None;
@@ -71,7 +71,7 @@ impl Connection {
     }
 }
 
-/// Appends a command, whose words stand apart in `text`, as the protocol wants it.
+/// Encodes the whitespace-separated command `text` as RESP, and appends it to `request`.
 pub(super) fn encode(text: &str, request: &mut String) {
     let _ = write!(request, "*{}\r\n", text.split_ascii_whitespace().count());
     for word in text.split_ascii_whitespace() {

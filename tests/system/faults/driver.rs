@@ -1,9 +1,8 @@
-//! Many clients over sockets, driven by one thread.
+//! Drives many clients from one thread.
 //!
-//! Each client is one owner and has one request on its way. When its connection ends it is dead, and
-//! another takes its place under another name; what the dead one held it holds until its lease is
-//! over, or until the caretaker releases it. The caretaker is a client of another kind: it looks who
-//! holds a lock and who waits for it, deletes one now and then, and hangs up for others.
+//! Each client is one owner with at most one request in flight. When its connection closes, the owner is *dead* and a
+//! new one replaces it. A dead owner's locks stay held until they expire or the *caretaker* releases them. The
+//! caretaker is an extra client that also inspects holders and queues, deletes locks, and disconnects clients.
 
 use std::fmt::Write;
 use std::io;
@@ -21,30 +20,30 @@ use testkit::random::Random;
 /// How many clients there are, besides the caretaker.
 const CLIENTS: usize = 48;
 
-/// The first lock that is shared at times.
+/// Locks from this index on are also requested in shared mode.
 const FIRST_SHARED: usize = LOCKS - 4;
 
-/// How many may have a lock together that is asked for with a limit.
+/// The `LIMIT` of permit requests.
 const LIMIT: usize = 3;
 
-/// How long a client rests when its server is not there.
+/// How long a client backs off when its server is unavailable.
 const REST: u64 = 3 * MS;
 
-/// How long a client rests when its server says that it grants nothing for a while.
+/// How long a client backs off after `QUIET` or `NOREPLICAS`.
 const LONG_REST: u64 = 500 * MS;
 
-/// How often the caretaker looks at something.
+/// The interval between the caretaker's requests.
 const ROUND: u64 = MS / 2;
 
-/// How long everybody has to end what it does.
+/// The timeout for all clients to finish at the end of a round.
 const DRAIN: u64 = 60_000 * MS;
 
-/// What a server may answer to a request that it does not carry out.
+/// The server behaviour that clients must expect in a scenario.
 #[derive(Clone, Copy)]
 pub(super) struct Manners {
-    /// Codes of errors, besides those of every run.
+    /// The allowed error codes, in addition to `DEADLOCK`.
     pub(super) errors: &'static [&'static str],
-    /// Whether locks lie on several servers, so that nobody can ask for two at once.
+    /// Whether the locks are spread over a cluster, which rules out multi-key requests.
     pub(super) is_cluster: bool,
 }
 
@@ -58,17 +57,17 @@ struct Held {
 }
 
 enum Request {
-    /// For these locks.
+    /// A lock command on `keys`.
     Lock {
         keys: Vec<usize>,
         kind: Kind,
     },
-    /// Who holds this lock and who waits for it, which are two replies.
+    /// `LOCK.INFO` followed by `LOCK.QUEUE`. `info` keeps the first reply until the second arrives.
     Look {
         key: usize,
         info: Option<Reply>,
     },
-    /// Releases the lock of one who is dead.
+    /// Releases a dead owner's lock.
     ReleaseFor {
         key: usize,
         owner: u32,
@@ -79,7 +78,7 @@ enum Request {
 }
 
 impl Request {
-    /// Any lock that it is about.
+    /// The request's first key, which is used for routing.
     fn key(&self) -> usize {
         match self {
             Self::Lock { keys, .. } => keys[0],
@@ -93,27 +92,27 @@ struct Pending {
     text: String,
     sent: u64,
     connection: usize,
-    /// Replies that come before its own.
+    /// The number of replies to skip first, such as that of `ASKING`.
     before: usize,
 }
 
 struct Client {
     owner: u32,
-    /// Places of its connections.
+    /// Indexes into `Driver::connections`.
     connections: Vec<usize>,
     pending: Option<Pending>,
     holds: Vec<Held>,
     rests_until: u64,
 }
 
-/// The clients of a run, and what is written down of them.
+/// The clients of a run and their recorded history.
 pub(super) struct Driver<'a> {
     stage: &'a Stage,
     manners: Manners,
     random: Random,
     poll: Poll,
     events: Events,
-    /// The connections with the clients that they belong to.
+    /// Each connection with the index of its client.
     connections: Vec<Option<(Connection, usize)>>,
     /// The caretaker is the last.
     clients: Vec<Client>,
@@ -123,11 +122,11 @@ pub(super) struct Driver<'a> {
     /// Replies that no server should give.
     odd: Vec<String>,
     is_draining: bool,
-    /// How many locks, one after the other, the caretaker has found free while everybody was idle.
+    /// How many consecutive locks the caretaker has found free while all clients were idle.
     found_free: usize,
     /// The next lock to look at.
     next_look: usize,
-    /// What the caretaker is to release.
+    /// Pairs of lock and dead owner for the caretaker to release.
     to_release: Vec<(usize, u32)>,
 }
 
@@ -162,7 +161,7 @@ impl<'a> Driver<'a> {
         Ok(driver)
     }
 
-    /// Lets everybody do something.
+    /// Runs one iteration: idle clients send a request, and available replies are processed.
     pub(super) fn turn(&mut self) {
         if self.stage.are_all_to_move() {
             (0..self.clients.len()).for_each(|index| self.die(index));
@@ -188,13 +187,13 @@ impl<'a> Driver<'a> {
         self.stage.count_done(self.history.ops.len() - before);
     }
 
-    /// How many requests have been written down.
+    /// The number of recorded requests.
     pub(super) fn done(&self) -> usize {
         self.history.ops.len()
     }
 
-    /// Lets everybody have what it waits for and give back what it has. What does not end is written
-    /// down as open. Returns what was written down since the last time, and odd replies.
+    /// Lets all clients finish waiting and release their locks. Requests that never finish are recorded as open.
+    /// Returns the history and the unexpected replies since the previous call.
     pub(super) fn drain(&mut self) -> (History, Vec<String>) {
         self.is_draining = true;
         self.found_free = 0;
@@ -221,7 +220,7 @@ impl<'a> Driver<'a> {
         u32::try_from(self.dead.len() - 1).unwrap()
     }
 
-    /// Has an idle client send something, if there is something for it.
+    /// Sends an idle client's next request, if it has one.
     fn act(&mut self, index: usize) {
         let request = if index == CLIENTS {
             Some(self.next_care())
@@ -354,8 +353,7 @@ impl<'a> Driver<'a> {
     ) -> (Request, String) {
         let client = &self.clients[index];
         let owner = owner_name(client.owner);
-        // No server of a cluster sees a cycle of waits that goes over several, and none looks for one that goes
-        // over permits.
+        // These waits need a timeout, since deadlock detection covers neither permits nor several cluster nodes.
         let is_bounded =
             matches!(mode, Mode::Limit(_)) || self.manners.is_cluster && !client.holds.is_empty();
         let ttl = self.ttl();
@@ -424,7 +422,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// The place of a client's connection to this port.
+    /// The index of a client's connection to `port`. Connects if there is none.
     fn connection(&mut self, index: usize, port: u16) -> Option<usize> {
         let open = self.clients[index].connections.iter().find(|place| {
             let connection = self.connections[**place].as_ref();
@@ -448,7 +446,7 @@ impl<'a> Driver<'a> {
         self.clients[index].rests_until = self.stage.clock.now() + REST;
     }
 
-    /// Takes what has come over a connection.
+    /// Reads and processes the available replies on a connection.
     fn receive(&mut self, place: usize) {
         let Some(Some((connection, index))) = self.connections.get_mut(place) else {
             return;
@@ -466,8 +464,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// The connection of a client has ended, or is ended now: it holds what it holds, and waits no
-    /// more.
+    /// Closes a client's connections, marks its owner as dead without releasing its locks, and assigns a new owner.
     fn die(&mut self, index: usize) {
         if let Some(pending) = self.clients[index].pending.take() {
             self.write_down(index, &pending, NEVER, Outcome::Unknown);
@@ -578,7 +575,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// What a client knows now.
+    /// Updates the client's view of its holds from a reply.
     fn learn(&mut self, index: usize, keys: &[usize], kind: Kind, outcome: Outcome) {
         let holds = &mut self.clients[index].holds;
         for key in keys {
@@ -610,7 +607,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// A request was not carried out.
+    /// Records an error reply, and follows the redirect or backs off as needed.
     fn take_error(&mut self, index: usize, pending: Pending, returned: u64, reply: &Reply) {
         let code = reply.error_code().unwrap_or_default();
         let is_known = matches!(code, "DEADLOCK") || self.manners.errors.contains(&code);
@@ -635,7 +632,7 @@ impl<'a> Driver<'a> {
                 let port = named.unwrap_or_else(|| self.stage.port(key));
                 let is_look = matches!(request, Request::Look { .. });
                 if is_look {
-                    // The reply to the second half of it would come, too.
+                    // Close the connection to discard the pending `LOCK.QUEUE` reply.
                     self.close(index, connection);
                 } else if code == "MOVED" && named.is_none() {
                     self.rest(index);
@@ -648,14 +645,14 @@ impl<'a> Driver<'a> {
             "DEADLOCK" | "OOM" | "QUEUEFULL" => {}
             "QUIET" | "NOREPLICAS" => self.clients[index].rests_until = returned + LONG_REST,
             _ => {
-                // It is not the server to ask, or not yet.
+                // The server is not the primary, or is not ready yet.
                 self.close(index, connection);
                 self.rest(index);
             }
         }
     }
 
-    /// Ends one connection of a client that has no request on its way.
+    /// Closes one connection of an idle client.
     fn close(&mut self, index: usize, place: usize) {
         self.connections[place] = None;
         self.clients[index]
@@ -663,7 +660,7 @@ impl<'a> Driver<'a> {
             .retain(|other| *other != place);
     }
 
-    /// What the caretaker has seen of a lock.
+    /// Processes the caretaker's observation of a lock: schedules releases for dead holders and records the queue.
     fn look(&mut self, key: usize, sent: u64, returned: u64, info: &Reply, queue: &Reply) {
         let owners = info.field("owners").items();
         let names = owners.chunks(2).map(|owner| &owner[0]);
@@ -737,7 +734,7 @@ fn owner_name(owner: u32) -> String {
     format!("o{owner}")
 }
 
-/// The owner that a server names.
+/// Parses an owner name such as `o7` into its number.
 fn owner_of(reply: &Reply) -> Option<u32> {
     reply.as_text().strip_prefix('o')?.parse().ok()
 }

@@ -1,7 +1,7 @@
-//! What is written down of a run: what each client asked for and was told, and when.
+//! The recorded history of a run: each request with its reply and timing.
 //!
-//! All times are nanoseconds of one monotonic clock. A request runs in the server at some moment between
-//! the time at which it was sent and the time at which its reply was read.
+//! All times are nanoseconds on one monotonic clock. The server executes a request at some point between its send time
+//! and the time at which its reply was read.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ impl Clock {
     }
 }
 
-/// A millisecond in the unit of all times.
+/// One millisecond in nanoseconds.
 pub(super) const MS: u64 = 1_000_000;
 
 /// A time that never comes.
@@ -29,11 +29,9 @@ pub(super) const NEVER: u64 = u64::MAX;
 /// How a request wants to hold its lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Alone.
     Exclusive,
-    /// Beside any number.
     Shared,
-    /// As one of so many.
+    /// Shared among at most this many holders.
     Limit(usize),
 }
 
@@ -45,7 +43,7 @@ pub(super) enum Kind {
         is_reentrant: bool,
         /// In milliseconds.
         ttl: u64,
-        /// How long it is content to wait, in milliseconds; 0 is for ever.
+        /// The `BLOCK` timeout in milliseconds. 0 means no timeout.
         block: Option<u64>,
     },
     /// Ends one hold.
@@ -53,16 +51,16 @@ pub(super) enum Kind {
     Renew {
         ttl: u64,
     },
-    /// Runs something under a token.
+    /// Runs a command with `LOCK.GUARD`.
     Guard,
     /// Adds a hold to the grant whose token it names.
     Reenter {
         ttl: u64,
     },
-    /// The copy of an acquire that was answered with the token. It starts the lease anew.
+    /// The retry of an acquire that returned the token. It restarts the lease.
     Claim {
         ttl: u64,
-        /// Whether another server may have made the grant. Only that one can shorten its lease.
+        /// Whether another server may have made the grant. A claim shortens the lease only on the granting server.
         is_inherited: bool,
     },
     /// Tests the connection that asked for `WATCHDOG`. The holder relies on its lock while that is open.
@@ -76,18 +74,18 @@ pub(super) enum Kind {
     },
 }
 
-/// What a client was told.
+/// The result of a request, as seen by its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Nothing before its connection ended: nobody knows what became of it.
+    /// The connection closed before the reply, so the request may or may not have run.
     Unknown,
-    /// Nothing at all, although the server was there.
+    /// No reply ever arrived, although the server was up.
     Open,
-    /// It has the lock, under this token.
+    /// The lock was granted with this token.
     Granted(i64),
-    /// It has not got the lock.
+    /// The lock was not granted.
     Nil,
-    /// 1, 0 or -1; of a guard 1 or 0.
+    /// 1, 0 or -1 from a release or renewal. For a guard, 1 if it ran and 0 if not.
     Answer(i64),
     /// The value of a counter, or the length of a lease.
     Value(i64),
@@ -95,7 +93,7 @@ pub(super) enum Outcome {
     Refused,
 }
 
-/// A request for one lock. One for several is written down once for each.
+/// A request for one lock. A multi-key request is recorded once per lock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Op {
     pub(super) owner: u32,
@@ -105,7 +103,7 @@ pub(super) struct Op {
     /// [`NEVER`] if there was no reply.
     pub(super) returned: u64,
     pub(super) outcome: Outcome,
-    /// Whether it was sent for an owner whose connection is gone, by somebody else.
+    /// Whether another client sent the request on behalf of a disconnected owner.
     pub(super) is_for_dead: bool,
 }
 
@@ -118,7 +116,7 @@ pub(super) struct Look {
     pub(super) queue: Vec<u32>,
 }
 
-/// Something that may end holds against the will of their owners: of one lock, or of all.
+/// A fault that may end holds between `from` and `to`: on one lock, or on all if `key` is `None`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Break {
     pub(super) key: Option<usize>,
@@ -126,7 +124,7 @@ pub(super) struct Break {
     pub(super) to: u64,
 }
 
-/// The server's clock was set ahead between these times, by so much. Leases end earlier by it.
+/// A forward jump of the server's clock between `from` and `to`, which shortens leases by `by`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leap {
     pub(super) from: u64,
@@ -141,7 +139,7 @@ pub(super) struct Loss {
     pub(super) to: u64,
 }
 
-/// A whole run. The requests of one owner stand in the order in which they were sent.
+/// A whole run. Each owner's requests are in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) ops: Vec<Op>,

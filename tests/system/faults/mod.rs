@@ -1,18 +1,15 @@
-//! Faults: nothing is lost, nothing is doubled, and nobody is let in, whatever happens to servers and
-//! to clients.
+//! Fault injection: the lock guarantees must hold while servers and clients fail.
 //!
-//! Many clients use a few locks while faults are made. What they asked for and what they were told is
-//! a history, and [`check`] looks whether it can be true of locks that keep their promises. `planted`
-//! shows that it finds what is wrong.
-//! `docs/contributing/testing.md` says what is promised in each class of faults.
+//! Many clients compete for a few locks while faults are injected. Their requests and replies form a history, which
+//! [`check`] verifies. `planted` tests the checker itself. `docs/contributing/testing.md` lists the guarantees for each
+//! class of fault.
 //!
-//! - `REDIS_LOCK_SEED`: the random choices of a run, as a failure shows it. How the requests meet in
-//!   the server is not repeated by it.
-//! - `REDIS_LOCK_OPERATIONS`: how many requests are sent in each test, as `100000`, or with other
-//!   numbers for some servers, as `100000 valkey-9.1=1000000`.
-//! - `REDIS_LOCK_RESULTS`: a file to which each test adds a line with what it did and found.
+//! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. It does not reproduce the interleaving in the server.
+//! - `REDIS_LOCK_OPERATIONS`: the number of requests per test, as `100000`, or with overrides for some servers, as
+//!   `100000 valkey-9.1=1000000`.
+//! - `REDIS_LOCK_RESULTS`: a file to which each test appends a line of results.
 //!
-//! `make torture` is a long run. The machine's clock must not be set meanwhile.
+//! `make torture` is a long run. Do not change the machine's clock while it runs.
 
 mod check;
 #[cfg(target_os = "linux")]

@@ -1,5 +1,4 @@
-//! What is wrong in a history is found: each of these was made by hand, and one thing in it should
-//! not be. Beside each stands one that is alike and right.
+//! Tests of the checker: synthetic histories with one planted violation, and similar valid ones.
 
 mod crossed;
 
@@ -9,7 +8,7 @@ use super::history::{Break, History, Kind, Leap, Look, MS, Mode, NEVER, Op, Outc
 /// A long lease, in milliseconds.
 const TTL: u64 = 1_000;
 
-/// A history that is being made up. Times are in milliseconds.
+/// Builds a synthetic history. Times are in milliseconds.
 #[derive(Default)]
 struct Script(History);
 
@@ -71,7 +70,7 @@ impl Script {
         self
     }
 
-    /// What is found to be wrong.
+    /// The rules that the checker reports as broken.
     fn rules(&self) -> Vec<Rule> {
         check(&self.0)
             .into_iter()
@@ -111,7 +110,7 @@ fn a_grant_in_the_middle_of_a_hold_whose_own_end_nobody_knows() {
         .grant(2, Mode::Exclusive, 1, 5, 11)
         .renew(2, 1, 20, -1);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
-    // The release may have been carried out before.
+    // A release without a reply may have run before the second grant.
     let mut right = script();
     right.alone(1, 0, 10);
     right.op(1, Kind::Release, (4, NEVER), Outcome::Unknown);
@@ -137,7 +136,7 @@ fn a_renewal_that_did_not_renew() {
         .renew(1, TTL, 900, 1)
         .alone(2, TTL + 100, 11);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
-    // It can make the lease shorter as well.
+    // A renewal can also shorten the lease.
     let mut right = script();
     right.alone(1, 0, 10).renew(1, 10, 100, 1).alone(2, 200, 11);
     assert_eq!(right.rules(), []);
@@ -202,7 +201,7 @@ fn a_token_that_falls() {
     let mut wrong = script();
     wrong.alone(1, 0, 10).release(1, 2, 1).alone(2, 4, 10);
     assert_eq!(wrong.rules(), [Rule::Token]);
-    // Nobody knows which of two that overlap was first.
+    // Concurrent requests may have been granted in either order.
     let mut right = script();
     right.op(
         1,
@@ -227,7 +226,7 @@ fn a_reentry_with_another_token() {
     let mut right = script();
     right.alone(1, 0, 10).again(1, 5, 10);
     assert_eq!(right.rules(), []);
-    // After the lease it is a new hold.
+    // After the lease has expired, a new token is correct.
     let mut right = script();
     right.alone(1, 0, 10).again(1, TTL + 5, 11);
     assert_eq!(right.rules(), []);
@@ -293,7 +292,7 @@ fn one_who_overtakes_in_the_queue() {
     wrong.wait(3, (3, 22), early).release(3, 24, 1);
     wrong.look(10, &[2, 3]);
     assert_eq!(wrong.rules(), [Rule::Order]);
-    // Nobody saw who stood first.
+    // Without an observation of the queue, the order is unknown.
     wrong.0.looks.clear();
     assert_eq!(wrong.rules(), []);
 }
@@ -305,7 +304,7 @@ fn one_who_comes_later_and_is_granted_before_those_in_the_queue() {
     wrong.wait(2, (2, 30), Outcome::Granted(12));
     wrong.look(10, &[2]).alone(3, 21, 11).release(3, 23, 1);
     assert_eq!(wrong.rules(), [Rule::Order]);
-    // Who was not granted was not overtaken.
+    // A waiter that timed out does not count as overtaken.
     let mut right = script();
     right.alone(1, 0, 10).release(1, 20, 1);
     right.wait(2, (2, 30), Outcome::Nil);
@@ -328,11 +327,11 @@ fn a_hold_that_may_have_been_ended_is_not_a_definite_one() {
         right.alone(1, 0, 10).ended_by_hand(key, 5).alone(2, 8, 11);
         right.release(1, 12, 0);
         assert_eq!(right.rules(), []);
-        // What it may have ended was there before.
+        // A fault cannot end a hold that began after it.
         let mut wrong = script();
         wrong.ended_by_hand(key, 5).alone(1, 8, 10).alone(2, 12, 11);
         assert_eq!(wrong.rules(), [Rule::Overlap]);
-        // It has not ended a hold that is found afterwards.
+        // A successful renewal proves that the hold survived the fault.
         let mut wrong = script();
         wrong.alone(1, 0, 10).ended_by_hand(key, 5);
         wrong.renew(1, TTL, 10, 1).alone(2, 20, 11);

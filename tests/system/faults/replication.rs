@@ -1,4 +1,4 @@
-//! Faults of a primary and its replica: full copies under load, and replicas that take over.
+//! Replication faults: full resyncs under load, and failovers.
 
 use super::driver::Manners;
 use super::run::run;
@@ -7,13 +7,13 @@ use super::stage::Stage;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// A server that is a replica now, sends those away who wait, and may be loading its copy.
+/// The errors of a server that has been demoted and may be resyncing.
 const DEMOTED: Manners = Manners {
     errors: &["READONLY", "UNBLOCKED", "LOADING", "MASTERDOWN"],
     is_cluster: false,
 };
 
-/// Gives a server a new replica again and again.
+/// Repeatedly attaches a new replica under load, and checks that it gets the primary's data.
 fn full_copy(class: &str, flavour: Flavour, is_diskless: &str) {
     let primary = Server::build(flavour)
         .config("repl-diskless-sync", is_diskless)
@@ -31,7 +31,7 @@ fn full_copy(class: &str, flavour: Flavour, is_diskless: &str) {
     nobody_waits(&primary);
 }
 
-/// Whether a server is a primary that has this replica, in sync.
+/// Whether the server is a primary with an online replica.
 fn has_replica(server: &Server) -> bool {
     let info = server.info("replication");
     info["role"] == "master"
@@ -49,7 +49,7 @@ on_every_server! {
         full_copy("full copy, by disk", flavour, "no");
     }
 
-    /// The primary waits until the replica has everything, and nothing is granted meanwhile.
+    /// `FAILOVER` pauses writes until the replica has caught up, so no lock is lost.
     fn failover(flavour) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();
@@ -66,7 +66,7 @@ on_every_server! {
         nobody_waits(&pair.0);
     }
 
-    /// What had not reached the replica is lost, as any write would be.
+    /// Grants that have not reached the replica are lost, like any other write.
     fn promotion(flavour) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();

@@ -1,4 +1,4 @@
-//! One run: clients, faults, and what is found in the end.
+//! Runs one fault scenario: drives the clients, injects the faults and checks the history.
 
 use std::env;
 use std::fmt::Write as _;
@@ -16,10 +16,10 @@ use testkit::random::Random;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server};
 
-/// How many requests are sent if nobody says otherwise.
+/// The default number of requests.
 const OPERATIONS: usize = 2_000;
 
-/// How many requests are sent before the history is looked at and begins anew.
+/// Requests per round. The history is checked and cleared after each round.
 const ROUND: usize = 100_000;
 
 /// How many faults there are at least in each round.
@@ -32,24 +32,24 @@ pub(super) const COLUMNS: &str =
 /// How many violations a failure shows.
 const SHOWN: usize = 5;
 
-/// How many requests lie between two faults: more in a long run, so that it has time for both.
+/// The number of requests between two faults. It grows with the run, so that faults do not take up all the time.
 pub(super) fn pace(flavour: Flavour) -> usize {
     (flavour.operations(OPERATIONS) / 200).max(300)
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Default)]
 struct Findings {
     operations: usize,
     grants: usize,
     faults: usize,
-    /// Holds that a fault ended which is known to do so.
+    /// The number of holds ended by faults that are allowed to end them.
     ended: usize,
     violations: Vec<Violation>,
     odd: Vec<String>,
 }
 
-/// Runs clients on a server and makes faults on it.
+/// Runs a scenario on a single new server.
 pub(super) fn on_one(
     class: &str,
     flavour: Flavour,
@@ -64,8 +64,7 @@ pub(super) fn on_one(
     nobody_waits(&server);
 }
 
-/// Runs clients on a stage, makes a fault again and again, and looks at all that happened. A fault
-/// is over and healed when `fault` returns.
+/// Runs the clients, calls `fault` repeatedly, and checks the history. `fault` must undo its damage before it returns.
 pub(super) fn run(
     class: &str,
     flavour: Flavour,
@@ -94,7 +93,7 @@ pub(super) fn run(
     findings.assert_none();
 }
 
-/// Lets clients send so many requests while faults are made. Returns how many were made.
+/// Injects faults until the clients have sent `target` requests. Returns the number of faults.
 fn drive(
     driver: &mut Driver<'_>,
     stage: &Stage,
@@ -129,14 +128,14 @@ impl Findings {
         self.violations.extend(check(&history));
         self.odd.extend(odd);
         if self.violations.is_empty() {
-            // What would be wrong if the faults had no right to end a hold.
+            // Count the holds that faults ended, by checking again without excusing them.
             history.breaks.retain(|of| of.key.is_some());
             history.leaps.clear();
             self.ended += check(&history).len();
         }
     }
 
-    /// Appends a row to the file of results, if one is wanted.
+    /// Appends a row to the file named by `REDIS_LOCK_RESULTS`, if set.
     fn record(&self, class: &str, flavour: Flavour, start: Instant, seed: u64) {
         let Ok(path) = env::var("REDIS_LOCK_RESULTS") else {
             return;

@@ -1,4 +1,4 @@
-//! Three sentinels watch a primary and its replica, and clients follow what they say.
+//! Failovers of a primary and its replica under three Sentinels.
 
 use super::driver::Manners;
 use super::run::run;
@@ -17,23 +17,23 @@ const FAILED_OVER: Manners = Manners {
     is_cluster: false,
 };
 
-/// The settings of `docs/failures.md`, with times that are over soon.
+/// The settings of `docs/failures.md`, with shorter times.
 const SAFE: [(&str, &str); 3] = [
     ("lock.max-ttl", "2000"),
     ("min-replicas-to-write", "1"),
     ("min-replicas-max-lag", "1"),
 ];
 
-/// What becomes of a primary.
+/// How the primary is taken out of service.
 #[derive(Clone, Copy)]
 enum Fate {
     Killed,
-    /// The replica is promoted first, and the old primary is told afterwards.
+    /// `SENTINEL FAILOVER`, which promotes the replica before it demotes the primary.
     Replaced,
 }
 
-/// Replaces the primary again and again. Without settings what the replica did not get is lost. With
-/// [`SAFE`] ones nobody may get a lock before the lease of its lost holder is over.
+/// Fails over repeatedly. With no `settings`, unreplicated locks may be lost. With [`SAFE`], a lost lock must not be
+/// granted again before its lease ends.
 fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)]) {
     let build = || {
         let server = Server::build(flavour);
@@ -81,8 +81,8 @@ fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)
     assert!(says(&primary, "lock_waiters:0"), "somebody waits");
 }
 
-/// Whether `INFO lock` has this line. Sentinels end the connections of all clients, that of
-/// [`Server::call`] too, when they make a server something else.
+/// Whether `INFO lock` contains `line`. Avoids [`Server::call`], since Sentinel closes that connection when it changes
+/// the server's role.
 fn says(server: &Server, line: &str) -> bool {
     let info = server.raw().call("INFO lock");
     info.as_text().lines().any(|other| other == line)

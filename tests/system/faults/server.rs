@@ -1,4 +1,4 @@
-//! Faults of one server: it is killed, saved and loaded, paused, without memory, configured.
+//! Faults on a single server: crashes, reloads, pauses, memory shortage and configuration changes.
 
 use super::driver::Manners;
 use super::run::{on_one, run};
@@ -6,13 +6,13 @@ use super::stage::Stage;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server, ServerBuilder, on_every_server};
 
-/// Nothing but what locks answer.
+/// Allows no errors other than `DEADLOCK`.
 pub(super) const STRICT: Manners = Manners {
     errors: &[],
     is_cluster: false,
 };
 
-/// A server that is not there for a while.
+/// Also allows `LOADING`, for a server that restarts or reloads.
 const LOADING: Manners = Manners {
     errors: &["LOADING"],
     is_cluster: false,
@@ -40,12 +40,12 @@ fn set(server: &Server, name: &str, value: &str) {
 }
 
 on_every_server! {
-    /// What the others are compared with.
+    /// The baseline for the other scenarios.
     fn no_fault(flavour) {
         on_one("no fault", flavour, STRICT, |_, _| {});
     }
 
-    /// A file that has each write before it is answered.
+    /// Each write is synced before its reply, so no hold may be lost.
     fn kill_with_aof_always(flavour) {
         let builder = Server::build(flavour)
             .config("appendonly", "yes")

@@ -1,4 +1,4 @@
-//! What the thread that drives the clients and the one that makes the faults share.
+//! State shared between the client thread and the fault injection thread.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -8,7 +8,7 @@ use super::run::pace;
 use testkit::waiters::LONG;
 use testkit::{Server, wait_until};
 
-/// How many locks there are. The last of them are shared at times.
+/// The number of locks. The last few are also used in shared mode.
 pub(super) const LOCKS: usize = 16;
 
 pub(super) struct Stage {
@@ -17,7 +17,7 @@ pub(super) struct Stage {
     ports: [AtomicU16; LOCKS],
     breaks: Mutex<Vec<Break>>,
     leaps: Mutex<Vec<Leap>>,
-    /// Where all clients are to go once they have hung up, or 0 while they may stay where they are.
+    /// The port to which all clients must reconnect, or 0 if no move is pending.
     moves_to: AtomicU16,
     /// How many requests have ended.
     done: AtomicUsize,
@@ -29,7 +29,7 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// A stage on which all locks are on this server.
+    /// Creates a stage with all locks on `server`.
     pub(super) fn new(server: &Server) -> Self {
         Self {
             clock: Clock::start(),
@@ -44,22 +44,22 @@ impl Stage {
         }
     }
 
-    /// Where clients go for this lock.
+    /// The port of the server that has lock `key`.
     pub(super) fn port(&self, key: usize) -> u16 {
         self.ports[key].load(Ordering::Relaxed)
     }
 
-    /// Clients go there for this lock from now on.
+    /// Routes future requests for lock `key` to `port`.
     pub(super) fn send_to(&self, key: usize, port: u16) {
         self.ports[key].store(port, Ordering::Relaxed);
     }
 
-    /// Clients go to this server for all locks from now on.
+    /// Routes future requests for all locks to `port`.
     pub(super) fn send_all_to(&self, port: u16) {
         (0..LOCKS).for_each(|key| self.send_to(key, port));
     }
 
-    /// Does something that may end any hold.
+    /// Runs `fault`, and records that it may have ended any hold.
     pub(super) fn may_end_holds<R>(&self, fault: impl FnOnce() -> R) -> R {
         let from = self.clock.now();
         let result = fault();
@@ -69,9 +69,8 @@ impl Stage {
         result
     }
 
-    /// Has all clients hang up, as they would when they see that their server is gone, and waits
-    /// until they have. From then on they go to another one for all locks. So none of them brings
-    /// to the next server what only the last one knew, and no two servers have clients at once.
+    /// Makes all clients disconnect and switch to `port`, and waits until they have. So no client carries an
+    /// unreplicated hold to the new server, and the two servers never have clients at the same time.
     pub(super) fn move_all_to(&self, port: u16) {
         self.moves_to.store(port, Ordering::Release);
         wait_until("the clients to hang up", || !self.are_all_to_move());
@@ -82,13 +81,13 @@ impl Stage {
         self.moves_to.load(Ordering::Acquire) != 0
     }
 
-    /// All clients have hung up.
+    /// Completes a pending move. The driver calls this once all clients have disconnected.
     pub(super) fn have_hung_up(&self) {
         self.send_all_to(self.moves_to.load(Ordering::Acquire));
         self.moves_to.store(0, Ordering::Release);
     }
 
-    /// Does something that sets the clock of the server ahead by so many milliseconds.
+    /// Runs `fault`, and records that it advanced the server's clock by `ms` milliseconds.
     pub(super) fn set_clock_ahead(&self, ms: u64, fault: impl FnOnce()) {
         let from = self.clock.now();
         fault();
@@ -111,12 +110,12 @@ impl Stage {
         self.ttl
     }
 
-    /// Lets the clients do something between two faults.
+    /// Waits for the usual number of requests between two faults.
     pub(super) fn let_clients_work(&self) {
         self.wait_for_requests(self.pace);
     }
 
-    /// Waits until so many more requests have ended, for as long as any end.
+    /// Waits for `count` more requests to finish, or for the round to end. Panics if the clients make no progress.
     pub(super) fn wait_for_requests(&self, count: usize) {
         let mut done = self.done.load(Ordering::Relaxed);
         let end = done + count;
@@ -128,7 +127,7 @@ impl Stage {
         }
     }
 
-    /// Waits until so many milliseconds have passed.
+    /// Waits for `ms` milliseconds.
     pub(super) fn wait_for_time(&self, ms: u64) {
         let end = self.clock.now() + ms * super::history::MS;
         wait_until("time to pass", || self.clock.now() >= end);
@@ -147,7 +146,7 @@ impl Stage {
     }
 }
 
-/// The longest lease that the server allows, or one that does not run out.
+/// The server's `lock.max-ttl`, or `LONG` if it has no limit.
 fn longest_ttl(server: &Server) -> u64 {
     let setting = server.call("CONFIG GET lock.max-ttl");
     match setting.items()[1].as_text().parse() {

@@ -1,4 +1,4 @@
-//! Faults of processes that stand still: a server, and clients for longer than their lease.
+//! Suspended processes (`SIGSTOP`): a server, or a client for longer than its lease.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,10 +9,10 @@ use super::run::on_one;
 use super::server::STRICT;
 use testkit::{Server, on_every_server, pause, wait_until};
 
-/// What a client that stands still asks for, in milliseconds.
+/// The ttl that the suspended client requests, in milliseconds.
 const TTL: u64 = 20;
 
-/// A client that is a process of its own.
+/// A client in a separate process, so that it can be suspended.
 struct Process {
     child: Child,
     output: PathBuf,
@@ -35,7 +35,7 @@ impl Process {
         writeln!(input, "{command}").expect("a client that listens");
     }
 
-    /// The whole lines that it has written so far. It leaves an empty one after an error.
+    /// The client's complete output lines so far, without the empty line that follows an error.
     fn lines(&self) -> Vec<String> {
         let output = fs::read_to_string(&self.output).expect("a client's output");
         let whole = output.rsplit_once('\n').map_or("", |(whole, _)| whole);
@@ -43,7 +43,7 @@ impl Process {
         lines.map(str::to_owned).collect()
     }
 
-    /// The line of that number. It waits until there is one.
+    /// Waits for the output line at `index`, and returns it.
     fn line(&self, index: usize) -> String {
         wait_until("a client's output", || self.lines().len() > index);
         self.lines().swap_remove(index)
@@ -58,7 +58,8 @@ impl Drop for Process {
     }
 }
 
-/// Whether an owner waits for a lock or has it. In this order, since it may be granted in between.
+/// Whether `owner` waits for or holds `key`. Reads the queue first, so that a grant between the two reads is not
+/// missed.
 fn is_there(server: &Server, key: &str, owner: &str) -> bool {
     let queue = server.call(("LOCK.QUEUE", key, "COUNT", 1_000));
     let info = server.call(("LOCK.INFO", key));
@@ -81,7 +82,7 @@ on_every_server! {
         });
     }
 
-    /// What it believes to have is somebody else's by then. Stopped with the lock, and while it waits.
+    /// A client is suspended, while holding or waiting, until its lease has expired. Its token must then be rejected.
     fn client_stands_still(flavour) {
         let mut turn = 0;
         on_one("SIGSTOP of a client", flavour, STRICT, move |server, stage| {

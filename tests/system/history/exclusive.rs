@@ -1,8 +1,8 @@
-//! Many clients at once: whatever happens in between, what they are told fits together.
+//! Checks that the replies to many concurrent clients of exclusive locks are consistent.
 //!
-//! One thread drives all connections, so that all it sends and reads is in one order, counted in
-//! steps. A request runs in the server at some moment between the step that sent it and the one
-//! that read its reply. All that is claimed here holds whenever in between that was.
+//! One thread drives all connections, so sends and reads have a total order, counted in steps. The server runs a
+//! request at some point between the step that sent it and the step that read its reply. Every assertion holds for any
+//! such point.
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem;
@@ -11,7 +11,6 @@ use testkit::random::Random;
 use testkit::waiters::{LONG, nobody_waits, unload};
 use testkit::{Raw, Reply, Server, on_every_server, wait_until};
 
-/// The locks.
 const LOCKS: [&str; 3] = ["k0", "k1", "k2"];
 
 /// What a client knows of its hold of a lock.
@@ -19,8 +18,8 @@ const LOCKS: [&str; 3] = ["k0", "k1", "k2"];
 struct Hold {
     token: i64,
     count: i64,
-    /// Whether it cannot have lost the lock: its lease is long, it has begun no release of its last
-    /// hold, and nobody has touched the key.
+    /// Whether the client definitely still holds the lock: the lease is long, its last release has not been sent, and
+    /// no other client has modified the key.
     is_firm: bool,
 }
 
@@ -44,11 +43,11 @@ struct Request {
     step: usize,
     lock: usize,
     kind: Kind,
-    /// The hold when it was sent.
+    /// The client's hold at the time of sending.
     hold: Option<Hold>,
-    /// The highest token that had been seen when it was sent.
+    /// The highest token seen at the time of sending.
     highest: i64,
-    /// How `CLIENT UNBLOCK` was called for it.
+    /// `ERROR` or `TIMEOUT`, if `CLIENT UNBLOCK` ended this request.
     unblocked: Option<&'static str>,
 }
 
@@ -59,23 +58,23 @@ struct Client {
     request: Option<Request>,
 }
 
-/// The clients of one server, and all that they were told.
+/// The clients of one server, and the state derived from their replies.
 struct History<'a> {
     server: &'a Server,
-    /// The connection of those who hold nothing.
+    /// The connection for administrative commands.
     control: Raw,
     random: &'a mut Random,
     clients: Vec<Client>,
     dead: Vec<Owner>,
-    /// The connections that were closed without telling the server.
+    /// The ids of connections closed by the client, which the server may not have noticed yet.
     hung_up: HashSet<i64>,
     step: usize,
-    /// The last step in which somebody who does not hold a lock changed its key.
+    /// For each lock, the last step in which the control connection modified its key.
     touched: [usize; LOCKS.len()],
     highest: i64,
     /// The tokens of all grants, by lock and by the step of the request.
     grants: BTreeMap<(usize, usize), i64>,
-    /// The steps of the requests that stood in the queue of a lock in a step, in order.
+    /// Observed queues: the lock, the step of the observation, and the send step of each waiter in order.
     queues: Vec<(usize, usize, Vec<usize>)>,
 }
 
@@ -113,7 +112,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Lets something happen. False when it came to nothing because no client is free for it.
+    /// Performs one random action. Returns false if there was nothing to do.
     fn act(&mut self) -> bool {
         self.read_replies();
         self.step += 1;
@@ -130,7 +129,7 @@ impl<'a> History<'a> {
                 let is_idle = |index: &usize| self.clients[*index].request.is_none();
                 let idle: Vec<usize> = (0..self.clients.len()).filter(is_idle).collect();
                 if idle.is_empty() {
-                    // Perhaps all of them wait for one who is dead.
+                    // All clients may be waiting for a dead owner's lock.
                     self.look_at_holder(lock);
                     return false;
                 }
@@ -141,7 +140,7 @@ impl<'a> History<'a> {
         true
     }
 
-    /// Has an idle client send something.
+    /// Sends a random request from an idle client.
     fn ask(&mut self, index: usize) {
         let held = |lock: &usize| self.clients[index].owner.holds[*lock].is_some();
         let (held, others): (Vec<usize>, Vec<usize>) = (0..LOCKS.len()).partition(held);
@@ -213,7 +212,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Takes all replies that are there.
+    /// Reads and checks all available replies.
     fn read_replies(&mut self) {
         for index in 0..self.clients.len() {
             let client = &mut self.clients[index];
@@ -225,7 +224,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Looks whether a reply fits to all that is known.
+    /// Checks a reply against the known state, and updates that state.
     fn check(&mut self, index: usize, request: Request, reply: &Reply) {
         let lock = request.lock;
         let what = format!("{request:?}: {reply:?}");
@@ -260,7 +259,7 @@ impl<'a> History<'a> {
                             "{what}"
                         );
                     }
-                    // Nobody waits for one who holds nothing.
+                    // An owner that holds nothing cannot be part of a deadlock.
                     Some("DEADLOCK") => assert!(holds_any, "{what}"),
                     Some("UNBLOCKED") => assert_eq!(request.unblocked, Some("ERROR"), "{what}"),
                     _ => panic!("{what}"),
@@ -291,8 +290,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Runs a command that may end any hold of a lock, and others in the same turn of the server.
-    /// Returns the last reply.
+    /// Pipelines `commands`, which may end any hold of `lock`. Returns the last reply.
     fn touch(&mut self, lock: usize, commands: &[String]) -> Reply {
         self.touched[lock] = self.step;
         for owner in self
@@ -309,8 +307,8 @@ impl<'a> History<'a> {
         self.control.pipeline(commands).pop().unwrap()
     }
 
-    /// Deletes a lock, has it passed on at once, and does this to a client in the same turn, which
-    /// is one that waits for it if there is any.
+    /// Deletes a lock, forces its hand-over, and applies `command` to a client, all in one pipeline. Prefers a client
+    /// that waits for the lock.
     fn pass_on_and(&mut self, lock: usize, command: &str) -> (usize, Reply) {
         let waits = |index: &usize| {
             self.clients[*index]
@@ -335,7 +333,7 @@ impl<'a> History<'a> {
 
     /// Unblocks a client.
     fn unblock(&mut self, lock: usize) {
-        // Redis 7.0 may answer nothing to the other form: see the tests of leaving.
+        // Redis 7.0 may send no reply after `TIMEOUT`: see `tests/server/queue/disconnects.rs`.
         let forms = ["ERROR", "TIMEOUT"];
         let forms = if self.server.flavour().is("redis-7.0") {
             &forms[..1]
@@ -356,14 +354,14 @@ impl<'a> History<'a> {
         self.replace(index);
     }
 
-    /// Ends a connection, whatever it is doing.
+    /// Closes a random client's connection.
     fn hang_up(&mut self) {
         let index = self.random.below(self.clients.len());
         self.hung_up.insert(self.clients[index].id);
         self.replace(index).close();
     }
 
-    /// Has another client take the place of one that is dead.
+    /// Replaces a dead client with a new one, and returns the old connection.
     fn replace(&mut self, index: usize) -> Raw {
         let client = self.new_client();
         let client = mem::replace(&mut self.clients[index], client);
@@ -371,7 +369,8 @@ impl<'a> History<'a> {
         client.raw
     }
 
-    /// Looks who holds a lock. For one who is dead it releases the lock. False if nobody does.
+    /// Checks a lock's holder against the known holds, and releases it if the holder is dead. Returns whether it was
+    /// held.
     fn look_at_holder(&mut self, lock: usize) -> bool {
         let info = self.server.call(("LOCK.INFO", LOCKS[lock]));
         let owners = info.field("owners").items();
@@ -398,7 +397,7 @@ impl<'a> History<'a> {
         name.is_some()
     }
 
-    /// Looks who waits for a lock, among whom is nobody who is known to be gone.
+    /// Records a lock's queue, and asserts that it contains no killed client.
     fn look_at_queue(&mut self, lock: usize) {
         let queue = self
             .server
@@ -418,7 +417,7 @@ impl<'a> History<'a> {
         self.queues.push((lock, self.step, waiting));
     }
 
-    /// Lets everybody have what it waits for, and give back what it has.
+    /// Lets all clients finish waiting and release their locks.
     fn drain(&mut self) {
         wait_until("every queue to drain", || {
             self.read_replies();
@@ -437,8 +436,7 @@ impl<'a> History<'a> {
         });
     }
 
-    /// Looks whether those who stood in a queue were granted in its order, and before all those who
-    /// asked later.
+    /// Checks that observed waiters were granted in queue order, and before any later request.
     fn check_order(&self) {
         for (lock, step, waiting) in &self.queues {
             let tokens = waiting
@@ -456,7 +454,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Lets so much happen, up to the end.
+    /// Performs `actions` random actions, and then the final checks.
     fn run(mut self, actions: usize) {
         for _ in 0..actions {
             wait_until("a client that can do something", || self.act());
@@ -469,7 +467,7 @@ impl<'a> History<'a> {
 }
 
 on_every_server! {
-    /// `redisson#4706`, `redisson#4822`: holds that nobody has any more.
+    /// `redisson#4706`, `redisson#4822`: leaked holds that belonged to no client.
     fn what_many_clients_are_told_fits_together(flavour) needs(cross_slot) {
         let mut random = Random::new();
         let server = Server::build(flavour)
@@ -488,13 +486,13 @@ on_every_server! {
         History::new(&server, &mut random, 4).run(300);
         let before = used_memory();
         History::new(&server, &mut random, 16).run(3_000);
-        // The server keeps up to eight clients of its own for those that a module blocks, of which
-        // the few before may have needed less.
+        // The server caches up to eight temporary clients for blocking module commands, and the warm-up may have
+        // created fewer.
         wait_until("the memory to be freed", || used_memory() <= before + 64 * 1024);
         unload(&server);
     }
 
-    /// The random history meets this race only on a busy machine. A pipeline wins it every time.
+    /// The random test hits this race only on a busy machine. A pipeline reproduces it every time.
     fn a_grant_that_reached_nobody_closes_no_cycle(flavour) {
         let server = Server::start(flavour);
         let (mut alice, mut bob) = (server.raw(), server.raw());

@@ -1,18 +1,15 @@
-//! Many clients at once with everything that there is to ask for: locks alone and once more, shares,
-//! permits, several locks at once, leases that expire, clients that go away while they hold and while
-//! they wait, requests that are sent twice or late, replies and messages that get lost. A recorded history of it never shows a lock that broke its promise.
+//! A random concurrent workload with all lock features: exclusive and reentrant locks, shares, permits and multi-key
+//! requests. Leases expire, clients disconnect, requests are duplicated or delayed, and replies and messages are lost.
+//! The recorded history must satisfy the lock guarantees.
 //!
-//! One thread drives all connections, a few requests at a time, so that the server finds several of
-//! them in one turn of its event loop. [`record`] says what is written down and in which order,
-//! [`check`] what must hold and why it can be told on any machine. `bad_histories` shows that what is
-//! wrong is found.
+//! One thread drives all connections, a few requests at a time, so that the server reads several in one event loop
+//! iteration. [`record`] describes the history, and [`check`] the rules, which do not depend on the machine's speed.
+//! `bad_histories` tests the checker itself.
 //!
-//! - `REDIS_LOCK_SEED`: the random choices of a run, as a failure shows it. How the requests meet in
-//!   the server is not repeated by it.
-//! - `REDIS_LOCK_OPERATIONS`: how many requests are sent to each server. A long run:
-//!   `REDIS_LOCK_OPERATIONS=1000000 cargo test mixed_history -- --nocapture`
+//! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. It does not reproduce the interleaving in the server.
+//! - `REDIS_LOCK_OPERATIONS`: the number of requests per server, such as `1000000` for a long run.
 //!
-//! The machine's clock must not be set back meanwhile.
+//! Do not set the machine's clock back during a run.
 
 mod bad_histories;
 mod check;
@@ -38,23 +35,23 @@ use testkit::{
 /// How many connections there are.
 const CLIENTS: usize = 16;
 
-/// How many of them share their owner with the one before.
+/// The number of client pairs ("twins") that share one owner name.
 const TWINS: usize = 2;
 
-/// How many requests are sent before the history is looked at and begins anew.
+/// Requests per round. The history is checked and cleared after each round.
 const ROUND: usize = 2_000;
 
-/// How many requests a server gets if nobody says otherwise.
+/// The default number of requests per server.
 const OPERATIONS: usize = 5_000;
 
-/// How often a server is left in peace, in percent of all turns.
+/// The percentage of turns after which the test waits for the server to settle.
 const QUIET: usize = 25;
 
 /// A request without a reply so far.
 struct Pending {
     op: usize,
     sent: Instant,
-    /// Replies to come before that to the request, and after it.
+    /// The number of `PUBLISH` replies expected before and after the request's own reply.
     before: usize,
     after: usize,
 }
@@ -64,29 +61,29 @@ struct Client {
     id: i64,
     owner: String,
     pending: Option<Pending>,
-    /// The locks that it has, as far as it knows.
+    /// The locks that the client believes it holds.
     holds: Vec<usize>,
 }
 
-/// What the server says of all locks in one step.
+/// An atomic snapshot of the holders of all locks.
 struct Look {
     rooms: [Room; KEYS.len()],
-    /// Owners, tokens, and what is left of the leases.
+    /// The owner, token and remaining ttl of each grant.
     grants: Vec<(String, i64, i64)>,
 }
 
-/// The clients of one server, and what is written down of them.
+/// The clients of one server and their recorded history.
 struct Run<'a> {
     server: &'a Server,
     random: &'a mut Random,
-    /// The connection of those who hold nothing.
+    /// The connection for administrative commands and time marks.
     control: Raw,
     stream: ReplicationStream,
     reader: StreamReader,
     clients: Vec<Client>,
     visitors: Visitors,
     history: History,
-    /// When each mark came back.
+    /// When the reply to each time mark arrived.
     marked: Vec<Instant>,
     /// The last request of each connection.
     last_of: HashMap<i64, usize>,
@@ -94,7 +91,7 @@ struct Run<'a> {
     told: HashSet<i64>,
     /// Owners who may not know of a grant, because a connection ended before it was answered.
     unsure: HashSet<String>,
-    /// Whether keys are deleted by hand.
+    /// Whether this run also deletes locks with `DEL`.
     by_hand: bool,
 }
 
@@ -125,7 +122,7 @@ impl<'a> Run<'a> {
         run
     }
 
-    /// A client for a place. Twins have the owner of the client before them, for all time.
+    /// Creates the client at `index`. Twins keep their shared owner name across reconnects.
     fn new_client(&self, index: usize) -> Client {
         let mut raw = self.server.raw();
         let id = raw.id();
@@ -144,7 +141,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Writes down what is about to be sent, and returns its number.
+    /// Records an operation that is about to be sent, and returns its index.
     fn note(&mut self, client: i64, owner: &str, keys: &[usize], kind: Kind) -> usize {
         let op = self.history.ops.len();
         self.history.ops.push(Op {
@@ -164,7 +161,7 @@ impl<'a> Run<'a> {
         op
     }
 
-    /// The command of a request of an owner.
+    /// Builds the command for an operation.
     fn command(owner: &str, keys: &[usize], kind: Kind) -> Words {
         let names: Vec<&str> = keys.iter().map(|key| KEYS[*key]).collect();
         let names = match names[..] {
@@ -221,8 +218,7 @@ impl<'a> Run<'a> {
         client.raw.send_all(commands);
     }
 
-    /// Does things on behalf of those who hold nothing, all in one turn of the server, and returns
-    /// the replies.
+    /// Pipelines `requests` on the control connection, and records and returns their replies.
     fn control(&mut self, requests: &[(usize, Words)]) -> Vec<Reply> {
         let commands = requests.iter().flat_map(|(op, command)| {
             [
@@ -243,20 +239,20 @@ impl<'a> Run<'a> {
             .collect()
     }
 
-    /// Marks the stream.
+    /// Publishes a time mark into the replication stream.
     fn mark(&mut self) {
         let (mark, sent) = (self.marked.len(), unix_millis());
         self.control.call(("PUBLISH", MARK, mark));
         self.marked(sent);
     }
 
-    /// Takes note of a mark that came back.
+    /// Records the send and reply times of a mark.
     fn marked(&mut self, sent: i64) {
         self.marked.push(Instant::now());
         self.history.marks.push((sent, unix_millis()));
     }
 
-    /// Marks the stream, and looks at all queues and holders in the same step.
+    /// Publishes a time mark and reads all queues and holders, in one transaction.
     fn look(&mut self) -> Look {
         let (mark, sent) = (self.marked.len(), unix_millis());
         let mut commands = vec!["MULTI".to_words(), ("PUBLISH", MARK, mark).to_words()];
@@ -305,7 +301,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Takes all replies that are there.
+    /// Reads all available replies.
     fn read_replies(&mut self) {
         for index in 0..self.clients.len() {
             loop {
@@ -330,7 +326,7 @@ impl<'a> Run<'a> {
         self.read_lines();
     }
 
-    /// Writes down what a client was told.
+    /// Records a client's reply and updates its holds.
     fn answered(&mut self, index: usize, reply: &Reply) {
         let client = &mut self.clients[index];
         let Some(pending) = client.pending.take() else {
@@ -365,7 +361,7 @@ impl<'a> Run<'a> {
         self.note_stay(&pending);
     }
 
-    /// Writes down up to which mark a request cannot have left by itself.
+    /// Records the last mark at which a blocking request cannot have timed out yet.
     fn note_stay(&mut self, pending: &Pending) {
         let op = &mut self.history.ops[pending.op];
         let Kind::Acquire {
@@ -376,7 +372,7 @@ impl<'a> Run<'a> {
         };
         let before = match u64::try_from(block).unwrap() {
             0 => self.marked.len(),
-            // The server counts whole milliseconds from the middle of one.
+            // Subtract 2 ms, since the server rounds to whole milliseconds.
             block => {
                 let earliest = pending.sent + Duration::from_millis(block.saturating_sub(2));
                 self.marked.partition_point(|marked| *marked < earliest)
@@ -385,7 +381,7 @@ impl<'a> Run<'a> {
         op.stayed = before.checked_sub(1);
     }
 
-    /// Lets a few things happen at once. False when nobody could do anything.
+    /// Performs a few random actions, followed by a time mark. Returns false if none was possible.
     fn act(&mut self) -> bool {
         self.read_replies();
         let mut has_acted = false;
@@ -400,13 +396,13 @@ impl<'a> Run<'a> {
         has_acted
     }
 
-    /// Lets something happen. False when it came to nothing because no client is free for it.
+    /// Performs one random action. Returns false if it needed an idle client and there was none.
     fn act_once(&mut self) -> bool {
         let is_idle = |index: &usize| self.clients[*index].pending.is_none();
         let idle: Vec<usize> = (0..self.clients.len()).filter(is_idle).collect();
         match self.random.below(100) {
             0..2 => self.send_away("ERROR"),
-            // Redis 7.0 may answer nothing to this: see the tests of leaving.
+            // Redis 7.0 may send no reply after `TIMEOUT`: see `tests/server/queue/disconnects.rs`.
             2..4 if self.server.flavour().at_least_7_2() => self.send_away("TIMEOUT"),
             4..6 => self.send_away("KILL"),
             6..8 => self.hang_up(),
@@ -417,7 +413,7 @@ impl<'a> Run<'a> {
             10..14 => drop(self.release_for_the_dead()),
             14..40 => self.visit(),
             _ if idle.is_empty() => {
-                // Perhaps all of them wait for one who is dead, or for one another by way of twins.
+                // All clients may be waiting for a dead owner, or be deadlocked through twins.
                 if !self.release_for_the_dead() && self.random.chance(20) {
                     self.send_away("KILL");
                 }
@@ -431,7 +427,7 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Has an idle client send something.
+    /// Sends a random request from an idle client.
     fn ask(&mut self, index: usize) {
         let holds = self.clients[index].holds.clone();
         let ttl = if self.random.chance(70) {
@@ -460,7 +456,7 @@ impl<'a> Run<'a> {
                 let key = self.random.pick(&holds);
                 self.acquire(index, &[key], Mode::Reentrant, ttl);
             }
-            // One who holds something and waits for more makes others wait for long.
+            // Favour releasing, since holders that wait for more locks stall the other clients.
             58..80 if !holds.is_empty() => {
                 let key = self.random.pick(&holds);
                 self.send(index, &[key], Kind::Release);
@@ -495,7 +491,7 @@ impl<'a> Run<'a> {
     /// Has a client ask for locks.
     fn acquire(&mut self, index: usize, keys: &[usize], mode: Mode, ttl: i64) {
         let block = match self.random.below(10) {
-            // No cycle of waits is looked for that goes over permits.
+            // Permit requests need a timeout, since deadlock detection does not cover them.
             0..6 if !matches!(mode, Mode::Limit(_)) => Some(0),
             0..8 => Some(self.random.brief()),
             _ => None,
@@ -509,13 +505,13 @@ impl<'a> Run<'a> {
         self.send(index, keys, kind);
     }
 
-    /// Somebody deletes a lock.
+    /// Deletes a lock with `DEL`.
     fn delete(&mut self, key: usize) {
         let op = self.note(0, "", &[key], Kind::Delete);
         self.control(&[(op, Self::command("", &[key], Kind::Delete))]);
     }
 
-    /// Ends the wait of a client, or its connection, perhaps in the turn in which it is granted.
+    /// Unblocks or kills a client, sometimes in the same pipeline that grants it a lock.
     fn send_away(&mut self, form: &'static str) {
         let waits = |index: &usize| {
             let pending = self.clients[*index].pending.as_ref();
@@ -535,7 +531,7 @@ impl<'a> Run<'a> {
             && self.by_hand
             && self.random.chance(50)
         {
-            // The lock passes to the first in the queue, who may be this one.
+            // Force a hand-over to the first waiter, which may be this client.
             let keys = self.history.ops[op].keys.clone();
             for (kind, owner) in [(Kind::Delete, ""), (Kind::Renew { ttl: 1 }, "nobody")] {
                 let op = self.note(0, owner, &keys[..1], kind);
@@ -563,20 +559,20 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Has the server end the connection of a visitor.
+    /// Kills one of the visitors' shared connections.
     fn kill(&mut self, id: i64) {
         let by = self.note(0, "", &[], Kind::SendAway);
         let command = ("CLIENT", "KILL", "ID", id).to_words();
         assert_eq!(self.control(&[(by, command)]), [Reply::Int(1)]);
     }
 
-    /// Ends a connection, whatever it is doing.
+    /// Closes a random client's connection.
     fn hang_up(&mut self) {
         let index = self.random.below(self.clients.len());
         self.replace(index).close();
     }
 
-    /// Has another client take the place of one that is gone.
+    /// Replaces a client with a new one, and returns the old connection.
     fn replace(&mut self, index: usize) -> Raw {
         let client = self.new_client(index);
         let client = mem::replace(&mut self.clients[index], client);
@@ -588,7 +584,7 @@ impl<'a> Run<'a> {
         client.raw
     }
 
-    /// Releases what those hold who are gone. False when they hold nothing.
+    /// Releases the locks of dead owners, and sometimes those of twins. Returns whether it sent any release.
     fn release_for_the_dead(&mut self) -> bool {
         let grants = self.look().rooms;
         let mut requests = Vec::new();
@@ -606,7 +602,7 @@ impl<'a> Run<'a> {
         !requests.is_empty()
     }
 
-    /// The release of what an owner has, on its behalf.
+    /// Records and builds a release on behalf of `owner`.
     fn release_for(&mut self, owner: &str, key: usize) -> (usize, Words) {
         let op = self.note(0, owner, &[key], Kind::Release);
         let of_visitor = self.visitors.op_of(owner);
@@ -614,8 +610,8 @@ impl<'a> Run<'a> {
         (op, Self::command(owner, &[key], Kind::Release))
     }
 
-    /// Leaves the server in peace until nobody more is to be granted, or to give a grant back; a long
-    /// time: until all brief leases have expired.
+    /// Waits until no hand-over is due and all undelivered grants are undone. With `is_long`, also waits for short
+    /// leases to expire.
     fn rest(&mut self, is_long: bool) {
         wait_until("everybody to be granted who can be", || {
             self.read_replies();
@@ -635,13 +631,13 @@ impl<'a> Run<'a> {
         self.read_stream();
     }
 
-    /// Takes what the server has replicated.
+    /// Appends newly replicated commands to the history.
     fn read_stream(&mut self) {
         let commands = self.stream.until_marker(self.server);
         self.history.events.extend(self.reader.read(&commands));
     }
 
-    /// Lets everybody have what it waits for, and releases what anybody has.
+    /// Releases all locks repeatedly, until no holders or waiters remain.
     fn drain(&mut self) {
         self.visitors.dismiss();
         wait_until("every queue to drain", || {
@@ -665,7 +661,7 @@ impl<'a> Run<'a> {
         self.read_stream();
     }
 
-    /// Sends so many requests and looks at what came of them.
+    /// Sends `operations` requests, and checks the resulting history.
     fn run(mut self, operations: usize) -> Counts {
         while self.history.ops.len() < operations {
             wait_until("a client that can do something", || self.act());
@@ -696,7 +692,7 @@ on_every_server! {
             by_hand = !by_hand;
             eprintln!("{}: {counts:?}", flavour.name());
         }
-        // There was something to see.
+        // Check that the run exercised each feature often enough.
         assert!(
             counts.grants > operations / 10
                 && counts.waited > operations / 50

@@ -1,8 +1,8 @@
-//! What a reply may be.
+//! Validates the replies that the fuzzer receives.
 
 use testkit::{Reply, Words};
 
-/// The codes of all errors that there may be: those of locks, and those of the server.
+/// All allowed error codes, from the modules and from the server.
 const CODES: [&str; 26] = [
     "BUSYGROUP",
     "BUSYKEY",
@@ -37,11 +37,11 @@ const CODES: [&str; 26] = [
 pub(super) enum Protocol {
     Resp2,
     Resp3,
-    /// A reset may have changed it.
+    /// Unknown, since `RESET` may have changed the protocol.
     Any,
 }
 
-/// What is wrong with a reply.
+/// Checks a reply's protocol types, error code and shape.
 pub(super) fn check(command: &Words, reply: &Reply, protocol: Protocol) -> Result<(), String> {
     check_types(reply, protocol)?;
     check_errors(reply)?;
@@ -54,7 +54,7 @@ pub(super) fn check(command: &Words, reply: &Reply, protocol: Protocol) -> Resul
     }
 }
 
-/// No connection gets what its protocol does not have.
+/// Checks that a reply uses only the types of the connection's protocol.
 fn check_types(reply: &Reply, protocol: Protocol) -> Result<(), String> {
     let fits = match reply {
         Reply::NilBulk | Reply::NilArray => protocol != Protocol::Resp3,
@@ -73,7 +73,7 @@ fn check_types(reply: &Reply, protocol: Protocol) -> Result<(), String> {
     parts(reply).try_for_each(|part| check_types(part, protocol))
 }
 
-/// Errors are known, and none is a bug.
+/// Checks that each error has a known code and is not an internal error.
 fn check_errors(reply: &Reply) -> Result<(), String> {
     if let Reply::Error(text) = reply {
         let code = text.split(' ').next().unwrap_or_default();
@@ -87,7 +87,7 @@ fn check_errors(reply: &Reply) -> Result<(), String> {
     parts(reply).try_for_each(check_errors)
 }
 
-/// What a reply is made of.
+/// The direct elements of an aggregate reply.
 fn parts(reply: &Reply) -> Box<dyn Iterator<Item = &Reply> + '_> {
     match reply {
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => Box::new(items.iter()),
@@ -96,20 +96,20 @@ fn parts(reply: &Reply) -> Box<dyn Iterator<Item = &Reply> + '_> {
     }
 }
 
-/// Whether it is an answer of the command, if that is one of locks.
+/// Whether the reply has a valid shape for the lock command `name`. Other commands always pass.
 fn fits(name: &[u8], reply: &Reply) -> bool {
     let is_verdict = |reply: &Reply| matches!(reply, Reply::Int(-1..=1));
     let is_positive = |reply: &Reply| matches!(reply, Reply::Int(number) if *number > 0);
     match name {
         b"LOCK.ACQUIRE" | b"LOCK.RACQUIRE" | b"LOCK.MACQUIRE" | b"LOCK.QACQUIRE" => {
             reply.is_nil()
-                // A place in the queue.
+                // 0 means that the request is queued.
                 || *reply == Reply::Int(0)
                 || is_positive(reply)
                 || matches!(reply, Reply::Array(items) if items.first().is_some_and(is_positive))
         }
         b"LOCK.RELEASE" | b"LOCK.RENEW" => is_verdict(reply),
-        // Nil is for a client that did not want to wait for the quorum any longer.
+        // A client that is unblocked while it waits for the quorum gets nil.
         b"LOCK.QRELEASE" => is_verdict(reply) || reply.is_nil(),
         b"LOCK.MRELEASE" | b"LOCK.MRENEW" => {
             matches!(reply, Reply::Array(items) if items.iter().all(is_verdict))
@@ -122,7 +122,7 @@ fn fits(name: &[u8], reply: &Reply) -> bool {
     }
 }
 
-/// The token of a grant, and the key that it was granted of.
+/// The key and token, if the reply is a grant.
 pub(super) fn granted<'c>(command: &'c Words, reply: &Reply) -> Option<(&'c [u8], i64)> {
     let name = command.first()?.as_slice();
     if name != b"LOCK.ACQUIRE" && name != b"LOCK.RACQUIRE" && name != b"LOCK.QACQUIRE" {
@@ -156,7 +156,7 @@ fn what_no_server_should_answer_is_found() {
     ));
     assert!(is_wrong(&release, Reply::Null, Protocol::Resp2));
     assert!(is_wrong(&release, Reply::NilBulk, Protocol::Resp3));
-    // Alone, and not in a transaction.
+    // A wrong shape is detected in a direct reply, but not inside the reply to `EXEC`.
     assert!(!is_wrong(&release, Reply::Int(2), Protocol::Any));
     assert!(!is_wrong(
         &"LOCK.ACQUIRE k o 5".to_words(),

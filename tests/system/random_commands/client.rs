@@ -1,4 +1,4 @@
-//! A connection that sends ahead and checks what comes back.
+//! A fuzzer connection that pipelines commands and validates the replies.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::ErrorKind;
@@ -13,12 +13,12 @@ const SHOWN: usize = 40;
 pub(super) struct Client {
     raw: Raw,
     pub(super) id: i64,
-    /// What a new connection in its place speaks.
+    /// The RESP version to use after a reconnect.
     resp: u8,
     protocol: Protocol,
     /// Commands without a reply so far.
     pending: VecDeque<Words>,
-    /// The last commands, with their replies as far as they have any.
+    /// The most recent commands and their replies, for failure messages.
     last: VecDeque<String>,
     /// Whether the server has ended the connection.
     is_over: bool,
@@ -44,7 +44,7 @@ impl Client {
         }
     }
 
-    /// Hangs up, whatever is on its way, and connects anew.
+    /// Closes the connection without waiting for replies, and opens a new one.
     pub(super) fn reconnect(&mut self, server: &Server) {
         let next = Self::connect(server, self.resp);
         std::mem::replace(self, next).close();
@@ -64,13 +64,13 @@ impl Client {
         self.is_over || self.pending.is_empty()
     }
 
-    /// Whether the command that has no reply yet is one that a quorum answers.
+    /// Whether the oldest pending command is `LOCK.QACQUIRE`.
     pub(super) fn waits_for_a_quorum(&self) -> bool {
         let first = self.pending.front().and_then(|command| command.first());
         !self.is_over && first.is_some_and(|name| name == b"LOCK.QACQUIRE")
     }
 
-    /// Sends commands in one go.
+    /// Pipelines `commands`.
     pub(super) fn send(&mut self, commands: Vec<Words>) {
         if self.raw.try_send_all(&commands).is_err() {
             self.is_over = true;
@@ -84,7 +84,7 @@ impl Client {
         self.pending.extend(commands);
     }
 
-    /// Sends the first bytes of a command, which never ends.
+    /// Sends a truncated command.
     pub(super) fn send_a_part(&mut self) {
         if self
             .raw
@@ -95,7 +95,7 @@ impl Client {
         }
     }
 
-    /// Reads the replies that are there, and takes note of tokens. Says what is wrong with one.
+    /// Reads the available replies and records granted tokens. Fails on the first invalid reply.
     pub(super) fn read(&mut self, tokens: &mut HashMap<Vec<u8>, i64>) -> Result<(), String> {
         while !self.is_answered() && self.raw.has_reply() {
             let reply = match self.raw.try_read() {
@@ -130,7 +130,7 @@ impl Client {
         Ok(())
     }
 
-    /// The last commands, for a failure.
+    /// The recent and pending commands, formatted for a failure message.
     pub(super) fn story(&self) -> String {
         let mut lines: Vec<String> = self.last.iter().cloned().collect();
         lines.extend(

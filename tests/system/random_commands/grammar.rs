@@ -1,10 +1,8 @@
-//! Which commands there are, with arguments by chance.
+//! Generates random commands from templates.
 //!
-//! A template is a text of words. Those that begin with `$` stand for something: see
-//! [`Grammar::expand`].
+//! Words that start with `$` are placeholders: see [`Grammar::expand`].
 //!
-//! `MODULE UNLOAD` is not among them: servers of themselves do not survive it while a client has a
-//! command of the module in a pipeline.
+//! `MODULE UNLOAD` is excluded, because the server itself crashes if a client has a module command in its pipeline.
 
 use testkit::random::Random;
 use testkit::{Flavour, Words, unix_millis};
@@ -12,13 +10,13 @@ use testkit::{Flavour, Words, unix_millis};
 /// How many databases are used.
 pub(super) const DATABASES: usize = 3;
 
-/// The keys. There are few, so that they are fought for.
+/// The keys. There are only a few, to cause contention.
 pub(super) const KEYS: [&[u8]; 6] = [b"k0", b"k1", b"k2", b"{k}3", b"\0\xff\r\n%s", b""];
 
 /// The owners that commands name.
 const OWNERS: [&[u8]; 6] = [b"o0", b"o1", b"o2", b"o3", b"\0\xff%n", b"*"];
 
-/// The commands of locks.
+/// Templates for lock commands.
 const LOCK_COMMANDS: [&str; 56] = [
     "LOCK.ACQUIRE $key $owner $ttl",
     "LOCK.ACQUIRE $key $owner $ttl",
@@ -94,7 +92,7 @@ const OPTIONS: [&str; 12] = [
     "$garbage",
 ];
 
-/// Commands that reach the keys of locks.
+/// Templates for native commands that can affect a lock's key.
 const KEY_COMMANDS: [&str; 111] = [
     "SET $key $value",
     "SET $key $value PX $ttl",
@@ -209,7 +207,7 @@ const KEY_COMMANDS: [&str; 111] = [
     "EXPIRETIME $key",
 ];
 
-/// Commands that run others.
+/// Lua scripts, each with a template for its arguments.
 const SCRIPTS: [(&str, &str); 7] = [
     ("return redis.pcall(unpack(ARGV))", "0 $command"),
     ("return redis.call(unpack(ARGV))", "0 $command"),
@@ -311,13 +309,13 @@ const SLOW_COMMANDS: [&str; 8] = [
 #[derive(Clone, Debug)]
 enum Word {
     Is(Vec<u8>),
-    /// The server's number of one of the connections.
+    /// The `CLIENT ID` of the connection with this index.
     ClientId(usize),
-    /// The last token that was seen of the lock.
+    /// The last token seen for this key.
     Token(Vec<u8>),
-    /// So many milliseconds from now.
+    /// The Unix time this many milliseconds after sending.
     Soon(i64),
-    /// What was dumped of one of several keys.
+    /// The `DUMP` payload with this index.
     Dump(usize),
 }
 
@@ -325,7 +323,7 @@ enum Word {
 #[derive(Clone, Debug)]
 pub(super) struct Command(Vec<Word>);
 
-/// What such words stand for.
+/// Supplies the values that are known only when a command is sent.
 pub(super) trait Known {
     fn client_id(&self, client: usize) -> i64;
     fn token(&self, key: &[u8]) -> i64;
@@ -354,23 +352,22 @@ impl Command {
     }
 }
 
-/// Makes commands.
+/// The random command generator.
 pub(super) struct Grammar {
     flavour: Flavour,
     /// The port of the server, which is a node of its own quorum.
     port: u16,
     clients: usize,
     dumps: usize,
-    /// Whether clients are paused at times. Where not, they are unblocked.
+    /// Whether this round uses `CLIENT PAUSE` rather than `CLIENT UNBLOCK`.
     ///
-    /// `CLIENT UNBLOCK` of a client that `CLIENT PAUSE` holds back ends several versions of the server,
-    /// with or without a module. So these two are never sent in the same round.
+    /// A round never uses both: unblocking a paused client crashes several server versions, even without a module.
     pauses: bool,
-    /// Whether the present commands are to be a transaction.
+    /// Whether the current pipeline will be wrapped in a transaction.
     is_transaction: bool,
     /// The key that was named last in the command.
     last_key: Vec<u8>,
-    /// How many commands the present one stands in.
+    /// The nesting depth of the current command.
     depth: usize,
 }
 
@@ -394,7 +391,7 @@ impl Grammar {
         }
     }
 
-    /// Commands that are sent in one go.
+    /// Generates one pipeline of commands.
     pub(super) fn pipeline(&mut self, random: &mut Random) -> Vec<Command> {
         self.is_transaction = random.chance(12);
         let mut commands = Vec::new();
@@ -416,7 +413,7 @@ impl Grammar {
         commands
     }
 
-    /// A command of a server without memory, or that has to evict keys.
+    /// Generates two commands that run with `maxmemory 1`, which causes `OOM` errors or eviction.
     fn out_of_memory(&mut self, random: &mut Random) -> [Command; 4] {
         let set = |value: &[u8]| Command::of(&[b"CONFIG", b"SET", b"maxmemory", value]);
         [
@@ -432,7 +429,7 @@ impl Grammar {
         self.last_key.clear();
         let words = self.some_command(random);
         let mut command = Command(words);
-        // Others are not damaged: one that sleeps must not become one that sleeps for ever.
+        // Corrupt only lock commands, since a corrupted `DEBUG SLEEP` could hang the server.
         if command.is_of_locks() && random.chance(10) {
             damage(&mut command.0, random);
         }
@@ -453,10 +450,9 @@ impl Grammar {
         self.expand(template, random)
     }
 
-    /// Whether the server itself does not survive a command, or does not answer it.
+    /// Whether a template must be skipped because a server bug would cause a crash or a missing reply.
     fn is_left_out(&self, template: &str) -> bool {
-        // Redis, and not Valkey, ends when a transaction that has begun a pause writes to a key that
-        // has expired, by whatever command.
+        // Redis, unlike Valkey, crashes if a transaction starts a pause and then writes to an expired key.
         let is_redis = self.flavour.is_redis();
         if template.starts_with("CLIENT PAUSE") {
             return !self.pauses || is_redis && self.is_transaction;
@@ -492,7 +488,7 @@ impl Grammar {
         words
     }
 
-    /// The words that a template stands for.
+    /// Expands a template's placeholders with random values.
     fn expand(&mut self, template: &str, random: &mut Random) -> Vec<Word> {
         let mut words = Vec::new();
         for word in template.split(' ') {
@@ -531,7 +527,7 @@ impl Grammar {
         words
     }
 
-    /// The one word that a word of a template stands for.
+    /// Expands a placeholder that stands for one word.
     fn word(&mut self, name: &str, random: &mut Random) -> Word {
         match name {
             "$key" => self.key(random),
@@ -593,7 +589,7 @@ impl Grammar {
                 let own = format!("127.0.0.1:{}", self.port);
                 match random.below(6) {
                     0 => is(""),
-                    // Nobody listens there, so a majority is missing.
+                    // Nothing listens on ports 1 and 2, so there is no majority.
                     1 => is(&format!("{own},127.0.0.1:1,127.0.0.1:2")),
                     2 => is("x"),
                     _ => is(&own),
@@ -613,7 +609,7 @@ impl Grammar {
     }
 
     fn key(&mut self, random: &mut Random) -> Word {
-        // Most of the time one of two, for which all wait.
+        // Favour two keys, to build up queues.
         let keys = if random.chance(60) {
             &KEYS[..2]
         } else {
@@ -624,7 +620,7 @@ impl Grammar {
     }
 }
 
-/// The value of a string: records, right and wrong, and others.
+/// A random string value: a valid or malformed lock record, or something else.
 fn value(random: &mut Random) -> Word {
     match random.below(12) {
         0 => is("lk1:5:1:o0"),
@@ -660,7 +656,7 @@ fn garbage(random: &mut Random) -> Word {
     }
 }
 
-/// Makes a command into one that is probably wrong.
+/// Corrupts a command by truncating it, or by inserting, replacing or duplicating a word.
 fn damage(words: &mut Vec<Word>, random: &mut Random) {
     let place = 1 + random.below(words.len());
     match random.below(4) {

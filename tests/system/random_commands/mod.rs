@@ -1,19 +1,20 @@
-//! A fuzzer of commands: clients send whatever there is to send, and the server lives.
+//! A command fuzzer.
 //!
-//! Some clients send random commands at the same time, in pipelines: those of locks, right and wrong,
-//! and those of the server that can reach the key of a lock in any way. What must hold:
+//! Concurrent clients pipeline random commands: valid and invalid lock commands, and native commands that can affect a
+//! lock's key. The fuzzer checks that:
 //!
-//! - The server does not crash, and nothing of the module panics.
-//! - Every command gets one reply, well-formed in the protocol of its connection, with a code that is
-//!   known if it is an error. What a lock command answers is of the kind that it may answer.
-//! - When all connections are closed, nobody waits and nothing is watched, and each lock can be had
-//!   once its key is deleted.
-//! - The counters of `INFO lock` fit each other, and in the end the module can be unloaded.
+//! - The server does not crash, and the module does not panic.
+//! - Every command gets one reply that is valid in its connection's protocol. Errors have known codes, and replies to
+//!   lock commands have the expected shape.
+//! - After all connections close, no waiters or watches remain, and each lock can be acquired once its key is deleted.
+//! - The counters in `INFO lock` are consistent, and the module can be unloaded at the end.
 //!
-//! - `REDIS_LOCK_SEED`: the commands of a run, as a failure shows it. All choices come from it alone,
-//!   and none from what a server answers; how the connections meet in the server is not repeated.
-//! - `REDIS_LOCK_OPERATIONS`: how many commands are sent to each server.
-//! - `REDIS_LOCK_RESULTS`: a file to which each test adds a line with what it did.
+//! Environment variables:
+//!
+//! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. It determines all choices regardless of the replies,
+//!   but not the interleaving in the server.
+//! - `REDIS_LOCK_OPERATIONS`: the number of commands per server.
+//! - `REDIS_LOCK_RESULTS`: a file to which each test appends a line of results.
 //!
 //! `make fuzz` is a long run.
 

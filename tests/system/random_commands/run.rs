@@ -1,4 +1,4 @@
-//! Rounds of random commands, and the rest after each.
+//! Runs rounds of random commands, and checks the idle server after each.
 
 use std::collections::{BTreeMap, HashMap};
 use std::env;
@@ -15,7 +15,7 @@ use testkit::{
     Flavour, Reply, Server, Words, address, deadline, on_every_server, wait_at_most, wait_until,
 };
 
-/// How many commands are sent if nobody says otherwise.
+/// The default number of commands.
 const OPERATIONS: usize = 6_000;
 
 /// How many commands there are at least in a round.
@@ -147,20 +147,18 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Waits until every command has its reply. Who waits for a lock gets it, because all are deleted
-    /// again and again.
+    /// Waits until every command has a reply, flushing the keys repeatedly so that waiters are granted.
     fn drain(&mut self) {
         let answered = wait_at_most(deadline(), || {
             for client in 0..CLIENTS {
                 self.read(client);
             }
             let is_answered = self.clients.iter().all(Client::is_answered);
-            // Commands that stood behind one that waits change settings as well.
+            // Reset each time, since commands pipelined behind a blocked one can still change settings.
             self.reset();
             if !is_answered {
                 self.server.call("FLUSHALL");
-                // A request to a quorum keeps to the nodes that there were when it began. They may
-                // be dead, and then it waits for ever if it said so.
+                // Kill quorum waiters, since `BLOCK 0` would wait forever if no majority can grant the request.
                 for client in self
                     .clients
                     .iter()
@@ -182,8 +180,7 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Makes the server as it was in the beginning, but for its keys. Who waits for a quorum can have
-    /// one then.
+    /// Restores the initial settings, including a reachable quorum. Leaves the keys unchanged.
     fn reset(&self) {
         let server = self.server;
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
@@ -195,7 +192,7 @@ impl<'s> Run<'s> {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 1"), "OK");
     }
 
-    /// Ends all connections and looks whether everything is at rest.
+    /// Closes all connections, and checks that no waiters or watches remain and that locks still work.
     fn rest(&mut self) {
         let server = self.server;
         for client in self.clients.drain(..) {
@@ -245,7 +242,7 @@ fn words(words: &[&[u8]]) -> Words {
     Words(words.iter().map(|word| word.to_vec()).collect())
 }
 
-/// The counters of `INFO lock` fit each other when nobody waits.
+/// Asserts that the counters in `INFO lock` are consistent on an idle server.
 fn assert_consistent(server: &Server) {
     let info = server.info("lock");
     let number = |field: &str| -> u64 { info[&format!("lock_{field}")].parse().expect("a number") };
@@ -265,7 +262,7 @@ fn assert_consistent(server: &Server) {
     assert!(stats.calls - stats.failed <= answered, "{stats:?} {info:?}");
 }
 
-/// Payloads of `DUMP`: of locks of every layout, and of what is no lock. The last is broken.
+/// `DUMP` payloads of every lock layout and of other values. The last one is truncated.
 fn dumps(server: &Server) -> Vec<Vec<u8>> {
     let keys = [
         ("exclusive", "LOCK.ACQUIRE exclusive o0 9000000 REQID r"),
@@ -292,7 +289,7 @@ fn dumps(server: &Server) -> Vec<Vec<u8>> {
     dumps
 }
 
-/// Appends a row to the file of results, if one is wanted.
+/// Appends a row to the file named by `REDIS_LOCK_RESULTS`, if set.
 fn record(flavour: Flavour, sent: usize, rounds: usize, start: Instant, seed: u64) {
     let Ok(path) = env::var("REDIS_LOCK_RESULTS") else {
         return;
@@ -315,7 +312,7 @@ on_every_server! {
         let server = Server::build(flavour).overwriting_freed_memory().start();
         let (_, seed) = Random::with_seed();
         let start = Instant::now();
-        // One that stands still logs where it does.
+        // Make the server log a stack trace if it hangs.
         assert_eq!(server.call("CONFIG SET watchdog-period 3000"), "OK");
         let mut run = Run::new(&server);
         run.reset();
@@ -325,7 +322,7 @@ on_every_server! {
             sent += run.round(seed.wrapping_add(rounds as u64));
             rounds += 1;
         }
-        // It was a run of what it is for.
+        // Check that the run covered every command and the main outcomes.
         for line in server.call("LOCK.HELP").items() {
             let name = line.as_text().split([' ', ':']).next().expect("a name");
             let is_sent = run.sent.contains_key(name) || name == "LOCK.DEBUG";

@@ -1,4 +1,4 @@
-//! Those who bear the cost of an event: two holders and a waiter.
+//! The clients on which an event's effect is measured: two holders and a waiter.
 
 use std::process::{Child, Stdio};
 
@@ -15,7 +15,7 @@ pub(super) struct Clients {
     watchdog: Raw,
     /// Waits for the lock of the job.
     waiter: Raw,
-    /// What the keys of the two locks have: owners and tokens.
+    /// The stored values of both locks, which include owner and token.
     records: [Reply; 2],
 }
 
@@ -58,9 +58,10 @@ impl Clients {
         });
     }
 
-    /// The cells of the table. A lock is kept if its first grant is renewed after the event.
+    /// The observed results, as cells of the documented table. A lock counts as kept if its original grant is renewed
+    /// after the event.
     pub(super) fn outcome(mut self, primary: &Server) -> [&'static str; 4] {
-        // Sentinels close the connections of a server that they promote.
+        // Use a new connection, since Sentinel closes existing ones when it promotes a server.
         let mut control = primary.raw();
         let deadlines = [JOB, WATCHED].map(|key| control.call(("PEXPIRETIME", key)).as_int());
         let mut is_renewed = |index: usize| {
@@ -91,7 +92,7 @@ impl Clients {
         ]
     }
 
-    /// Whether a quiet time keeps the waiter from the free lock. The pause after a freeze is much shorter.
+    /// Whether a quiet time prevents granting the free lock. The much shorter pause after a freeze does not count.
     fn is_in_quiet_time(&mut self, primary: &Server) -> bool {
         let left: i64 = field(primary, "lock_quiet_ms").parse().unwrap();
         if left > MAX_TTL / 4 {

@@ -13,11 +13,11 @@ pub(super) const MAX_TTL: i64 = 60_000;
 pub(super) enum Layout {
     /// A primary with two replicas.
     Plain,
-    /// The same with append-only files.
+    /// Like `Plain`, but always with append-only files.
     AppendOnly,
-    /// The same with `appendfsync always`.
+    /// Like `Plain`, with `appendfsync always`.
     Durable,
-    /// The same without append-only files.
+    /// Like `Plain`, but never with append-only files.
     Snapshots,
     /// A primary with one replica.
     Pair,
@@ -28,10 +28,10 @@ pub(super) enum Layout {
     TwoShards,
 }
 
-/// What a server keeps on disk, unless its layout says so.
+/// The servers' persistence, unless the [`Layout`] overrides it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Persistence {
-    /// An append-only file with `appendfsync everysec`, as the set-up page has it.
+    /// An append-only file with `appendfsync everysec`, as in `docs/setup.md`.
     EverySecond,
     Snapshots,
 }
@@ -40,9 +40,9 @@ pub(super) struct Deployment {
     pub(super) sentinels: Option<Sentinels>,
     /// The primary, and then its replicas.
     pub(super) servers: Vec<Server>,
-    /// Those that take no part in the event.
+    /// Servers outside the shard that has the locks.
     pub(super) others: Vec<Server>,
-    /// In front of each server, as far as there is one.
+    /// The proxies in front of the servers, if the layout has any.
     pub(super) networks: Vec<Proxy>,
     persistence: Persistence,
 }
@@ -58,7 +58,7 @@ fn settings(persistence: Persistence) -> [(&'static str, String); 8] {
         ("lock.max-ttl", MAX_TTL.to_string()),
         ("min-replicas-to-write", "1".to_owned()),
         ("min-replicas-max-lag", "2".to_owned()),
-        // The servers' defaults, which the test kit changes.
+        // Restore the server defaults that `testkit` overrides.
         ("repl-diskless-sync-delay", "5".to_owned()),
         ("save", "3600 1 300 100 60 10000".to_owned()),
         ("shutdown-timeout", "10".to_owned()),
@@ -98,7 +98,7 @@ impl Deployment {
         deployment
     }
 
-    /// For one more server with the same settings.
+    /// A builder for another server with the same settings.
     pub(super) fn build(&self) -> ServerBuilder {
         build(self.primary().flavour(), self.persistence)
     }
@@ -161,7 +161,7 @@ impl Deployment {
         &self.servers[1..]
     }
 
-    /// Where the replicas reach the first primary.
+    /// The proxy through which the replicas reach the original primary.
     pub(super) fn network(&self) -> &Proxy {
         &self.networks[0]
     }
@@ -192,7 +192,7 @@ impl Deployment {
         eventually("their acknowledgements", || (0..count).all(has_all));
     }
 
-    /// Waits until one of the servers is a primary, and puts it first.
+    /// Waits until exactly one server is a primary, and moves it to the front of `servers`.
     pub(super) fn wait_for_successor(&mut self) {
         let is_primary = |server: &Server| field(server, "role") == "master";
         eventually("a new primary", || {

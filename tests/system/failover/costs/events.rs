@@ -1,4 +1,4 @@
-//! The events of the table. Each leaves the present primary as the first server.
+//! The events in the cost table of `docs/guarantees.md`. Each leaves the current primary first in `servers`.
 
 use std::process::Command;
 use std::thread;
@@ -18,7 +18,7 @@ pub(super) fn ok(server: &Server, command: &str) {
     assert_eq!(server.call(command), "OK", "{command}");
 }
 
-/// As systemd and Kubernetes stop a server.
+/// Stops a server with `SIGTERM`, as systemd and Kubernetes do.
 fn terminate(server: Server) -> Stopped {
     let kill = Command::new("kill").arg(server.pid().to_string()).status();
     assert!(kill.unwrap().success());
@@ -63,13 +63,13 @@ pub(super) fn replicas_stop_and_start(site: &mut Deployment) {
 pub(super) fn replicas_crash_and_start(site: &mut Deployment) {
     restart_replicas(site, |replica| {
         let stopped = replica.kill();
-        // A container without a volume. A replica keeps the snapshot of its first sync, unless it loads it from the socket.
+        // Simulate a container without a volume by deleting any snapshot left by the first sync.
         let _ = std::fs::remove_file(stopped.dir().join("dump.rdb"));
         stopped
     });
 }
 
-/// Adds so many bytes to the replication stream, and none to the snapshot.
+/// Adds `bytes` bytes to the replication stream without growing the dataset.
 fn write(primary: &Server, bytes: usize) {
     let mut writer = primary.raw();
     writer.send("MULTI");
@@ -79,12 +79,12 @@ fn write(primary: &Server, bytes: usize) {
     assert_eq!(replies[3].items().len(), 2);
 }
 
-/// More than the backlog, whose default is 1 MB in Redis and 10 MB in Valkey.
+/// A size that exceeds the replication backlog, whose default is 1 MB in Redis and 10 MB in Valkey.
 fn overflow(primary: &Server) -> usize {
     usize::try_from(primary.info_number("replication", "repl_backlog_size")).unwrap() + (2 << 20)
 }
 
-/// Makes sure that `cause` leads to so many full resyncs.
+/// Runs `cause`, and waits for `replicas` full resyncs.
 fn resync(site: &Deployment, replicas: u64, cause: impl FnOnce(&Server)) {
     let full_syncs = || site.primary().info_number("stats", "sync_full");
     let before = full_syncs();
@@ -92,7 +92,8 @@ fn resync(site: &Deployment, replicas: u64, cause: impl FnOnce(&Server)) {
     eventually("a full resync", || full_syncs() >= before + replicas);
 }
 
-/// The default of 256 MB would only take longer to fill. No limit is lower than the size of the backlog.
+/// Lowers the replica output buffer limit from 256 MB to save time. The server never applies a limit below the backlog
+/// size.
 fn limit_buffers(primary: &Server) {
     let set = [
         "CONFIG",
@@ -108,7 +109,7 @@ pub(super) fn one_overflows_its_buffer(site: &mut Deployment) {
         limit_buffers(primary);
         let _paused = site.replicas()[0].pause();
         let mut chunks_left = 8;
-        // Some more after the disconnect, so that the backlog has moved on.
+        // Keep writing after the disconnect, so that the replica's offset falls out of the backlog.
         while chunks_left > 0 {
             write(primary, 256 << 10);
             site.replicas()[1].wait_in_sync_with(primary);
@@ -196,13 +197,13 @@ pub(super) fn replicas_are_added(site: &mut Deployment) {
     site.servers.extend(added);
 }
 
-/// Only then does the primary look at who asks.
+/// The links must be down, because the module inspects sync requests only while the primary lacks its replicas.
 pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     let primary = site.primary();
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");
     let stray = site.build().start();
     ok(&stray, "CONFIG SET masteruser stray masterauth secret");
-    // The snapshot is not to prolong the outage.
+    // Start the snapshot at once, so that it does not prolong the outage.
     ok(primary, "CONFIG SET repl-diskless-sync-delay 0");
     take_links_down(site);
     follow(&stray, primary.port());

@@ -1,7 +1,7 @@
-//! Runs the rows of the table "The cost of each event" in `docs/guarantees.md`, which has the expected results.
+//! Verifies the table "The cost of each event" in `docs/guarantees.md`, which supplies the expected results.
 //!
-//! Each event runs on one of two servers, with the append-only file. `REDIS_LOCK_EVENTS=all` runs it on both, with and
-//! without that file, and any other value does so for the rows that have these words.
+//! By default each event runs on either Redis or Valkey, with an append-only file. `REDIS_LOCK_EVENTS=all` runs it on
+//! both, with and without that file. Any other value does the same for the rows that contain it.
 
 mod clients;
 mod deployment;
@@ -15,11 +15,11 @@ use testkit::{Flavour, on_servers, root};
 use clients::Clients;
 use deployment::{Deployment, Layout, Persistence};
 
-/// How many deployments run side by side. They spend their time waiting.
+/// The number of deployments that run concurrently. They are mostly idle.
 const AT_ONCE: usize = 14;
 
-/// Leases in milliseconds. The table is for the default of the packages, which an event needs if it stops all writes for a
-/// while. Other events get a shorter one, and begin just before its renewal.
+/// Lease lengths in milliseconds. Events that stop all writes for a while use the client packages' default, which the
+/// table assumes. The others use `SHORT`, and start just before a renewal is due.
 const DEFAULT: u64 = 30_000;
 const SHORT: u64 = 15_000;
 
@@ -34,7 +34,7 @@ enum On {
 
 type Event = (On, Layout, u64, fn(&mut Deployment));
 
-/// The first cell of each row, and the ways in which the event is brought about.
+/// The first cell of each table row, and the scenarios that test it.
 #[rustfmt::skip]
 const ROWS: &[(&str, &[Event])] = {
     use Layout::{AppendOnly, Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};
@@ -117,7 +117,7 @@ const ROWS: &[(&str, &[Event])] = {
     ]
 };
 
-/// The table's cells. What follows a comma in a result is a remark.
+/// Parses the table into events and results. Remarks after a comma in a result are dropped.
 fn table() -> Vec<(String, Vec<String>)> {
     let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
     let (_, section) = page.split_once("## The cost of each event").unwrap();

@@ -1,4 +1,4 @@
-//! The events of the table that change a cluster. Each leaves the primary that has the locks as the first server.
+//! The resharding events of the cost table. Each leaves the primary that has the locks first in `servers`.
 
 use std::mem;
 
@@ -15,7 +15,7 @@ fn id(node: &Server) -> String {
     node.call("CLUSTER MYID").as_text().to_owned()
 }
 
-/// A slot on its way from one primary to another, by the commands of `redis-cli --cluster reshard`.
+/// A slot migration, using the same commands as `redis-cli --cluster reshard`.
 struct Move<'s> {
     slot: i64,
     source: &'s Server,

@@ -23,8 +23,8 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Compares the value that a request saw with the last one that no failover can have lost, and
-/// with the start.
+/// Checks the value that `op` saw against bounds derived from 0, and from the last value that no failover can have
+/// lost.
 fn check_value(history: &History, ops: &[&Op], op: &Op) -> Option<Violation> {
     let seen = value(op)?;
     let is_settled = |other: &Op| other.returned < op.sent && !history.may_have_lost(other);

@@ -11,17 +11,17 @@ use super::requests::{Acquire, Requests};
 use super::stage::{Phase, Seat, Stage};
 use crate::faults::history::{MS, Outcome};
 
-/// How long a place is kept, in milliseconds: longer than any lease may be.
+/// The `QUEUE` time in milliseconds, which is longer than any lease.
 const KEEP: u64 = 2 * MAX_TTL;
 
-/// How often an owner holds its lock at most.
+/// The maximum re-entry depth.
 const MAX_COUNT: usize = 3;
 
 /// A hold, as its owner sees it.
 struct Held {
     token: i64,
     count: usize,
-    /// When the acquire was sent that was granted.
+    /// When the successful acquire request was sent.
     sent: u64,
     /// When the lease ends by the client's clock.
     deadline: u64,
@@ -58,15 +58,15 @@ impl<'a> Client<'a> {
             && let Some(held) = self.acquire(id)
         {
             let port = self.requests.port();
-            // After a failover the server's count can be higher than the owner's.
+            // After a failover, the server may count more holds than the owner does.
             let is_released = self.hold(held).is_ok() && self.requests.port() == port;
             let steps_aside = self.seat(|seat| {
                 seat.is_pinned = false;
                 seat.steps_aside
             });
             while self.pause() && self.seat(|seat| seat.steps_aside) {}
-            // A client that stepped aside meets its stale record at the next primary: with a late
-            // copy of its request, or with a new request of the same owner.
+            // Keep the owner name so that the client meets its own stale record on the next primary, either with a
+            // duplicate of its old request or with a new request.
             match self.lane.style {
                 Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
                     continue;
@@ -78,7 +78,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Waits for the lock by retries, `BLOCK`, `QUEUE` or both, perhaps with messages. `None` at the end of the run.
+    /// Acquires the lock by polling, `BLOCK`, `QUEUE` or both options, sometimes with grant messages. Returns `None`
+    /// when the run ends.
     fn acquire(&mut self, id: u32) -> Option<Held> {
         let queues = self.lane.style != Style::Several && self.random.chance(50);
         let mut acquire = Acquire {
@@ -93,7 +94,7 @@ impl<'a> Client<'a> {
         loop {
             let sent = self.stage.clock.now();
             if let Some(token) = self.requests.acquire(&mut acquire) {
-                // `QUEUE` excludes `WATCHDOG`, so there a renewal starts it.
+                // `QUEUE` cannot be combined with `WATCHDOG`, so a queued request starts the watch with a renewal.
                 let is_watched = self.lane.upkeep == Upkeep::Watchdog && !queues;
                 let watched = is_watched.then(|| self.requests.take_connection());
 
@@ -149,7 +150,7 @@ impl<'a> Client<'a> {
             if succeeded(self.requests.release(held.token))? {
                 held.count -= 1;
             } else if held.watched.is_some() || !self.pause() {
-                // Closing the connection frees a watched lock that no release can reach.
+                // If the release is refused, closing the connection lets a watched lease expire.
                 return Err(Lost);
             }
         }
@@ -174,7 +175,8 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Stops where the manual tells a holder to.
+    /// Fails when the manual says that a holder must stop: its lease has ended, or its `WATCHDOG` connection has
+    /// closed.
     fn check_lease(&self, held: &mut Held) -> Result<(), Lost> {
         let is_held = match &mut held.watched {
             Some(connection) => succeeded(self.requests.ping(connection))?,
@@ -183,7 +185,7 @@ impl<'a> Client<'a> {
         is_held.then_some(()).ok_or(Lost)
     }
 
-    /// Ends a step, and rests to keep the load low. False at the end of the run.
+    /// Counts a step, and sleeps to keep the load low. Returns false when the run ends.
     fn pause(&mut self) -> bool {
         self.seat(|seat| seat.steps += 1);
         thread::park_timeout(Duration::from_millis(self.random.pick(&[5, 50, 100, 200])));
@@ -195,7 +197,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Whether a holder's request ran.
+/// True if a holder's request succeeded, false if it was refused without effect, and `Lost` otherwise.
 fn succeeded(outcome: Outcome) -> Result<bool, Lost> {
     match outcome {
         Outcome::Answer(1) | Outcome::Granted(_) | Outcome::Value(_) => Ok(true),
@@ -204,7 +206,7 @@ fn succeeded(outcome: Outcome) -> Result<bool, Lost> {
     }
 }
 
-/// As [`succeeded`], for a request that leaves the count alone: the holder goes on without a reply.
+/// Like [`succeeded`], but tolerates a missing reply. For requests that do not change the hold count.
 fn confirmed(outcome: Outcome) -> Result<bool, Lost> {
     match outcome {
         Outcome::Unknown => Ok(false),

@@ -1,4 +1,4 @@
-//! A cluster: the shard that has the locks, and two more primaries, which vote and take the slot.
+//! The cluster layout: one shard with the locks, and two more primaries for failover votes and slot migration.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +14,12 @@ const FAILOVER_RETRY: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change {
-    /// The slot leaves key by key, and comes back atomically if the server can do that.
+    /// The slot migrates away key by key, and back atomically if the server supports that.
     SlotMoves,
     PlannedFailover,
     /// The primary crashes, and its last releases and grants are lost.
     Crash,
-    /// The same, and its successor restarts during the quiet time.
+    /// Like `Crash`, and the successor restarts during its quiet time.
     CrashAndRestart,
 }
 
@@ -83,7 +83,7 @@ impl Clustered {
                 .config("cluster-port", &bus)
                 .config("cluster-node-timeout", "4000")
                 .config("cluster-allow-replica-migration", "no")
-                // The test chooses the successor, and a busy machine starts no failover.
+                // Disable automatic failovers, so that the test picks the successor and load cannot trigger one.
                 .config("cluster-replica-no-failover", "yes")
                 .start();
             ok(&node, &format!("CLUSTER SET-CONFIG-EPOCH {epoch}"));
@@ -125,7 +125,7 @@ impl Clustered {
         eventually("the nodes to agree", || {
             self.shard.0.iter().chain(&self.others).all(|node| {
                 let known = node.call("CLUSTER NODES");
-                // On its own line, and on those of its replicas.
+                // The primary's id appears on its own line and on those of its two replicas.
                 known.as_text().matches(&primary).count() == 3
                     && known.as_text().contains(" 2-16383")
                     && node
@@ -142,8 +142,8 @@ impl Clustered {
         eventually(&command, || node.call(&command) == "OK");
     }
 
-    /// Moves the slot key by key. Clients work while no key has moved, and while each lock is on
-    /// another node than its counter.
+    /// Migrates the slot key by key. Clients run before any key has moved, and again while each lock and its counter
+    /// are on different nodes.
     fn migrate(&self, source: &Server, target: &Server, stage: &Stage, random: &mut Random) {
         let slot = self.slot;
         let move_key = |key: &str| {
@@ -195,14 +195,14 @@ impl Clustered {
         Self::follow_slot(target, stage);
     }
 
-    /// Lets clients follow `MOVED` before they learn where the slot is.
+    /// Lets clients follow `MOVED` for a while, and then points them directly at `target`.
     fn follow_slot(target: &Server, stage: &Stage) {
         stage.let_clients_work();
         stage.send_all_to(target.port());
         stage.end_change();
     }
 
-    /// Has the first server of the shard take over.
+    /// Repeats the failover `command` until the shard's first server is the primary.
     fn promote(&self, command: &str, stage: &Stage) {
         let successor = self.shard.primary();
         let mut asked: Option<Instant> = None;
@@ -216,7 +216,7 @@ impl Clustered {
         stage.send_all_to(self.port());
     }
 
-    /// Does as the runbook says for a replica that has stayed with the old primary.
+    /// Re-points a replica that still follows the old primary, as the runbook advises.
     fn gather(&self, replica: &Server) {
         let primary = self.shard.primary();
         if replica.info_number("replication", "master_port") != u64::from(primary.port()) {
@@ -228,7 +228,7 @@ impl Clustered {
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
-        // The successor cannot log in again. The other replica keeps the primary writable.
+        // Cut off the successor with a wrong password. The other replica keeps the primary writable.
         ok(self.shard.successor(), "CONFIG SET masterauth wrong");
         self.shard.successor().call("CLIENT KILL TYPE master");
         stage.replace_holders(random);

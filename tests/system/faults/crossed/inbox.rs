@@ -1,4 +1,4 @@
-//! The subscription of one call that takes its grant from a message.
+//! The subscription on which one acquire call receives its grant message.
 
 use testkit::Raw;
 
@@ -21,7 +21,7 @@ impl Inbox {
         })
     }
 
-    /// The token and the span of a grant for this request, if one has arrived.
+    /// The token and lease span from the grant message for `request`, if it has arrived.
     pub(super) fn grant(&mut self, request: &str) -> Option<(i64, u64)> {
         while self.connection.has_reply() {
             let message = self.connection.try_read().ok()?;

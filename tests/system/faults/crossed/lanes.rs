@@ -1,11 +1,11 @@
-//! The ways to hold a lock. Each has locks and clients of its own: a lane.
+//! A lane is one way to hold and keep a lock, with its own locks and clients.
 
 use crate::faults::history::Mode;
 
 /// `lock.max-ttl`, and the ttl of renewals, in milliseconds.
 pub(super) const MAX_TTL: u64 = 4_000;
 
-/// The ttl of acquires. It is below [`MAX_TTL`], so that a lease that was only capped shows.
+/// The ttl of acquires. It is below [`MAX_TTL`], to detect a claim that leaves the provisional, capped lease in place.
 pub(super) const TTL: u64 = 3_500;
 
 pub(super) const CLIENTS_PER_LANE: usize = 3;
@@ -16,12 +16,12 @@ pub(super) const TAG: &str = "{crossed}";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Plain,
-    /// `LOCK.RACQUIRE`, by owners that keep their names.
+    /// `LOCK.RACQUIRE`, with owner names that are reused between holds.
     Reentrant,
     /// Two readers and a writer.
     Shared,
     Permits,
-    /// `LOCK.MACQUIRE` of a lock of the client's own and the lock of the lane.
+    /// `LOCK.MACQUIRE` of the client's private lock together with the lane's lock.
     Several,
 }
 
@@ -38,7 +38,7 @@ pub(super) enum Upkeep {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lane {
-    /// Also the number of its lock and of its counter.
+    /// The lane's index, which also identifies its lock and its counter.
     pub(super) index: usize,
     pub(super) style: Style,
     pub(super) upkeep: Upkeep,

@@ -1,13 +1,13 @@
-//! Every way to hold a lock, crossed with every change of topology.
+//! Tests every way to hold a lock against every topology change.
 //!
-//! Clients compete in [`lanes`], one for each way to hold and keep a lock. Before each change
-//! the [`stage`] waits until every lane has a holder, so every run meets every combination.
-//! The seed chooses the order of the changes, how each request waits, and what holders do.
+//! Clients compete in [`lanes`], one for each way to hold and keep a lock. Before each change, the [`stage`] waits
+//! until every lane has a holder, so every run covers every combination. The seed determines the order of the changes,
+//! how each request waits, and what holders do.
 //!
-//! The servers have the settings of `docs/failures.md`, and the test keeps to its assumptions: a
-//! holder that is cut off counts until its lease ends, and no slot moves during a quiet time.
+//! The servers use the settings of `docs/failures.md`, and the test respects its assumptions: a holder that is cut off
+//! counts as a holder until its lease ends, and no slot migrates during a quiet time.
 //!
-//! `REDIS_LOCK_ROUNDS` says how often all changes are made. `make crossed` is a long run.
+//! `REDIS_LOCK_ROUNDS` sets how often all changes are repeated. `make crossed` is a long run.
 
 mod client;
 mod cluster;
@@ -57,7 +57,7 @@ fn cross<L: Layout>(mut layout: L, mut random: Random) {
     assert!(by_message > 0);
 }
 
-/// A generator for another thread.
+/// Derives a random generator for another thread.
 fn fork(random: &mut Random) -> Random {
     Random::from(random.below(usize::MAX) as u64)
 }
@@ -69,7 +69,7 @@ on_every_server! {
             .map_or(1, |rounds| rounds.parse().expect("a number in REDIS_LOCK_ROUNDS"));
         for _ in 0..rounds {
             let (first, second) = (fork(&mut random), fork(&mut random));
-            // Both layouts spend most of their time in quiet times, so they run side by side.
+            // Both layouts mostly wait for quiet times, so run them concurrently.
             thread::scope(|scope| {
                 scope.spawn(|| cross(Clustered::start(flavour), first));
                 cross(Replicated::start(flavour), second);

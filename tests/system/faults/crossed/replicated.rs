@@ -1,4 +1,4 @@
-//! A primary with two replicas. The test sends what Sentinel would, which lets it choose the moment.
+//! A primary with two replicas. The test sends Sentinel's commands itself, to control their timing.
 
 use std::collections::HashMap;
 
@@ -9,8 +9,8 @@ use super::shard::{Shard, good_replicas, is_primary, member, ok};
 use super::stage::{Layout, Stage, eventually};
 use crate::faults::history::MS;
 
-/// How often a change is made at most, on a machine so slow that leases end before the new primary
-/// accepts writes. Each attempt is checked.
+/// The maximum attempts per change. A change is repeated if the leases expired before the new primary accepted writes,
+/// as on a slow machine. Every attempt is checked.
 const ATTEMPTS: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -18,17 +18,17 @@ pub(super) enum Change {
     PlannedFailover,
     /// The primary crashes, and its last releases and grants are lost.
     Crash,
-    /// The same, and its successor restarts during the quiet time.
+    /// Like `Crash`, and the successor restarts during its quiet time.
     CrashAndRestart,
     /// The primary keeps one replica, and goes on granting for longer than a quiet time.
     LongPartition,
-    /// The primary keeps only clients, and refuses their writes.
+    /// The primary loses all replicas but stays reachable for clients, whose writes it refuses.
     Isolation,
 }
 
 pub(super) struct Replicated {
     shard: Shard,
-    /// What replicas reach each server through, by the server's port.
+    /// The proxy through which replicas reach each server, keyed by the server's port.
     proxies: HashMap<u16, Proxy>,
 }
 
@@ -122,7 +122,7 @@ impl Replicated {
         stage.end_change();
     }
 
-    /// Returns whether the successor accepted writes while the lost leases ran.
+    /// Crashes the primary. Returns whether the successor became writable before the lost leases ended.
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) -> bool {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
@@ -138,14 +138,14 @@ impl Replicated {
         stage.send_all_to(self.port());
         self.attach(1);
         if restarts {
-            // Before or after the quiet time has begun to count.
+            // Restart either before or after the quiet time has started to count down.
             if random.chance(50) {
                 self.wait_until_writable();
             }
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // The stale records are older than the lost grants.
+        // The successor's stale records predate the lost grants, so their leases end earlier.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();
@@ -154,7 +154,8 @@ impl Replicated {
         is_in_time
     }
 
-    /// Returns whether the successor accepted writes while the lost leases ran.
+    /// Partitions the primary with one replica. Returns whether the successor became writable before the lost leases
+    /// ended.
     fn partition(&mut self, stage: &Stage) -> bool {
         let replicated = self.shard.replicate(stage);
         let (old, new) = (self.shard.primary(), self.shard.successor());
@@ -185,7 +186,7 @@ impl Replicated {
         let replicated = self.shard.replicate(stage);
         let (old, old_port) = (self.shard.primary(), self.port());
         self.proxy(old).cut_off_from_all_but(&[]);
-        // The manual gives Sentinel a longer timeout than this takes.
+        // With the documented timeout, Sentinel fails over only after the primary refuses writes.
         eventually("the primary to refuse writes", || good_replicas(old) == 0);
         stage.may_lose_writes_since(replicated);
         self.shard.0.rotate_left(1);

@@ -23,16 +23,16 @@ const TRANSIENT: &[&str] = &[
     "UNREACHABLE",
 ];
 
-/// One call for a lock, which is sent until it is granted.
+/// One acquire call, whose request is retried until it is granted.
 #[derive(Default)]
 pub(super) struct Acquire {
     pub(super) id: u32,
     pub(super) block: Option<u64>,
     pub(super) keep: Option<u64>,
     pub(super) inbox: Option<Inbox>,
-    /// When the first copy was sent that may have been granted without the client's knowledge.
+    /// The send time of the first attempt that may have been granted without the client's knowledge.
     pub(super) pending_since: Option<u64>,
-    /// The servers that got a copy since then.
+    /// The ports of the servers that received an attempt since `pending_since`.
     pub(super) ports: BTreeSet<u16>,
 }
 
@@ -57,12 +57,12 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Goes on under a new owner name, and leaves what the old one holds to expire.
+    /// Switches to a new owner name, and lets the old owner's holds expire.
     pub(super) fn change_owner(&mut self) {
         self.owner = self.stage.next_id();
     }
 
-    /// The server that the last request was sent to first.
+    /// The port to which the last request was sent, before any redirect.
     pub(super) fn port(&self) -> u16 {
         self.port
     }
@@ -91,7 +91,7 @@ impl<'a> Requests<'a> {
                 let first = acquire.pending_since.unwrap_or(sent);
                 for key in self.lane.locks(self.seat) {
                     self.record(key, kind, first, Outcome::Granted(token));
-                    // The grant can be as old as the first copy, but the last starts its lease anew.
+                    // The grant may date from the first attempt, but the last one restarts its lease.
                     if first < sent {
                         let is_inherited = acquire.ports.len() > 1;
                         let claim = Kind::Claim {
@@ -107,7 +107,7 @@ impl<'a> Requests<'a> {
             Some(reply) if reply.error_code() == Some("ENDED") => acquire.id = self.stage.next_id(),
             reply => {
                 self.failure(&request, reply.as_ref());
-                // Without a request id, a copy would wait for the lock that the first one got.
+                // `LOCK.MACQUIRE` has no request id, so a retry could wait for its own earlier grant.
                 if self.lane.style == Style::Several {
                     self.change_owner();
                 }
@@ -128,7 +128,7 @@ impl<'a> Requests<'a> {
         // All clocks run at one speed here, so only the server's rounding is allowed for.
         let ttl = (span - 3).max(TTL);
         let deadline = first + ttl * MS;
-        // A place on a second server would be granted later, and this owner may keep its name.
+        // A place left on another server could later be granted to this owner, whose name is reused.
         let leaves_place = acquire.ports.len() > 1 && self.lane.style == Style::Reentrant;
         if leaves_place || deadline < self.stage.clock.now() + TTL / 2 * MS {
             return None;
@@ -278,11 +278,11 @@ impl<'a> Requests<'a> {
         result
     }
 
-    /// Returns when the request was sent, and its reply.
+    /// Sends a request, and returns its send time and reply.
     fn call(&mut self, request: &str) -> (u64, Option<Reply>) {
         let port = self.stage.state().ports[self.seat];
         if port != self.port {
-            // An open connection would keep the watchdog of a place that was left behind alive.
+            // Close the old connections, or a request abandoned on the old server could keep its watchdog.
             (self.port, self.router) = (port, Router::default());
         }
         (self.stage.clock.now(), self.router.call(port, request))

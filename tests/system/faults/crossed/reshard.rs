@@ -12,7 +12,7 @@ use testkit::{Cluster, Reply, on_every_server, root, wait_at_most, wait_for};
 
 use super::router::Router;
 
-/// How many slots move. `redis-cli` takes the lowest of the source.
+/// The number of slots to migrate. `redis-cli` picks the source's lowest slots.
 const SLOTS: i64 = 32;
 
 /// How many hash tags there are in these slots. Each has two clients.
@@ -21,10 +21,10 @@ const TAGS: usize = 4;
 /// How many locks a tag has. Some are always free, and so are created on the target of a move.
 const LOCKS: usize = 4;
 
-/// How many counters a tag has: enough that clients meet a slot that has moved in part.
+/// Counters per hash tag. There are enough for clients to encounter a partly migrated slot.
 const COUNTERS: usize = 300;
 
-/// The first value of each counter. One that is created again on the target lacks it.
+/// Each counter's initial value. It is high, so that a counter recreated on the target is detected.
 const START: i64 = 1_000_000;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -62,8 +62,8 @@ impl Load {
         self.call(router, &format!("{guard} SET {counter} {}", value + 1))
     }
 
-    /// Runs one client, and returns the counter of each of its increments. After a refusal it goes
-    /// on to another counter, so it keeps acquiring locks while their slot moves.
+    /// Runs one client, and returns the counter's key for each successful increment. After `TRYAGAIN` it picks another
+    /// counter, so it keeps acquiring locks while their slot migrates.
     fn run(&self, tag: &str, owner: usize, mut random: Random) -> Vec<String> {
         let (router, mut written) = (&mut Router::default(), Vec::new());
         while !self.is_over.load(Ordering::Relaxed) {

@@ -16,8 +16,8 @@ pub(super) struct Router {
 }
 
 impl Router {
-    /// Sends a request to a server, and on to where that redirects it. `None`: the connection
-    /// failed, and the request may have run.
+    /// Sends a request and follows redirects. Returns `None` if the connection failed, in which case the request may
+    /// have run.
     pub(super) fn call(&mut self, port: u16, request: &str) -> Option<Reply> {
         let mut reply = self.call_at(port, request)?;
         for _ in 0..MAX_REDIRECTS {
@@ -51,7 +51,7 @@ impl Router {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(entry) => match Raw::connect(port) {
                 Ok(connection) => entry.insert(connection),
-                // Nothing was sent, which is as certain as a refusal.
+                // Nothing was sent, so report a definite failure.
                 Err(error) => return Some(Reply::Error(format!("UNREACHABLE {error}"))),
             },
         };

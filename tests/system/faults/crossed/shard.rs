@@ -6,8 +6,7 @@ use testkit::{Flavour, Server, ServerBuilder};
 use super::lanes::MAX_TTL;
 use super::stage::{Stage, eventually};
 
-/// A server with the settings of `docs/failures.md`. It loses nothing when it restarts, so a
-/// restart starts no quiet time of its own.
+/// A server with the settings of `docs/failures.md`, and `appendfsync always` so that a restart loses no data.
 pub(super) fn member(flavour: Flavour) -> ServerBuilder {
     Server::build(flavour)
         .without_follower()
@@ -44,7 +43,7 @@ impl Shard {
         &self.0[1]
     }
 
-    /// Waits until both replicas follow, and have their copies on disk.
+    /// Waits until both replicas are connected and have finished rewriting their append-only files.
     pub(super) fn wait_for_replicas(&self) {
         let is_ready = |replica: &Server| {
             replica.is_linked()

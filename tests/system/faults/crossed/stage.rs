@@ -41,14 +41,14 @@ pub(super) enum Phase {
     Stop,
 }
 
-/// What is known of one client.
+/// The shared state of one client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seat {
     pub(super) is_pinned: bool,
-    /// Whether it is to release its lock, and ask again only at the next primary.
+    /// Whether the client should release its lock, and not acquire again until after the failover.
     pub(super) steps_aside: bool,
     pub(super) steps: usize,
-    /// When it sent the last acquire that was granted.
+    /// When the client sent its last successful acquire.
     granted_at: u64,
 }
 
@@ -143,7 +143,7 @@ impl Stage {
         self.state().history.losses.push(Loss { from, to });
     }
 
-    /// Notes a grant by the time of its request, and pins its holder if the phase asks for that.
+    /// Records a grant with its request's send time. In [`Phase::Pin`], also pins the holder.
     pub(super) fn note_grant(&self, lane: Lane, seat: usize, sent: u64) {
         let mut state = self.state();
         let is_pinned = state.phase == Phase::Pin && !lane.is_writer(seat);
@@ -159,8 +159,7 @@ impl Stage {
         });
     }
 
-    /// Passes locks on to other holders: in all lanes whose holders will be cut off, and in half of
-    /// the others.
+    /// Makes the pinned holder release to another client, in all [`Upkeep::CutOff`] lanes and about half of the others.
     pub(super) fn replace_holders(&self, random: &mut Random) {
         for lane in Lane::all() {
             if lane.upkeep == Upkeep::CutOff || random.chance(50) {
@@ -181,13 +180,13 @@ impl Stage {
         self.clock.now()
     }
 
-    /// Whether the leases from the beginning of a change last long enough for a wrong grant to
-    /// meet them.
+    /// Whether leases that were current at `began` have enough time left to overlap with a wrong grant.
     pub(super) fn leases_still_run(&self, began: u64) -> bool {
         self.clock.now() < began + MAX_TTL * MS * 3 / 4
     }
 
-    /// Waits until the locks that nobody renews have passed on, and then all others.
+    /// Waits for new grants in the lanes without active holders, then unpins all holders and waits for a grant in every
+    /// lane.
     pub(super) fn end_change(&self) {
         self.log("the topology has changed");
         self.wait_for_grants(|lane| lane.upkeep != Upkeep::Active);

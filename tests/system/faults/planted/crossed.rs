@@ -6,7 +6,7 @@ use crate::faults::history::{Kind, Loss, MS, NEVER, Outcome};
 
 const MAX_TTL: u64 = 2 * TTL;
 
-/// All of these requests are those of owner 1.
+/// These helpers record all requests for owner 1.
 impl Script {
     fn loss(&mut self, from: u64, to: u64) -> &mut Self {
         self.0.losses.push(Loss {

@@ -1,16 +1,15 @@
-//! What is wrong in a history is found: each of these was made by hand, and one thing in it should
-//! not be.
+//! Tests of the checker, on synthetic histories with at most one planted violation each.
 
 use super::check::{Rule, check};
 use super::record::{Event, History, KEYS, Kind, Mode, Named, Op, Outcome, Snapshot, What};
 
-/// The ttl of everybody.
+/// The ttl of every request.
 const TTL: i64 = 1_000;
 
-/// For ever.
+/// `BLOCK 0`, which waits indefinitely.
 const EVER: Option<i64> = Some(0);
 
-/// A history that is being made up.
+/// Builds a synthetic history.
 struct Script {
     history: History,
     now: i64,
@@ -64,7 +63,7 @@ impl Script {
         self.op(owner, keys, kind)
     }
 
-    /// Asks for the first lock, which is taken, by a request whose place is kept for some time.
+    /// Records a `QUEUE` request for lock 0 that is queued.
     fn question(&mut self, owner: &str, request: usize, keep: i64) -> usize {
         let kind = Kind::Acquire {
             mode: Mode::Exclusive,
@@ -79,7 +78,7 @@ impl Script {
         op
     }
 
-    /// Has the owner of the first lock release it for the next, whose place it is, and who is not told.
+    /// Records that `owner` releases lock 0 to the queued request `next`, whose client is not told. Returns the token.
     fn pass_to(&mut self, owner: &str, next: usize) -> i64 {
         let token = self.mint();
         self.release_and(owner, &[0], |script| {
@@ -88,7 +87,7 @@ impl Script {
         token
     }
 
-    /// Runs a release that may be sent again.
+    /// Records a release that can be retried, identified by `ends`.
     fn release_by(&mut self, owner: &str, request: usize, ends: Named, answer: i64) -> usize {
         let op = self.op(owner, &[0], Kind::Release);
         (self.history.ops[op].request, self.history.ops[op].ends) = (Some(request), Some(ends));
@@ -135,7 +134,7 @@ impl Script {
         self.now * 1_000 + self.token
     }
 
-    /// Grants all that was asked for, and tells so.
+    /// Records the grant of all locks of `op`, and the reply.
     fn grant(&mut self, op: usize) -> i64 {
         let token = self.mint();
         let keys = self.history.ops[op].keys.clone();
@@ -148,7 +147,7 @@ impl Script {
         self.history.ops[op].outcome = outcome;
     }
 
-    /// Asks for locks that are free, and gets them.
+    /// Records an acquire that is granted at once.
     fn take(&mut self, owner: &str, keys: &[usize], mode: Mode) -> usize {
         let op = self.ask(owner, keys, mode, None);
         self.grant(op);
@@ -169,14 +168,14 @@ impl Script {
         op
     }
 
-    /// Runs a release of one who had the lock alone, after which nobody has it.
+    /// Records the release of an exclusive lock without a hand-over.
     fn release(&mut self, owner: &str, key: usize) -> usize {
         self.release_and(owner, &[key], |script| {
             script.event(What::Deleted { key });
         })
     }
 
-    /// Runs a release of a share that leaves others.
+    /// Records the release of a share that is not the last.
     fn unshare(&mut self, owner: &str, key: usize) -> usize {
         let owner = owner.to_owned();
         self.release_and(&owner.clone(), &[key], |script| {
@@ -184,7 +183,7 @@ impl Script {
         })
     }
 
-    /// Sends a request away. It had been waiting.
+    /// Records a `CLIENT UNBLOCK` of the waiting request `op`.
     fn unblock(&mut self, op: usize) {
         let by = self.op("x", &[], Kind::SendAway);
         self.event(What::Ended(by));
@@ -193,7 +192,7 @@ impl Script {
         self.told(op, Outcome::Error("UNBLOCKED".to_owned()));
     }
 
-    /// A mark at which the server shows who waits, for all locks in the same order.
+    /// Records a time mark with a snapshot of the queues, each ordered as in `queue`.
     fn look(&mut self, queue: &[usize], is_quiet: bool) {
         let mark = self.history.marks.len();
         self.history.marks.push((self.now, self.now));
@@ -212,13 +211,13 @@ impl Script {
         });
     }
 
-    /// Time passes.
+    /// Advances the clock by `ms`.
     fn pass(&mut self, ms: i64) {
         self.now += ms;
         self.unit += 1;
     }
 
-    /// All leases expire, and the end is checked.
+    /// Expires all leases, runs the checker, and asserts that it reports `expected`.
     #[track_caller]
     fn finds(mut self, expected: Option<Rule>) {
         self.pass(10 * TTL);

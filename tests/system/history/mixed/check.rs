@@ -1,28 +1,22 @@
-//! Whether a history can be true of locks that keep their promises.
+//! Checks a recorded history against the lock guarantees.
 //!
-//! [`check`] is a function of what was written down and knows nothing of servers. It never guesses:
-//! what it calls a violation is one, however slow the machine was.
+//! [`check`] is a pure function of the history. It reports only definite violations, however slow the machine was.
 //!
-//! - **Who holds what** is read off the stream. A hold lasts until the stream ends it, or until its
-//!   lease has expired. Nothing in the stream says what time it was, but a grant does: its deadline
-//!   less the `ttl` that was asked for is when it was made, to the millisecond, by the server's clock.
-//!   A lease has expired when that clock is past its deadline, so another grant must not come at the
-//!   deadline or before. Between grants, the messages of requests and the marks give bounds. A hold
-//!   that ends must have been released by its owner, deleted by hand, have expired by the latest
-//!   moment that it can have been, or have been granted to a client that was gone.
-//! - **Who was granted** is known by the token, which is told to the client and stands in the stream. A
-//!   grant that nobody was told of must belong to a request that was killed, hung up or unblocked.
-//! - **Who came first** is the order of the messages before the requests.
-//! - **Who waits** at a moment is known of a request that has arrived, if it is granted later, or if
-//!   it is sent away later, or if a mark that came back before its time-out was over comes later. Of
-//!   one whose connection is gone it is believed only if it was once seen in a queue: it may have been
-//!   refused. A request that is granted while another waits that came before it, and wants one of the
-//!   same locks, has overtaken.
+//! - **Holders** are derived from the replication stream. A hold lasts until the stream ends it or the server's clock
+//!   passes its deadline. It may end only by its owner's release, a `DEL`, a possible expiry, or because the grant
+//!   could not be delivered.
+//! - **Time** is not in the stream, but a grant's deadline minus the requested `ttl` gives the server's time to the
+//!   millisecond. Between grants, the send times of requests and the time marks give bounds.
+//! - **Grants** are matched to requests by token. A grant that no client received must belong to a request that was
+//!   killed, disconnected or unblocked.
+//! - **Arrival order** is the order of the messages published before the requests.
+//! - **A request is known to be waiting** from its arrival until it is granted or unblocked, or until the last mark
+//!   before its timeout. A disconnected request counts only if it was seen in a queue, since it may have been refused.
+//!   No request may be granted while an earlier one waits for one of the same locks.
 //!
-//! [`requests`] is about those that are sent more than once.
+//! [`requests`] covers retried requests.
 //!
-//! A request of the owner that holds the lock already is no grant but a re-entry, and overtakes nobody.
-//! The same owner's requests may be granted together with the first of them.
+//! A re-entry is not a new grant and overtakes nobody. An owner's requests may be granted together with its first one.
 
 mod requests;
 
@@ -31,44 +25,44 @@ use super::record::{Event, History, KEYS, Kind, Mode, Named, Op, Outcome, Snapsh
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-/// What was broken.
+/// The rule that a violation breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Somebody holds a lock beside one who has it alone.
+    /// An exclusive hold overlaps another hold.
     Beside,
-    /// More hold a lock than the last of them wanted.
+    /// A lock has more holders than the `LIMIT` of its latest grant allows.
     OverLimit,
-    /// Several locks that were granted in part, or one after the other.
+    /// A multi-key request was granted partly, or not atomically.
     InPart,
     /// A later request was granted first.
     Overtaken,
     /// A token is not higher than those before it.
     Token,
-    /// A grant that nobody was told of who could have been.
+    /// No client received a grant, and it was not explained by a disconnect or was not undone.
     Untold,
-    /// Somebody was told of a grant that there was not.
+    /// A client received a grant that is not in the stream.
     Unfounded,
     /// A grant went to two requests, or a request got two.
     Twice,
     /// A lease is not as long as was asked for.
     Lease,
-    /// A hold ended or changed and nobody had a right to that.
+    /// A hold ended or changed without a valid cause.
     Lost,
-    /// An answer that does not fit to what happened.
+    /// A reply contradicts the stream.
     Answer,
-    /// A queue is not the one that it should be.
+    /// A queue has the wrong waiters or the wrong order.
     Queue,
-    /// Somebody waits for a lock that he could have.
+    /// A waiter could be granted the lock, but was not woken.
     Asleep,
-    /// Somebody was granted a lock who had given up for longer than the place was kept.
+    /// A request was granted after its kept place had expired.
     Abandoned,
     /// A request never ended.
     Open,
-    /// Something is left when everybody is gone.
+    /// A hold remains at the end of the run.
     LeftBehind,
 }
 
-/// What is wrong, and around which event.
+/// A broken rule, with the index of the event at which it was found.
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     pub(super) rule: Rule,
@@ -76,28 +70,28 @@ pub(super) struct Violation {
     pub(super) what: String,
 }
 
-/// How much there was to check.
+/// Coverage statistics of a checked history.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) ops: usize,
     pub(super) grants: usize,
     /// Grants to requests that had waited.
     pub(super) waited: usize,
-    /// Of these: of shares beside other shares.
+    /// Grants in `waited` of a share next to existing shares.
     pub(super) shared: usize,
-    /// Of these: of several locks.
+    /// Grants in `waited` to multi-key requests.
     pub(super) several: usize,
     /// Grants that came when a lease had expired.
     pub(super) expired: usize,
     /// Grants that nobody was told of.
     pub(super) untold: usize,
-    /// Pairs of a grant and a request that waits, which came later.
+    /// Order comparisons between a grant and another waiting request.
     pub(super) compared: usize,
     /// Requests that left without a grant.
     pub(super) left: usize,
     /// Grants to requests whose place was kept.
     pub(super) kept: usize,
-    /// Copies of requests that were over.
+    /// Late duplicates that got `ENDED`.
     pub(super) late: usize,
 }
 
@@ -118,17 +112,16 @@ impl Counts {
     }
 }
 
-/// Who holds a lock, as far as one who waits has to know.
+/// The state of a lock that decides whether a waiter can be granted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Room {
-    /// Whether somebody has it alone.
+    /// Whether the lock is held exclusively.
     pub(super) is_taken: bool,
-    /// Who have a share.
+    /// The owners that hold the lock, in any mode.
     pub(super) sharing: Vec<String>,
 }
 
-/// A request that could be granted and waits, if there is one: it is the head of all its queues, and
-/// there is room for it.
+/// Finds a waiter that should have been granted: it is first in all its queues and compatible with the holders.
 pub(super) fn asleep(
     ops: &[Op],
     queues: &[Vec<usize>; KEYS.len()],
@@ -152,7 +145,7 @@ pub(super) fn asleep(
     })
 }
 
-/// Looks for the first thing that is wrong.
+/// Returns the first violation, or coverage statistics if there is none.
 pub(super) fn check(history: &History) -> Result<Counts, Violation> {
     let mut checker = Checker::new(history);
     checker.find_grants()?;
@@ -164,29 +157,29 @@ pub(super) fn check(history: &History) -> Result<Counts, Violation> {
     Ok(checker.counts)
 }
 
-/// A grant of one lock, or of several together, by its token.
+/// A grant of one or several locks under one token.
 #[derive(Debug)]
 struct Grant {
     owner: String,
-    /// The number of the request that it was for, if that may be sent again.
+    /// The request id, if the request has one.
     request: Option<usize>,
     unit: usize,
     at: usize,
     is_shared: bool,
-    /// For each lock the holds now, and how many there have been.
+    /// For each lock, the current hold count and the total number of holds ever added.
     holds: BTreeMap<usize, (usize, usize)>,
-    /// Whether some of the locks came later.
+    /// Whether the locks were written in different transactions.
     is_split: bool,
-    /// The request that it was granted to. Others of `told` and `untold` are re-entries.
+    /// The request that got the grant. The others in `told` and `untold` are re-entries or retries.
     first: usize,
     told: Vec<usize>,
     /// Requests that may have missed that they were granted.
     untold: Vec<usize>,
-    /// More such requests than there are grants: it is any of these, and nothing is said of which.
+    /// The candidates for `untold` when the choice is ambiguous. Checks must not rely on any one of them.
     maybe: Vec<usize>,
 }
 
-/// A hold, as the stream has it.
+/// A hold, reconstructed from the stream.
 #[derive(Clone, Debug)]
 struct Hold {
     owner: String,
@@ -197,34 +190,34 @@ struct Hold {
     since: usize,
 }
 
-/// A request that is being run, and what it has done.
+/// The request that the server is executing, and its effects so far.
 struct Running {
     op: usize,
-    /// For each lock whether the same could have happened without the request.
+    /// The locks that it changed, each with whether the change could also have another cause, such as expiry.
     did: BTreeMap<usize, bool>,
 }
 
 struct Checker<'h> {
     history: &'h History,
-    /// Where each request arrived, if it did.
+    /// The event index at which each request arrived, if it did.
     began: Vec<Option<usize>>,
     marks: Vec<Option<usize>>,
     grants: BTreeMap<i64, Grant>,
     /// The token that each request was granted.
     tokens: Vec<Option<i64>>,
-    /// Where requests may have been granted that nobody was told of.
+    /// For each ambiguous candidate, the first event at which it may have been granted.
     perhaps_granted: BTreeMap<usize, usize>,
-    /// All that arrived with the number of a request, in order.
+    /// For each request id, the arrival event and index of every operation that uses it, in order.
     copies: BTreeMap<usize, Vec<(usize, usize)>>,
-    /// Of these: what asked for the lock.
+    /// For each request id, the acquire attempts that can create or keep a place in the queue.
     questions: BTreeMap<usize, Vec<Question>>,
-    /// Up to which event a place is surely kept that began with a question.
+    /// For each attempt that created a place, the event until which the place definitely exists.
     stays: BTreeMap<usize, usize>,
-    /// Where requests were over.
+    /// For each request id, the event at which it was released or withdrawn.
     over: BTreeMap<usize, usize>,
-    /// Where releases that may be sent again have ended a hold.
+    /// For each retryable release, the event at which it ended a hold.
     ended: BTreeMap<Named, usize>,
-    /// Bounds of the time at each event.
+    /// Lower and upper bounds of the server's time at each event.
     low: Vec<i64>,
     high: Vec<i64>,
     counts: Counts,
@@ -274,7 +267,7 @@ impl<'h> Checker<'h> {
         &self.history.ops
     }
 
-    /// Something is wrong at an event.
+    /// Reports a violation at event `at`.
     fn wrong<T>(&self, rule: Rule, at: usize, what: &str) -> Result<T, Violation> {
         Err(Violation {
             rule,
@@ -283,7 +276,7 @@ impl<'h> Checker<'h> {
         })
     }
 
-    /// Something is wrong with a request.
+    /// Reports a violation by request `op`.
     fn wrong_of<T>(&self, rule: Rule, op: usize, what: &str) -> Result<T, Violation> {
         Err(Violation {
             rule,
@@ -349,7 +342,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Finds out for each grant which requests have it.
+    /// Matches each grant to the requests that got it.
     fn find_who_was_granted(&mut self) -> Checked {
         for (index, op) in self.ops().iter().enumerate() {
             let Outcome::Granted(token) = op.outcome else {
@@ -392,7 +385,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// The owner of a grant, as the history has it.
+    /// The owner of a grant, borrowed from the history.
     fn owner_of(&self, grant: &Grant) -> &'h str {
         match &self.history.events[grant.at].what {
             What::Record { owner, .. } | What::Share { owner, .. } => owner,
@@ -400,8 +393,8 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// Finds the request that a grant is for and its re-entries, among those who were told and those
-    /// of the same owner who may have missed that they were granted.
+    /// Finds a grant's original request and its re-entries. Candidates are the requests that received the token, and
+    /// the owner's requests in `missed`, whose reply was lost.
     fn find_holders_of(&self, grant: &mut Grant, missed: &mut BTreeSet<(usize, usize)>) -> Checked {
         let ops = self.ops();
         for index in &grant.told {
@@ -435,7 +428,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Whether a request wants just the locks of a grant.
+    /// Whether `op` requests exactly the locks of `grant`.
     fn is_for_all(&self, grant: &Grant, op: usize) -> bool {
         let keys = &self.ops()[op].keys;
         keys.len() == grant.holds.len() && keys.iter().all(|key| grant.holds.contains_key(key))
@@ -446,8 +439,8 @@ impl<'h> Checker<'h> {
         self.began[op].is_some_and(|began| began < grant.at)
     }
 
-    /// Finds the requests that have a grant and were not told, among those of the same owner that may
-    /// have missed it. Where there are more of them than have it, all those come second.
+    /// Attributes a grant's unexplained holds to requests in `missed`. Returns the chosen requests, and all candidates
+    /// of any ambiguous choice.
     fn find_untold(
         &self,
         grant: &Grant,
@@ -477,10 +470,10 @@ impl<'h> Checker<'h> {
                 }
                 let holders = || grant.told.iter().chain(&untold);
                 let is_reentrant = |op: &usize| ops[*op].mode() == Some(Mode::Reentrant);
-                // The first may be reentrant itself.
+                // The original request may itself be a `LOCK.RACQUIRE`.
                 let has_first = holders().any(|op| is_for_all(op) && came_before(op));
                 let other = holders().find(|op| !is_reentrant(op)).copied();
-                // One who is not reentrant was the first of all.
+                // A non-reentrant request must be the original, so it arrived before all others.
                 let is_behind =
                     |op: &usize| other.is_none_or(|other| self.began[other] < self.began[*op]);
                 let is_before_all =
@@ -506,13 +499,13 @@ impl<'h> Checker<'h> {
                 if all.len() > 1 {
                     maybe.extend(all.iter().map(|(_, op)| *op));
                 }
-                // The first that will be gone, so that those are left that later grants can be for.
+                // Pick the candidate that leaves the queue first, to keep the others for later grants.
                 let found = all.into_iter().min_by_key(|(began, op)| {
                     let end = ops[*op].sent_away.and_then(|(by, _)| self.began[by]);
                     (end.unwrap_or(usize::MAX), *began)
                 });
                 let Some(found) = found else {
-                    // Part of several locks, if there is one who wanted those and more.
+                    // Report a partial grant if the owner had requested a superset of these locks.
                     let wanted_more = ops.iter().enumerate().any(|(op, wanted)| {
                         wanted.owner == grant.owner
                             && wanted.mode().is_some()
@@ -540,7 +533,7 @@ impl<'h> Checker<'h> {
         let count = self.history.events.len();
         let ahead = self.history.clock_ahead_ms;
         (self.low, self.high) = (vec![i64::MIN; count], vec![i64::MAX; count]);
-        // When grants were made, as their deadlines tell it.
+        // The time of each grant, computed as its deadline minus its ttl.
         let mut made = Vec::new();
         for (at, event) in self.history.events.iter().enumerate() {
             match &event.what {
@@ -556,7 +549,7 @@ impl<'h> Checker<'h> {
                     ..
                 } => {
                     let grant = &self.grants[token];
-                    // Later records of the same hold have the longest of several leases.
+                    // Use only a hold's first record, since a re-entry may have extended later ones.
                     let is_first = grant.unit == event.unit;
                     if is_first && grant.maybe.is_empty() && grant.request.is_none() {
                         made.push((at, deadline - self.ttl_of(grant)));
@@ -579,7 +572,7 @@ impl<'h> Checker<'h> {
             if made < low || made > high {
                 return self.wrong(Rule::Lease, at, "a lease that is too short or too long");
             }
-            // A clock that was ahead goes back.
+            // The server's clock can run `ahead` milliseconds fast and then step back.
             self.low[at] = low.max(made - ahead);
             self.high[at] = high.min(made + ahead);
         }
@@ -607,7 +600,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// Up to which event a request is known to wait, from its arrival on.
+    /// The event until which a request is known to be waiting.
     fn waits_until(&self, op: usize) -> Option<usize> {
         let began = self.began[op]?;
         let asked = &self.ops()[op];
@@ -647,11 +640,11 @@ impl<'h> Checker<'h> {
         Some(stayed.min(sent_away).min(perhaps.unwrap_or(usize::MAX)))
     }
 
-    /// Follows the stream.
+    /// Replays the stream and checks each event.
     fn replay(&mut self) -> Checked {
         let mut holds: [Vec<Hold>; KEYS.len()] = Default::default();
         let mut running: Option<Running> = None;
-        // Those who have arrived, with the event up to which they are known to wait.
+        // The requests that have arrived, each with the event until which it is known to be waiting.
         let mut waiting: Vec<(usize, usize)> = Vec::new();
         let ends: BTreeSet<usize> = self
             .history
@@ -731,7 +724,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// A hold ends. There must be a reason.
+    /// Checks that a hold ended for a valid reason: release, deletion, expiry or an undelivered grant.
     fn check_end(
         &self,
         at: usize,
@@ -752,7 +745,7 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // What may have ended before by itself was not this one's doing.
+            // A release ends one hold per lock. An earlier end that has another possible cause does not count.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);
@@ -765,7 +758,7 @@ impl<'h> Checker<'h> {
         self.wrong(rule, at, &format!("{hold:?} ends here for no reason"))
     }
 
-    /// A lock is granted.
+    /// Checks a new grant for exclusion, limits and queue order, and adds it to `holds`.
     fn granted(
         &mut self,
         at: usize,
@@ -795,13 +788,13 @@ impl<'h> Checker<'h> {
         if grant.unit != self.history.events[at].unit {
             return self.wrong(Rule::Lost, at, "a hold that had ended is back");
         }
-        // One who had the lock alone makes room: it may be his release that is being run.
+        // A grant replaces any exclusive hold, which must end validly, for example by the running release.
         let before = holds.len();
         for hold in holds.extract_if(.., |hold| !hold.is_shared) {
             self.check_end(at, key, &hold, running.as_deref_mut(), Rule::Beside)?;
         }
         let has_made_room = holds.len() < before && running.is_none();
-        // A lease that has expired counts no more, whether or not the server has cleared it away.
+        // Ignore expired shares, even if the server has not removed them yet.
         let now = self.high[at];
         let beside: Vec<&Hold> = holds.iter().filter(|hold| hold.deadline >= now).collect();
         if !is_shared && !beside.is_empty() {
@@ -863,7 +856,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// The owner of a lock holds it once more, or once less.
+    /// Checks a change of the hold count by a re-entry or an inner release.
     fn more_or_less(
         &self,
         at: usize,
@@ -899,7 +892,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// A lease has another deadline.
+    /// Checks that a new deadline is explained by a renewal or a retry.
     fn renewed(
         &self,
         at: usize,
@@ -916,7 +909,7 @@ impl<'h> Checker<'h> {
             Some(owner) => holds[key]
                 .iter_mut()
                 .find(|hold| hold.is_shared && hold.owner == *owner),
-            // That of a key with shares follows from theirs.
+            // A shared lock's key deadline is derived from its shares, so it is not a renewal.
             None if holds[key].iter().any(|hold| hold.is_shared) => return Ok(()),
             None => holds[key].first_mut(),
         };
@@ -944,7 +937,7 @@ impl<'h> Checker<'h> {
         self.wrong(Rule::Lease, at, "a renewal that nobody asked for")
     }
 
-    /// A release or a renewal is done: its answers say what it did.
+    /// Checks that the reply to a finished release or renewal matches its effects.
     fn check_done(&self, at: usize, running: &Running, holds: &[Vec<Hold>; KEYS.len()]) -> Checked {
         let op = &self.ops()[running.op];
         let Outcome::Answers(answers) = &op.outcome else {
@@ -964,7 +957,7 @@ impl<'h> Checker<'h> {
                     && hold.deadline > self.high[at]
                     && Some(hold.since) < self.began[running.op]
             });
-            // A copy of a release gets the answer of the first.
+            // A duplicate release gets the same reply as the original.
             let was_done = op
                 .ends
                 .is_some_and(|named| self.is_remembered(&self.ended, &named, at));
@@ -984,7 +977,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// One that is refused because of a deadlock holds something, or waits for something else.
+    /// Checks that an owner that got `DEADLOCK` holds a lock, or has requests on another connection.
     fn check_deadlock(&self, op: usize, holds: &[Vec<Hold>; KEYS.len()]) -> Checked {
         let asked = &self.ops()[op];
         if asked.outcome != Outcome::Error("DEADLOCK".to_owned()) {
@@ -1000,7 +993,7 @@ impl<'h> Checker<'h> {
         self.wrong_of(Rule::Answer, op, "a deadlock of one that holds nothing")
     }
 
-    /// What the server says of its queues fits to who waits, in the order in which they came.
+    /// Checks the queues reported by the server against the known waiters and their arrival order.
     fn check_snapshot(
         &self,
         at: usize,
@@ -1063,8 +1056,8 @@ impl<'h> Checker<'h> {
         if let Some(op) = asleep(self.ops(), &snapshot.queues, &rooms) {
             return self.wrong_of(Rule::Asleep, op, &format!("not granted at {at}"));
         }
-        // What went to one who was told otherwise has been given back. An owner of whom a connection
-        // ended before it was answered may have been told.
+        // Undelivered grants must have been undone by now. Skip owners that lost a connection, since the server may
+        // have considered their reply delivered.
         let kept = holds.iter().flatten().find(|hold| {
             let is_unsure = |op: &Op| op.owner == hold.owner && op.outcome == Outcome::Gone;
             let grant = &self.grants[&hold.token];
@@ -1079,7 +1072,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// Each answer is one that the request could get.
+    /// Checks that every request finished, and that each acquire got a reply that its options allow.
     fn check_answers(&mut self) -> Checked {
         for (index, op) in self.ops().iter().enumerate() {
             if op.outcome == Outcome::Open {
@@ -1095,7 +1088,7 @@ impl<'h> Checker<'h> {
                     None => true,
                     Some(_) if form == Some("TIMEOUT") => true,
                     Some(0) => false,
-                    // Both clocks may be in the middle of a millisecond.
+                    // Allow 1 ms for rounding.
                     Some(ms) => op.took + 1 >= ms,
                 },
                 Outcome::Error(code) => match code.as_str() {
@@ -1116,7 +1109,7 @@ impl<'h> Checker<'h> {
     }
 }
 
-/// What happened around a violation, and all that its owners have asked for and were granted.
+/// Formats the events near a violation, and all requests and grants of the owners involved.
 pub(super) fn around(history: &History, violation: &Violation) -> String {
     let owner_of = |what: &What| match what {
         What::Began(op) => Some(history.ops[*op].owner.clone()),

@@ -1,37 +1,34 @@
-//! What is written down of a run: what the server replicated, and what each client was told.
+//! The history of a run: the server's replication stream and each client's replies.
 //!
-//! The server's replication stream is the one order of all that happened. Every grant is in it, as a
-//! `SET` or a `ZADD` with its token and its deadline, and every end of a hold, as a `DEL`, a `ZREM`
-//! or a `SET` with one hold less. To say where in this order a request arrived, the client sends a
-//! `PUBLISH` with the number of the request before the request itself, in one write. The server
-//! replicates the `PUBLISH`, and runs what one client sent at once without anything in between. A
-//! request that does not block is followed by a second `PUBLISH`, so that it is known which writes
-//! are its own. Marks are published over a connection of their own, and tell which time it was.
+//! The stream gives a total order of events. A grant appears as a `SET` or `ZADD` with its token and deadline. The end
+//! of a hold appears as a `DEL`, a `ZREM`, or a `SET` with a lower hold count.
 //!
-//! A request that is sent more than once is written down each time, and all copies have its number. The
-//! server knows it by the same number, which stands in the stream with the grant.
+//! To locate a request in the stream, the client pipelines a `PUBLISH` with the request's number before it. The server
+//! replicates the `PUBLISH`, and runs both with nothing in between. A non-blocking request is followed by a second
+//! `PUBLISH`, which delimits its writes. *Marks* are published on a separate connection to relate the stream to the
+//! clock.
+//!
+//! Each retry is recorded separately, under the same request id. That id also appears in the stream with the grant.
 
 use testkit::{Reply, Words};
 
-/// The locks, which are called by their place in here.
+/// The lock keys. The history refers to them by index.
 pub(super) const KEYS: [&str; 4] = ["k0", "k1", "k2", "k3"];
 
-/// The channels of the messages that say where a request arrived, and where it was done.
+/// The channels of the messages that mark the start and the end of a request in the stream.
 pub(super) const BEGAN: &str = "history.began";
 pub(super) const ENDED: &str = "history.ended";
-/// The channel of marks.
+/// The channel for time marks.
 pub(super) const MARK: &str = "history.mark";
 
 /// How a request wants to hold its locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Alone.
     Exclusive,
-    /// Alone, or once more.
+    /// Exclusive, with `LOCK.RACQUIRE`.
     Reentrant,
-    /// Beside any number.
     Shared,
-    /// As one of so many.
+    /// Shared among at most this many holders.
     Limit(usize),
 }
 
@@ -42,12 +39,12 @@ impl Mode {
     }
 }
 
-/// By what the server knows the copies of a release.
+/// How the server recognises duplicates of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Named {
     /// The token of the grant.
     Token(i64),
-    /// The number of the request.
+    /// The request id.
     Request(usize),
 }
 
@@ -56,33 +53,33 @@ pub(super) enum Kind {
     Acquire {
         mode: Mode,
         ttl: i64,
-        /// How long it is content to wait, in milliseconds; 0 is for ever.
+        /// The `BLOCK` timeout in milliseconds. 0 means no timeout.
         block: Option<i64>,
-        /// For how many milliseconds its place is kept until it is sent again; 0 gives the place up.
+        /// The `QUEUE` time in milliseconds. 0 withdraws the request.
         keep: Option<i64>,
     },
     Release,
     Renew {
         ttl: i64,
     },
-    /// Somebody deletes the keys by hand.
+    /// `DEL` of the keys.
     Delete,
-    /// Somebody ends the wait of a client, or its connection.
+    /// `CLIENT UNBLOCK` or `CLIENT KILL`.
     SendAway,
 }
 
-/// What a client was told.
+/// The result of a request, as seen by its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Nothing so far.
+    /// No reply yet.
     Open,
-    /// Nothing, because its connection ended.
+    /// The connection closed before the reply.
     Gone,
-    /// It has the locks, under this token.
+    /// The locks were granted with this token.
     Granted(i64),
-    /// It has a place in the queue, which is kept.
+    /// The request has a kept place in the queue.
     Queued,
-    /// It was not granted.
+    /// The locks were not granted.
     Nil,
     /// An error with this code.
     Error(String),
@@ -91,7 +88,7 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    /// What a reply says to something of this kind.
+    /// Interprets the reply to an operation of this kind.
     pub(super) fn of(kind: Kind, reply: &Reply) -> Self {
         match (kind, reply) {
             (Kind::Acquire { .. }, Reply::Int(0)) => Self::Queued,
@@ -106,35 +103,33 @@ impl Outcome {
     }
 }
 
-/// Something that was sent to the server.
+/// An operation sent to the server.
 #[derive(Clone, Debug)]
 pub(super) struct Op {
-    /// The server's number of the connection.
+    /// The connection's `CLIENT ID`.
     pub(super) client: i64,
     pub(super) owner: String,
     pub(super) keys: Vec<usize>,
     pub(super) kind: Kind,
-    /// The number of the request, if it may be sent more than once. A release has that of the acquire
-    /// whose grant it ends.
+    /// The request id, if the operation can be retried. A release uses the id of its acquire.
     pub(super) request: Option<usize>,
-    /// By what a release knows the hold that it ends, if it is not just any of the owner's.
+    /// The token or request id that a release specifies, if any.
     pub(super) ends: Option<Named>,
-    /// A moment before it was sent, in unix milliseconds.
+    /// The time just before sending, in Unix milliseconds.
     pub(super) sent: i64,
-    /// The most milliseconds that it can have taken.
+    /// An upper bound of the round trip, in milliseconds.
     pub(super) took: i64,
     pub(super) outcome: Outcome,
-    /// The last mark that came back while the request cannot have left by its own time-out or by
-    /// hanging up.
+    /// The last mark at which the request cannot have timed out or disconnected yet.
     pub(super) stayed: Option<usize>,
-    /// What sent it away, and in which form of `CLIENT UNBLOCK`, or `KILL`.
+    /// The operation that unblocked or killed this request, and its form: `ERROR`, `TIMEOUT` or `KILL`.
     pub(super) sent_away: Option<(usize, &'static str)>,
     /// Whether it was seen in a queue.
     pub(super) was_seen: bool,
 }
 
 impl Op {
-    /// Whether both want some lock.
+    /// Whether the two operations have a key in common.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         self.keys.iter().any(|key| other.keys.contains(key))
     }
@@ -152,7 +147,7 @@ impl Op {
         }
     }
 
-    /// Whether its client may not have been told of a grant, although there was one.
+    /// Whether the request may have been granted without its client receiving the token.
     pub(super) fn may_have_missed_a_grant(&self) -> bool {
         self.mode().is_some()
             && self.request.is_none()
@@ -164,16 +159,16 @@ impl Op {
     }
 }
 
-/// One thing in the order of the server.
+/// An event in the replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum What {
     /// A request has arrived and is run next.
     Began(usize),
     /// A request that does not wait has been run.
     Ended(usize),
-    /// A mark.
+    /// A time mark.
     Mark(usize),
-    /// Somebody holds a lock alone.
+    /// An exclusive lock was written.
     Record {
         key: usize,
         token: i64,
@@ -182,7 +177,7 @@ pub(super) enum What {
         request: Option<usize>,
         deadline: i64,
     },
-    /// Somebody has a share of a lock.
+    /// A share was granted.
     Share {
         key: usize,
         token: i64,
@@ -190,15 +185,15 @@ pub(super) enum What {
         request: Option<usize>,
         deadline: i64,
     },
-    /// A share has another deadline.
+    /// A share's deadline changed.
     ShareDeadline {
         key: usize,
         owner: String,
         deadline: i64,
     },
-    /// A key has another deadline.
+    /// A key's deadline changed.
     KeyDeadline { key: usize, deadline: i64 },
-    /// Somebody has a share no longer.
+    /// A share was removed.
     Unshared { key: usize, owner: String },
     /// A key is gone.
     Deleted { key: usize },
@@ -206,17 +201,17 @@ pub(super) enum What {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
-    /// What was replicated in one transaction has one number.
+    /// A number shared by all events of one replicated transaction.
     pub(super) unit: usize,
     pub(super) what: What,
 }
 
-/// Who waited for each of the locks at a mark, as the server told it in the same step.
+/// The queue of each lock, read in the same transaction as a time mark.
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
     pub(super) mark: usize,
     pub(super) queues: [Vec<usize>; KEYS.len()],
-    /// Whether the server had been left in peace until nobody more was to be granted.
+    /// Whether the test had waited for all pending hand-overs first.
     pub(super) is_quiet: bool,
 }
 
@@ -226,7 +221,7 @@ pub(super) struct History {
     pub(super) ops: Vec<Op>,
     pub(super) events: Vec<Event>,
     pub(super) snapshots: Vec<Snapshot>,
-    /// For each mark a moment before it was sent, and one after it came back, in unix milliseconds.
+    /// For each mark, the times just before sending and after the reply, in Unix milliseconds.
     pub(super) marks: Vec<(i64, i64)>,
     /// See [`Flavour::clock_ahead_ms`](testkit::Flavour::clock_ahead_ms).
     pub(super) clock_ahead_ms: i64,
@@ -240,7 +235,7 @@ pub(super) struct StreamReader {
 }
 
 impl StreamReader {
-    /// What these commands say, which follow those that were read before.
+    /// Parses the next replicated commands into events.
     pub(super) fn read(&mut self, commands: &[Words]) -> Vec<Event> {
         let mut events = Vec::new();
         for command in commands {
@@ -260,18 +255,18 @@ impl StreamReader {
     }
 }
 
-/// What the server knows a request by.
+/// Formats a request number as a `REQID`.
 pub(super) fn id_of(request: usize) -> String {
     format!("r{request}")
 }
 
-/// The number of a request that the server knows by this.
+/// Parses a `REQID` into a request number.
 fn number_of(id: &str) -> usize {
     let number = id.strip_prefix('r').and_then(|number| number.parse().ok());
     number.unwrap_or_else(|| panic!("not one of these tests' requests: {id}"))
 }
 
-/// What a command says.
+/// Parses one replicated command into events.
 fn read_command(name: &str, command: &Words) -> Vec<What> {
     let key = || {
         KEYS.iter()
@@ -320,7 +315,7 @@ fn read_command(name: &str, command: &Words) -> Vec<What> {
     }
 }
 
-/// What a `ZADD` says.
+/// Parses a `ZADD` as a new or renewed share.
 fn read_shares(key: usize, command: &Words) -> What {
     let (mut token, mut holder, mut request) = (None, None, None);
     for index in (2..command.len()).step_by(2) {
@@ -355,7 +350,7 @@ fn read_shares(key: usize, command: &Words) -> What {
     }
 }
 
-/// What a `ZREM` says: whose shares are gone, with all that belongs to them.
+/// Parses a `ZREM` into removed shares, and asserts that each share's token is removed with it.
 fn read_members(key: usize, command: &Words) -> Vec<What> {
     let members: Vec<&str> = (2..command.len())
         .map(|index| command.text(index))

@@ -1,9 +1,8 @@
-//! Clients that share connections, and whose places in the queues outlive them.
+//! *Visitors* are clients that share a connection pool, and whose queue positions can outlive a connection.
 //!
-//! A visitor wants one lock at a time. It sends the same request again and again, over any of the connections,
-//! until it has the lock or gives up: with `QUEUE`, with `BLOCK`, or with both. Everything happens to it that can
-//! happen on the way: connections are killed before the reply is read, requests are sent twice or arrive long after
-//! everybody has gone on, and messages are lost.
+//! A visitor wants one lock at a time. It retries the same request on random connections, with `QUEUE`, `BLOCK` or
+//! both, until it gets the lock or gives up. Meanwhile connections are killed before the reply is read, requests are
+//! duplicated or delayed, and messages are lost.
 
 use super::Run;
 use super::record::{BEGAN, ENDED, KEYS, Kind, Mode, Named, Outcome, id_of};
@@ -16,35 +15,35 @@ use testkit::{Raw, Reply, Server, ToWords};
 /// How many visitors there are.
 const VISITORS: usize = 10;
 
-/// How many connections they share.
+/// The number of pooled connections.
 const LINES: usize = 4;
 
 /// Where grants are published.
 const CHANNEL: &str = "history.grants";
 
-/// For how many milliseconds a place is kept for one who is sure to ask again.
+/// The `QUEUE` time in milliseconds for visitors that never abandon their request.
 const KEEP: i64 = 1_000;
 
-/// The oldest request that is still delivered. Servers know for longer that it is over.
+/// The maximum delay of a duplicate. The server remembers ended requests for longer than this.
 const OLDEST: Duration = Duration::from_secs(10);
 
-/// A connection that many share.
+/// A pooled connection.
 struct Line {
     raw: Raw,
     id: i64,
-    /// What has not been answered, in order.
+    /// The requests that await a reply, in order.
     sent: VecDeque<Sent>,
 }
 
 struct Sent {
     op: usize,
     at: Instant,
-    /// How many replies belong to it, of which the second is its own, and how many have been read.
+    /// The number of replies expected, including those to `PUBLISH`. The second is the request's own.
     replies: usize,
     read: usize,
 }
 
-/// What is to be sent, perhaps more than once.
+/// A request that can be sent more than once.
 #[derive(Clone)]
 struct Letter {
     owner: String,
@@ -52,22 +51,22 @@ struct Letter {
     kind: Kind,
     request: usize,
     ends: Option<Named>,
-    /// The words that only the server reads.
+    /// Extra command options, which the checker does not interpret.
     options: String,
 }
 
-/// What a visitor wants.
+/// A visitor's current lock request and its progress.
 #[derive(Clone, Copy)]
 struct Wish {
     request: usize,
     key: usize,
     mode: Mode,
     ttl: i64,
-    /// `None`: it waits with `BLOCK` alone.
+    /// The `QUEUE` time, or `None` to wait with `BLOCK` only.
     keep: Option<i64>,
     /// The token, once it has the lock.
     token: Option<i64>,
-    /// Whether it has begun to give its place up.
+    /// Whether the visitor has started to withdraw the request.
     is_leaving: bool,
 }
 
@@ -79,14 +78,14 @@ struct Visitor {
 /// All visitors of a run.
 pub(super) struct Visitors {
     lines: Vec<Line>,
-    /// The connection that hears of grants.
+    /// The subscriber for grant messages.
     inbox: Raw,
     all: Vec<Visitor>,
-    /// Copies that are still on their way.
+    /// Duplicates that are held back to be sent late.
     late: Vec<(Instant, Letter)>,
-    /// Something that belongs to the last request of each owner.
+    /// For each owner, an operation of its latest request.
     last_of: HashMap<String, usize>,
-    /// What makes the names of this run's owners unlike those of others.
+    /// A number that makes this run's owner names unique.
     run: i64,
     names: usize,
     requests: usize,
@@ -130,12 +129,12 @@ impl Visitors {
         format!("visitor-{}-{}", self.run, self.names)
     }
 
-    /// Something that an owner has sent for its present request. `None` if it is no visitor.
+    /// An operation of the owner's latest request, or `None` if the owner is not a visitor.
     pub(super) fn op_of(&self, owner: &str) -> Option<usize> {
         self.last_of.get(owner).copied()
     }
 
-    /// Whether an owner has not gone away.
+    /// Whether `owner` is one of the current visitors.
     pub(super) fn is_alive(&self, owner: &str) -> bool {
         self.all.iter().any(|visitor| visitor.owner == owner)
     }
@@ -145,7 +144,7 @@ impl Visitors {
         self.lines.iter().all(|line| line.sent.is_empty())
     }
 
-    /// Lets everybody go away.
+    /// Abandons all requests and discards the delayed duplicates.
     pub(super) fn dismiss(&mut self) {
         self.late.clear();
         for index in 0..self.all.len() {
@@ -153,13 +152,13 @@ impl Visitors {
         }
     }
 
-    /// A visitor forgets what it wanted, and another one comes.
+    /// Abandons a visitor's request and gives the visitor a new owner name.
     fn go_away(&mut self, index: usize) {
         let owner = self.new_name();
         self.all[index] = Visitor { owner, wish: None };
     }
 
-    /// A new wish for a visitor.
+    /// Picks a random new request.
     fn new_wish(&mut self, random: &mut Random) -> Wish {
         self.requests += 1;
         Wish {
@@ -188,7 +187,7 @@ impl Visitors {
 }
 
 impl Wish {
-    /// The question for the lock.
+    /// Builds an acquire attempt.
     fn question(&self, owner: &str, random: &mut Random) -> Letter {
         let keep = self.keep.map(|keep| if self.is_leaving { 0 } else { keep });
         let waits = keep.is_none() || keep != Some(0) && random.chance(30);
@@ -210,7 +209,7 @@ impl Wish {
         )
     }
 
-    /// The release of a grant, which its copies name in one of the two ways that there are.
+    /// Builds the release, identified by either `REQID` or `TOKEN`.
     fn release(&self, owner: &str, token: i64) -> Letter {
         let (ends, options) = if self.request.is_multiple_of(2) {
             let options = format!("REQID {}", id_of(self.request));
@@ -237,7 +236,7 @@ impl Wish {
 }
 
 impl Run<'_> {
-    /// Lets something happen to the visitors.
+    /// Performs a random visitor action, or injects a fault.
     pub(super) fn visit(&mut self) {
         match self.random.below(100) {
             0..4 => self.cut_line(),
@@ -256,7 +255,7 @@ impl Run<'_> {
         }
     }
 
-    /// A visitor does what it would do next.
+    /// Takes a visitor's next step: acquire, retry, withdraw, abandon or release.
     fn go_on(&mut self, index: usize) {
         let wish = self.visitors.all[index].wish;
         let has_asked = wish.is_some();
@@ -264,13 +263,13 @@ impl Run<'_> {
         let owner = self.visitors.all[index].owner.clone();
         let letter = match (wish.token, self.random.below(100)) {
             (Some(token), 0..70) => wish.release(&owner, token),
-            // A place that is kept for long would hold up the others.
+            // Never abandon a long-lived place, since it would stall the queue.
             (None, 0..6) if wish.keep != Some(KEEP) => return self.visitors.go_away(index),
             (None, 6..12) if wish.keep.is_some() => {
                 wish.is_leaving = true;
                 wish.question(&owner, self.random)
             }
-            // It listens, and asks now and then.
+            // Mostly wait for a message, and retry only occasionally.
             (None, 12..70) if has_asked => return,
             (None, _) => wish.question(&owner, self.random),
             (Some(_), _) => return,
@@ -284,7 +283,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sends something over any of the connections.
+    /// Sends a request on a random pooled connection.
     fn post(&mut self, letter: &Letter) {
         let Letter {
             owner, key, kind, ..
@@ -294,12 +293,12 @@ impl Run<'_> {
         let op = self.note(id, owner, &[*key], *kind);
         self.history.ops[op].request = Some(letter.request);
         self.history.ops[op].ends = letter.ends;
-        // An earlier request of the same owner is over.
+        // A late duplicate of an older request must not replace the owner's latest one.
         let last = self.visitors.last_of.entry(owner.clone()).or_insert(op);
         if self.history.ops[*last].request <= Some(letter.request) {
             *last = op;
         }
-        // Nobody may have been told what its visitor was granted.
+        // A visitor can hold a lock without having received the token.
         self.unsure.insert(owner.clone());
         let command = format!(
             "{} {}",
@@ -321,7 +320,7 @@ impl Run<'_> {
         line.raw.send_all(commands);
     }
 
-    /// A connection ends with all that was not answered yet.
+    /// Closes or kills a pooled connection, losing its pending replies.
     fn cut_line(&mut self) {
         let index = self.random.below(LINES);
         let line = std::mem::replace(&mut self.visitors.lines[index], line(self.server));
@@ -335,7 +334,7 @@ impl Run<'_> {
         }
     }
 
-    /// Takes all replies and messages that are there.
+    /// Reads all available replies and messages.
     pub(super) fn read_lines(&mut self) {
         for index in 0..LINES {
             loop {
@@ -368,7 +367,7 @@ impl Run<'_> {
         }
     }
 
-    /// A message says who was granted a lock, who asks again for it.
+    /// Handles a grant message: the visitor that it names retries to claim the lock.
     fn heard(&mut self, message: &Reply) {
         let id = message.items()[2].as_text();
         let is_meant = |visitor: &Visitor| {
@@ -384,7 +383,7 @@ impl Run<'_> {
         }
     }
 
-    /// A visitor learns what came of something that it had sent, perhaps long ago.
+    /// Applies a reply to its visitor, unless the visitor has moved on to another request.
     fn visitor_told(&mut self, op: usize) {
         let asked = &self.history.ops[op];
         let is_present = |visitor: &Visitor| {
@@ -398,11 +397,11 @@ impl Run<'_> {
                     wish.token = Some(*token);
                 }
             }
-            // The request is over, and its owner can want something else.
+            // The request has ended, so the visitor can start a new one.
             (Outcome::Nil, Some(visitor)) if is_last(asked.kind) => visitor.wish = None,
             (Outcome::Error(_), Some(visitor)) => visitor.wish = None,
             (Outcome::Answers(answers), Some(visitor)) if *answers == [1] => visitor.wish = None,
-            // The lock was lost. Copies that are on their way could still get it.
+            // The lock was lost. Change the owner, since a delayed duplicate could still acquire it again.
             (Outcome::Answers(_), Some(_)) => {
                 self.visitors.go_away(present.unwrap_or_default());
             }

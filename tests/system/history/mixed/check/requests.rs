@@ -1,15 +1,14 @@
-//! Requests that are sent more than once: where they stand, and that the copies change nothing.
+//! Checks for retried requests: their position in the queue, and that duplicates have no extra effect.
 //!
-//! A place that is kept belongs to the request. It is that of the first question, as long as each one comes
-//! within `keep` after the one before. How long that was is known within bounds, and so is the place:
+//! A `QUEUE` request keeps the place of its first attempt as long as each retry arrives within `keep` of the previous
+//! one. Times are known only within bounds, so:
 //!
-//! - It is there **for certain** from a question that was answered with "queued", up to the first moment at
-//!   which `keep` can have been over. Nobody who came later may be granted until then.
-//! - It is gone **for certain** when `keep` has been over at the latest. The request must not be granted after
-//!   that.
+//! - The place **definitely exists** from a "queued" reply until the earliest possible end of `keep`. No later request
+//!   may be granted before then.
+//! - It is **definitely gone** after the latest possible end of `keep`. The request must not be granted after that.
 //!
-//! A request is over when a release has ended its hold, or when it gave its place up. For some time the server
-//! must tell that to each copy, and must not grant it anything.
+//! A request ends when its hold is released or it is withdrawn. For some time afterwards, duplicates must get `ENDED`
+//! and no grant.
 
 use super::{Checked, Checker, Grant, Hold, Rule, Running};
 use crate::history::mixed::record::{KEYS, Kind, Named, Op, Outcome, What};
@@ -22,20 +21,20 @@ const REMEMBERED: i64 = 30_000;
 /// whole milliseconds.
 const SLACK: i64 = 2;
 
-/// One time that a request was sent.
+/// One attempt of an acquire request.
 #[derive(Debug)]
 pub(super) struct Question {
     op: usize,
-    /// Where it arrived.
+    /// The event at which the attempt arrived.
     began: usize,
-    /// The event up to which it surely has the request stand in the queue.
+    /// The event until which this attempt definitely keeps the request queued.
     stays: usize,
-    /// The event from which on its place is surely gone.
+    /// The event from which this attempt definitely no longer keeps the place.
     gone: usize,
 }
 
 impl Checker<'_> {
-    /// Finds out when each request stood in its queue, and which question a grant goes back to.
+    /// Determines when each request was queued, and which attempt created the place behind each grant.
     pub(super) fn find_places(&mut self) -> Checked {
         let mut granted: BTreeMap<usize, Vec<(usize, i64)>> = BTreeMap::new();
         for (token, grant) in &self.grants {
@@ -47,7 +46,7 @@ impl Checker<'_> {
             let grants = granted.get(request).map_or(&[][..], |grants| grants);
             let questions = copies.iter().filter_map(|(began, op)| {
                 let asked = &self.ops()[*op];
-                // One that comes after the grant claims the lock and makes no place.
+                // An attempt after the grant only claims the lock, and creates no place.
                 let is_claim = matches!(asked.outcome, Outcome::Granted(token)
                     if grants.iter().any(|(at, other)| *other == token && at < began));
                 (asked.mode().is_some() && !is_claim).then(|| self.question(*op, *began, grants))
@@ -69,7 +68,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// What a question does for the place of its request.
+    /// Computes how long an attempt keeps its request's place.
     fn question(&self, op: usize, began: usize, grants: &[(usize, i64)]) -> Question {
         let asked = &self.ops()[op];
         let Kind::Acquire { block, keep, .. } = asked.kind else {
@@ -86,7 +85,7 @@ impl Checker<'_> {
             Outcome::Nil if keep.is_none() => until(self.low[began] + block.unwrap_or(0)),
             _ => began,
         };
-        // When the server was done with it at the latest.
+        // The latest time at which the server can have finished this attempt.
         let answered = match (asked.outcome == Outcome::Gone, block) {
             (_, None) => Some(self.high[began]),
             (false, _) => Some(asked.sent + asked.took),
@@ -103,7 +102,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Puts the times together for which questions surely kept a place, one after the other.
+    /// Merges the overlapping intervals in which successive attempts definitely kept a place.
     fn find_stays(&mut self) {
         for questions in self.questions.values() {
             let mut first: Option<(usize, usize)> = None;
@@ -121,13 +120,13 @@ impl Checker<'_> {
         }
     }
 
-    /// Whether the place of a question belongs to its request.
+    /// Whether the attempt uses `QUEUE`, so that retries share its place.
     fn is_kept(&self, op: usize) -> bool {
         matches!(self.ops()[op].kind, Kind::Acquire { keep: Some(_), .. })
     }
 
-    /// The first question to which a request can owe the place that it has at an event, and the event from which on
-    /// that place is surely gone.
+    /// The earliest attempt that can have created the request's place at event `at`, and the event from which that
+    /// place is definitely gone.
     fn first_question(&self, request: usize, at: usize) -> Option<(usize, usize)> {
         let is_before = |grant: &&Grant| grant.request == Some(request) && grant.at < at;
         let granted = self.grants.values().filter(is_before).map(|grant| grant.at);
@@ -149,8 +148,8 @@ impl Checker<'_> {
         first.map(|first| (first, gone))
     }
 
-    /// Where a request arrived, at the earliest and at the latest, to which a place in a queue belongs at an
-    /// event. `None` if it had not come by then.
+    /// The earliest and latest event at which `op` can have got the place that it has at event `at`. `None` if it had
+    /// not arrived yet.
     pub(super) fn arrival(&self, op: usize, at: usize) -> Option<(usize, usize)> {
         let began = self.began[op];
         let Some(request) = self.ops()[op].request else {
@@ -158,17 +157,17 @@ impl Checker<'_> {
         };
         let questions = self.questions.get(&request)?;
         let before = || questions.iter().filter(|question| question.began < at);
-        // Without `keep` each copy has a place of its own.
+        // Without `QUEUE`, each duplicate has its own place.
         let is_sure = |question: &&Question| {
             self.is_kept(question.op) && self.stays.get(&question.op) > Some(&at)
         };
         let last = before().find(is_sure).or_else(|| before().next_back())?;
-        // A place that is over can be seen until the server's timer goes off.
+        // An expired place stays visible until the server's timer fires.
         let (first, _) = self.first_question(request, at)?;
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether something has ended, and the server must still know it.
+    /// Whether `of` has ended so recently that the server must still remember it at event `at`.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
@@ -179,13 +178,13 @@ impl Checker<'_> {
             .is_some_and(|end| self.high[at] - self.low[*end] < REMEMBERED)
     }
 
-    /// Whether a request is over, so that it must not come back.
+    /// Whether a request has ended, so that the server must reject its duplicates.
     fn is_over(&self, op: &Op, at: usize) -> bool {
         op.request
             .is_some_and(|request| self.is_remembered(&self.over, &request, at))
     }
 
-    /// A request arrives: a copy of one that is over is told so.
+    /// Checks that a duplicate of an ended request gets `ENDED`.
     pub(super) fn check_copy(&self, at: usize, op: usize) -> Checked {
         let asked = &self.ops()[op];
         let is_told = match &asked.outcome {
@@ -198,7 +197,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// A request that does not wait is done.
+    /// Handles a finished non-blocking request: checks a granted lease, or records that the request has ended.
     pub(super) fn copy_done(
         &mut self,
         at: usize,
@@ -233,7 +232,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// All that was sent with the number of a request, and where it arrived, in this order.
+    /// All operations with the same request id as `op`, with their arrival events, in order.
     fn copies_of(&self, op: usize) -> impl Iterator<Item = (usize, &Op)> {
         let copies = self.ops()[op]
             .request
@@ -242,7 +241,7 @@ impl Checker<'_> {
         copies.iter().map(|(began, op)| (*began, &self.ops()[*op]))
     }
 
-    /// Whether a release is a copy of one that came before: its answer is that of the first.
+    /// Whether a release duplicates an earlier one, and so gets the same reply.
     pub(super) fn is_repeated(&self, op: usize) -> bool {
         let release = &self.ops()[op];
         matches!(release.ends, Some(Named::Request(_)))
@@ -252,7 +251,7 @@ impl Checker<'_> {
                 .any(|(_, copy)| copy.ends == release.ends)
     }
 
-    /// Whether something came before that can have ended the request.
+    /// Whether an earlier release or withdrawal may have ended the request.
     pub(super) fn may_be_over(&self, op: usize) -> bool {
         let mut earlier = self
             .copies_of(op)
@@ -260,7 +259,7 @@ impl Checker<'_> {
         earlier.any(|(_, copy)| copy.kind == Kind::Release || is_last(copy))
     }
 
-    /// Whether a grant may be given back because nobody was there to be told of it.
+    /// Whether the server may undo a grant because its blocked client had disconnected.
     pub(super) fn may_be_returned(&self, grant: &Grant) -> bool {
         let is_gone = |copy: &Op| {
             copy.outcome == Outcome::Gone && matches!(copy.kind, Kind::Acquire { keep: None, .. })
@@ -268,8 +267,7 @@ impl Checker<'_> {
         grant.request.is_some() && self.copies_of(grant.first).any(|(_, copy)| is_gone(copy))
     }
 
-    /// Whether the lease of a hold may be set to this deadline because its request was sent again, or because the
-    /// answer with the grant did not arrive.
+    /// Whether a hold's new `deadline` is explained by a retry, or by an undelivered reply to a `QUEUE` request.
     pub(super) fn is_asked_again(&self, at: usize, hold: &Hold, deadline: i64) -> bool {
         let mut arrived = self.history.events[..at].iter();
         let last = arrived.rposition(|event| matches!(event.what, What::Began(_)));
@@ -289,14 +287,14 @@ impl Checker<'_> {
             })
     }
 
-    /// Whether a copy that arrived before an event was answered with this token. Only the first claim of a kept place
-    /// may shorten its lease.
+    /// Whether an attempt that arrived before event `before` received `token`. Only the first claim of a kept place may
+    /// shorten its lease.
     fn was_told(&self, token: i64, before: usize) -> bool {
         let mut told = self.grants[&token].told.iter();
         told.any(|op| self.began[*op] < Some(before))
     }
 
-    /// A request is granted: it was not over, and its lease is not longer than anybody asked for.
+    /// Checks that a granted request had not ended, and that its lease is no longer than requested.
     pub(super) fn check_granted_request(&self, at: usize, first: &Op, deadline: i64) -> Checked {
         let Kind::Acquire { ttl, keep, .. } = first.kind else {
             return Ok(());
@@ -311,7 +309,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Whether a request that may be sent again could get this answer.
+    /// Whether the reply to an acquire with a request id is valid.
     pub(super) fn is_answer_to_copy(&self, op: usize) -> bool {
         let asked = &self.ops()[op];
         let Kind::Acquire { block, keep, .. } = asked.kind else {
@@ -321,7 +319,7 @@ impl Checker<'_> {
             Outcome::Granted(_) | Outcome::Gone => true,
             Outcome::Queued => keep.is_some_and(|keep| keep > 0),
             Outcome::Nil => match keep {
-                // Whoever gives the place up ends the wait of all copies.
+                // A withdrawal also ends the waits of all duplicates.
                 Some(_) => self.copies_of(op).any(|(_, copy)| is_last(copy)),
                 None => block.is_none_or(|ms| ms > 0 && asked.took + 1 >= ms),
             },
@@ -331,7 +329,7 @@ impl Checker<'_> {
     }
 }
 
-/// Whether a question gives the place of its request up.
+/// Whether an attempt withdraws its request (`QUEUE 0`).
 fn is_last(question: &Op) -> bool {
     matches!(question.kind, Kind::Acquire { keep: Some(0), .. })
 }
