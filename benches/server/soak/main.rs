@@ -43,7 +43,7 @@ fn figure(server: &Server, name: &str) -> u64 {
     server.info_number("lock", &format!("lock_{name}"))
 }
 
-/// Ends connections, every second of them by `CLIENT KILL`.
+/// Closes the connections, half of them with `CLIENT KILL`.
 fn leave(server: &Server, clients: Vec<Raw>, ids: &[i64]) {
     let killed = ids.iter().step_by(2);
     let replies = server
@@ -53,23 +53,23 @@ fn leave(server: &Server, clients: Vec<Raw>, ids: &[i64]) {
     clients.into_iter().for_each(Raw::close);
 }
 
-/// What a server has of memory.
+/// A server's memory usage.
 #[derive(Clone, Copy)]
 struct Memory {
-    /// What it has allocated, in bytes.
+    /// Allocated bytes (`used_memory`).
     used: u64,
-    /// What the system has given it.
+    /// Resident bytes (`used_memory_rss`).
     resident: u64,
 }
 
-/// The memory in use when everything is over. By then the tables of the module are empty.
+/// Measures memory once no clients, keys, waiters or watches remain.
 fn at_rest(server: &Server) -> Memory {
     wait_until("nothing to be left", || {
         let clients = server.info_number("clients", "connected_clients");
         let tables = ["watchdogs", "waiters", "contended_keys"].map(|name| figure(server, name));
         (clients, tables, server.dbsize(), server.blocked_clients()) == (1, [0; 3], 0, 0)
     });
-    // The server gives back what clients and keys took only now and then.
+    // Take the minimum over a few seconds, since the server frees memory lazily.
     let start = Instant::now();
     let mut least = Memory {
         used: u64::MAX,

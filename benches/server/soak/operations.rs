@@ -1,6 +1,6 @@
-//! Lock operations of every kind, and what memory a server has after each tenth of them.
+//! Runs a mix of lock operations, and samples the server's memory after each tenth of them.
 //!
-//! `REDIS_LOCK_RESULTS` names a file that gets a line for each tenth.
+//! Each sample is appended to the file named by `REDIS_LOCK_RESULTS`, if set.
 
 use std::env;
 use std::fs::File;
@@ -11,27 +11,26 @@ use crate::scale::{SMOKE, sized};
 use crate::{Memory, at_rest, figure, leave, start};
 use testkit::{Flavour, Raw, Server, wait_until};
 
-/// Operations unless told otherwise.
+/// The default number of operations.
 pub(crate) const OPERATIONS: usize = sized(10_000_000, 1);
-/// Locks of a round that nobody waits for.
+/// Uncontended locks per round.
 const LOCKS: usize = 500;
-/// Locks of a round of each kind that somebody waits for.
+/// Contended locks per round, for each way in which a wait ends.
 const WAITED_FOR: usize = 25;
-/// Locks of a round that the server renews.
+/// `WATCHDOG` locks per round.
 const WATCHED: usize = 25;
-/// A ttl that lasts, and one that expires, in milliseconds.
+/// A ttl that outlasts a round and one that expires during it, in milliseconds.
 const LONG: u64 = 60_000;
 const BRIEF: u64 = 5;
-/// How far the least and the greatest `used_memory` of the second half may lie apart, in bytes: a
-/// byte for each hundred of its operations.
+/// The allowed spread of `used_memory` over the second half of the run, in bytes. That is one byte per 100 operations.
 const FLAT: u64 = 50_000;
-/// How much more resident memory there may be in the end than in the middle, in bytes. The allocator gives
-/// and takes it by pages, so it goes up and down: what counts is the least of several samples.
+/// The allowed growth of resident memory over the second half, in bytes. It fluctuates by whole pages, so the minimums
+/// of several samples are compared.
 const FLAT_RESIDENT: u64 = 1024 * 1024;
-/// How often memory is looked at.
+/// The number of memory samples.
 const SAMPLES: usize = sized(10, 2);
 
-/// What came of requests that waited.
+/// Counts of how waits ended.
 #[derive(Default)]
 struct Waits {
     handed_over: usize,
@@ -40,7 +39,7 @@ struct Waits {
     killed: usize,
 }
 
-/// Runs so many operations, and fails when memory grows.
+/// Runs `operations` operations, and panics if memory grows.
 pub(crate) fn run(flavour: Flavour, operations: usize) {
     let server = start(flavour);
     let begin = Instant::now();
@@ -57,7 +56,7 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
             report(&server, done, &waits, memory, begin);
         }
     }
-    // The module's own account of it.
+    // Cross-check the module's own counters.
     assert_eq!(figure(&server, "timeouts"), waits.timed_out as u64);
     assert!(figure(&server, "handovers") >= waits.handed_over as u64);
 
@@ -73,13 +72,13 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
     println!("  second half: used_memory within {used} bytes, resident {resident} bytes more");
     assert!(SMOKE || used <= FLAT, "used_memory is not flat");
     assert!(SMOKE || resident <= FLAT_RESIDENT, "resident memory grows");
-    // The server refuses that as long as a timer or a blocked client is left.
+    // Unloading fails if a timer or a blocked client has leaked.
     wait_until("the module to be unloaded", || {
         server.call("MODULE UNLOAD lock") == "OK"
     });
 }
 
-/// Tells how far it is, to the terminal and to the file of results.
+/// Prints the progress, and appends it to the results file.
 fn report(server: &Server, done: usize, waits: &Waits, memory: Memory, begin: Instant) {
     let Memory { used, resident } = memory;
     let Waits {
@@ -104,12 +103,12 @@ fn report(server: &Server, done: usize, waits: &Waits, memory: Memory, begin: In
     }
 }
 
-/// Locks that nobody waits for: taken, refused, renewed, entered again, shared, given back.
+/// Acquires, renews, re-enters, shares and releases locks without waiters. Returns the number of operations.
 fn uncontended(server: &Server, round: usize) -> usize {
     let commands: Vec<String> = (0..LOCKS)
         .flat_map(|number| {
             let key = format!("{round}:{number}");
-            // Owners and ids of many lengths.
+            // Vary the length of the owner.
             let owner = "o".repeat(1 + (round + number) % 64);
             [
                 format!("LOCK.ACQUIRE {key} {owner} {LONG} REQID {round}"),
@@ -156,8 +155,7 @@ fn watched(server: &Server, round: usize) -> usize {
     2 * WATCHED
 }
 
-/// Locks that somebody waits for: until the release, until the lease expires, in vain until the time
-/// is over, and until the connection ends.
+/// Runs waits that end by a release, an expiry, a timeout and a disconnect. Returns the number of operations.
 fn contended(server: &Server, round: usize, waits: &mut Waits) -> usize {
     let keys =
         |kind: &'static str| (0..WAITED_FOR).map(move |number| format!("{kind}:{round}:{number}"));
@@ -225,6 +223,6 @@ fn contended(server: &Server, round: usize, waits: &mut Waits) -> usize {
     waits.expired += WAITED_FOR;
     waits.timed_out += WAITED_FOR;
     waits.killed += WAITED_FOR;
-    // Taken, waited for, released; and released once more where it was handed over by a release.
+    // An acquire, a wait and a release for each of the four kinds, plus the release that hands over.
     13 * WAITED_FOR
 }

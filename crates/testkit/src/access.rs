@@ -1,10 +1,10 @@
-//! The ACL rules that the operating guide recommends, so that tests use the very same.
+//! Reads the recommended ACL rules from the operating guide, so that tests use exactly those.
 
 use std::fs;
 
 use crate::root;
 
-/// A list of the table "Access". `on` is the column: server, coordinator or Sentinel.
+/// The ACL rules for `role` in the guide's "Access" table. `on` selects the column: server, coordinator or Sentinel.
 pub fn documented_rules(role: &str, on: &str) -> String {
     let page = fs::read_to_string(root().join("docs/operations.md")).expect("the guide");
     let (_, section) = page.split_once("\n## Access\n").expect("the section");

@@ -1,4 +1,4 @@
-//! The append only file, read as the commands that it has.
+//! Parses a server's append-only file into commands.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -7,17 +7,17 @@ use std::path::Path;
 use super::reply::Reply;
 use super::words::Words;
 
-/// All commands in the append only files of the server in `dir`, the oldest first.
+/// All commands in the append-only files of the server in `dir`, oldest first.
 ///
-/// Since Redis 7.0 there are several files, and a manifest that names them in order. All of them
-/// must be commands: [`super::ServerBuilder::aof`] sees to it that none starts with an RDB.
+/// Since Redis 7.0, a manifest lists several files in order. None may have an RDB preamble, which
+/// [`super::ServerBuilder::aof`] disables.
 pub(super) fn commands(dir: &Path) -> Vec<Words> {
     let folder = dir.join("appendonlydir");
     let manifest =
         fs::read_to_string(folder.join("appendonly.aof.manifest")).expect("an AOF manifest");
     let mut commands = Vec::new();
     for line in manifest.lines() {
-        // `file <name> seq <number> type <b, i or h>`, where `h` is history that nobody loads.
+        // The format is `file <name> seq <number> type <b, i or h>`. Type `h` marks obsolete files.
         let fields: Vec<&str> = line.split(' ').collect();
         let ["file", name, "seq", _, "type", kind, ..] = fields[..] else {
             panic!("not a line of an AOF manifest: {line}");

@@ -1,4 +1,4 @@
-//! How a server is to be started.
+//! Configures and starts test servers.
 
 use std::env;
 use std::fs;
@@ -24,7 +24,7 @@ use super::wire;
 pub struct ServerBuilder {
     flavour: Flavour,
     settings: Vec<(String, String)>,
-    /// The arguments of the module, or nothing for a server without it.
+    /// The lock module's load arguments, or `None` to start without it.
     module: Option<Vec<String>>,
     has_coordinator: bool,
     dir: Option<TempDir>,
@@ -35,7 +35,7 @@ pub struct ServerBuilder {
 }
 
 impl ServerBuilder {
-    /// The settings that all tests want.
+    /// A builder with the default test settings.
     pub(super) fn new(flavour: Flavour) -> Self {
         let mut builder = Self {
             flavour,
@@ -55,16 +55,16 @@ impl ServerBuilder {
             ("loglevel", "notice"),
             ("save", ""),
             ("appendonly", "no"),
-            // Testing its memory keeps a crashed server alive for seconds on a busy machine.
+            // The memory test after a crash keeps the process alive for seconds on a busy machine.
             ("crash-memcheck-enabled", "no"),
-            // A replica gets its first copy at once.
+            // Start a replica's first sync without delay.
             ("repl-diskless-sync-delay", "0"),
         ];
         if !flavour.is("redis-6") {
             settings.extend([
                 ("enable-debug-command", "yes"),
                 ("enable-module-command", "yes"),
-                // Not to wait for replicas that are gone.
+                // Do not wait for replicas at shutdown.
                 ("shutdown-timeout", "0"),
             ]);
         }
@@ -74,7 +74,7 @@ impl ServerBuilder {
         builder
     }
 
-    /// A line of the configuration, in the words of `redis.conf`; the last one for a name counts.
+    /// Adds a `redis.conf` setting, replacing any earlier value for `name`.
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.settings.retain(|(other, _)| other != name);
         self.settings.push((name.to_owned(), value.to_owned()));
@@ -95,7 +95,7 @@ impl ServerBuilder {
         }
     }
 
-    /// A server that does not load the coordinator, which all others have.
+    /// Omits the coordinator module, which is loaded by default.
     pub fn without_coordinator(mut self) -> Self {
         self.has_coordinator = false;
         self
@@ -107,46 +107,44 @@ impl ServerBuilder {
         self
     }
 
-    /// With an append only file that has each command when it is answered, and only commands.
+    /// Enables an append-only file that is synced before each reply and has no RDB preamble.
     pub fn aof(self) -> Self {
         self.config("appendonly", "yes")
             .config("appendfsync", "always")
             .config("aof-use-rdb-preamble", "no")
     }
 
-    /// With an allocator that overwrites memory when it is freed, so that what is used after that does
-    /// not look right by chance.
+    /// Makes the allocator overwrite freed memory, to expose use-after-free bugs.
     pub fn overwriting_freed_memory(mut self) -> Self {
         self.overwrites_freed = true;
         self
     }
 
-    /// Without the replica that `REDIS_LOCK_REPLICAS` gives each server, for a test that could not
-    /// say what it says beside one.
+    /// Omits the replica that `REDIS_LOCK_REPLICAS` adds, for tests that a replica would disturb.
     pub fn without_follower(mut self) -> Self {
         self.may_be_followed = false;
         self
     }
 
-    /// With a clock that can be set, unlike that of this machine.
+    /// Gives the server a fake wall clock.
     pub fn clock(mut self, clock: &SetClock) -> Self {
         self.clock = Some(clock.clone());
         self
     }
 
-    /// With name servers that do not answer, instead of those of this machine.
+    /// Gives the server a fake DNS resolver.
     pub fn resolver(mut self, resolver: &SilentResolver) -> Self {
         self.resolver = Some(resolver.clone());
         self
     }
 
-    /// A replica of `primary`. It is started when it is in sync.
+    /// Makes the server a replica of `primary`. Starting it then waits for the first sync.
     pub fn replica_of(self, primary: &Server) -> Self {
         let address = format!("{} {}", Ipv4Addr::LOCALHOST, primary.port());
         self.config("replicaof", &address)
     }
 
-    /// In the directory of another server, with all that this one has stored.
+    /// Reuses a stopped server's directory and data files.
     pub fn dir_of(mut self, stopped: Stopped) -> Self {
         self.dir = Some(stopped.home.dir);
         self
@@ -167,7 +165,7 @@ impl ServerBuilder {
         })
     }
 
-    /// Starts the server, which must end by itself before it is ready, and returns its log.
+    /// Starts a server that is expected to fail during startup, and returns its log.
     pub fn start_refused(self) -> String {
         match self.try_start_on(free_ports()) {
             Ok(_) => panic!("the server started"),
@@ -175,8 +173,7 @@ impl ServerBuilder {
         }
     }
 
-    /// Starts the server on the first of these ports that nobody has taken. When it ends by itself
-    /// instead, what is left of it comes back.
+    /// Starts the server on the first free one of `ports`. Returns its [`Home`] if it exits during startup.
     fn try_start_on(mut self, ports: impl IntoIterator<Item = u16>) -> Result<Server, Home> {
         let mut dir = self.take_dir();
         for port in ports {
@@ -204,7 +201,7 @@ impl ServerBuilder {
         if env::var_os("REDIS_LOCK_IO_THREADS").is_some() {
             lines.push("io-threads 4".to_owned());
         }
-        // Settings that every server of a run has, but those that its test sets.
+        // Settings for every server of the run. The test's own settings come later and override them.
         let common = env::var("REDIS_LOCK_CONFIG").unwrap_or_default();
         lines.extend(common.split(';').map(str::to_owned));
         for (name, value) in &self.settings {
@@ -250,7 +247,7 @@ impl ServerBuilder {
                 && !has("cluster-enabled"),
             dir,
         };
-        // There is none for a new directory.
+        // A new directory has no log yet.
         let _ = fs::remove_file(home.log_path());
         home
     }
@@ -261,13 +258,13 @@ fn free_ports() -> impl Iterator<Item = u16> {
     iter::repeat_with(free_port).take(20)
 }
 
-/// A port below those that systems give to outgoing connections, so that it is still free when a
-/// server is started on it again. No two calls give the same port.
+/// Finds a free port. It is below the ephemeral range, so that no outgoing connection takes it while a server restarts.
+/// Successive calls return different ports.
 pub fn free_port() -> u16 {
     const FIRST: u16 = 12_000;
     const COUNT: u16 = 20_000;
     static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| {
-        // Anywhere, so that test runs that work side by side seldom meet.
+        // Start at a random port, so that concurrent test runs rarely collide.
         let random = RandomState::new().hash_one(0);
         AtomicU16::new(u16::try_from(random % u64::from(COUNT)).unwrap())
     });

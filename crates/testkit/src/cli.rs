@@ -42,7 +42,7 @@ pub fn command(name: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Whether a command line of `redis-lock-top` in the documentation works on this server, once.
+/// Runs a documented `redis-lock-top` command line against `server`, in one-shot mode.
 pub fn runs_once(server: &Server, arguments: &[&str]) -> Result<(), String> {
     let mut arguments = arguments.to_vec();
     arguments.retain(|argument| !argument.starts_with("redis://"));

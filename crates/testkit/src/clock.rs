@@ -1,4 +1,4 @@
-//! The clock of this machine, which is the clock of its servers.
+//! The machine's wall clock, which the test servers share.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,8 +11,8 @@ pub fn unix_micros() -> i64 {
     i64::try_from(now.as_micros()).unwrap()
 }
 
-/// The latest moment that a server can have read so far, in microseconds. Valkey 9.1 looks at the wall clock once a
-/// millisecond and counts on by the processor's, so it is ahead by as long as that look was interrupted.
+/// An upper bound of any server's current time, in microseconds. Valkey 9.1 can be slightly ahead: see
+/// [`Flavour::clock_ahead_ms`](crate::Flavour::clock_ahead_ms).
 pub fn latest_server_micros() -> i64 {
     unix_micros() + 1_000
 }
@@ -28,8 +28,8 @@ impl Server {
         self.call(("PEXPIRETIME", key.to_word())).as_int()
     }
 
-    /// Runs `action`, which must give `key` a lease of `ttl` milliseconds, counted from some moment
-    /// during the action. This holds on any machine, however slow it is.
+    /// Runs `action`, and asserts that it gave `key` a lease of `ttl` milliseconds. The lease may start at any time
+    /// during the action, so the machine's speed does not matter.
     pub fn leased<R>(&self, key: impl ToWord, ttl: i64, action: impl FnOnce() -> R) -> R {
         let before = unix_millis();
         let result = action();

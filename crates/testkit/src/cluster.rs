@@ -1,4 +1,4 @@
-//! A cluster, and moving one of its slots.
+//! Test clusters, with helpers for failover and slot migration.
 
 use std::thread;
 
@@ -9,11 +9,10 @@ use super::wait::wait_until;
 
 pub const MASTERS: usize = 3;
 
-/// How many slots a master has. The last one has some more.
+/// Slots per primary. The last primary also gets the remainder.
 const SHARE: usize = 5_461;
 
-/// The servers of a cluster: the first are its masters, and each has its replica, which takes over when it is told
-/// to.
+/// A cluster with [`MASTERS`] primaries, followed in `nodes` by one replica each. Automatic failover is disabled.
 pub struct Cluster {
     pub nodes: Vec<Server>,
     pub ids: Vec<String>,
@@ -33,8 +32,8 @@ impl Cluster {
                     .config("cluster-port", &bus)
                     .config("cluster-allow-replica-migration", "no")
                     .config("cluster-require-full-coverage", "no")
-                    // A busy machine is no fault. Masters vote for the next replica of another
-                    // only when twice this time has passed.
+                    // Load must not trigger a failover. The timeout is short, because primaries wait twice this long
+                    // before they vote for another failover of the same shard.
                     .config("cluster-node-timeout", "2000")
                     .config("cluster-replica-no-failover", "yes");
                 thread::spawn(|| (builder.start(), bus))
@@ -82,7 +81,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until each master has its replica, and until all servers know.
+    /// Waits until every replica is connected to its primary, and all nodes know these roles.
     pub fn wait_for_replicas(&self) {
         wait_until("the replicas", || {
             let know = self.nodes.iter().all(|node| {
@@ -104,7 +103,7 @@ impl Cluster {
         (slot, master.min(MASTERS - 1))
     }
 
-    /// The replica of a master takes over. The master waits until it has everything.
+    /// Runs `CLUSTER FAILOVER` on the replica of `master`, and swaps the two in `nodes`.
     pub fn fail_over(&mut self, master: usize) {
         let (old, new) = (master, MASTERS + master);
         done(&self.nodes[new], "CLUSTER FAILOVER");
@@ -118,14 +117,14 @@ impl Cluster {
 }
 
 impl Server {
-    /// False for commands, divided by semicolons, that need several databases, if the server is a cluster. A test that
-    /// goes through a table of commands skips these rows, and runs all others in cluster mode too.
+    /// False if the server is a cluster and the semicolon-separated `commands` need several databases. Table-driven
+    /// tests use this to skip such rows in cluster mode.
     pub fn has_databases_for(&self, commands: &str) -> bool {
         let mut words = commands.split([' ', ';']);
         !self.is_whole_cluster() || !words.any(|word| ["MOVE", "SELECT", "SWAPDB"].contains(&word))
     }
 
-    /// Makes the server a cluster of one. One that was started again has its slots already.
+    /// Makes the server a one-node cluster. A restarted server already has its slots.
     pub fn take_all_slots(&self) {
         let is_up = || {
             let info = self.call("CLUSTER INFO");
@@ -137,8 +136,7 @@ impl Server {
         wait_until("the cluster to be up", is_up);
     }
 
-    /// Moves a slot from this server to another one in a single step, as Redis can from 8.4 on and
-    /// Valkey from 9.0 on. It has moved when this returns.
+    /// Migrates a slot to `target` atomically, and waits until it has moved. Needs Redis 8.4 or Valkey 9.0.
     pub fn move_slot_at_once(&self, slot: i64, target: &Server) {
         let (asked, state) = if self.flavour().is_redis() {
             let task = target.call(format!("CLUSTER MIGRATION IMPORT {slot} {slot}"));

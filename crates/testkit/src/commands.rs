@@ -2,7 +2,7 @@
 
 use crate::Flavour;
 
-/// All that is to be known of a command.
+/// The expected metadata of a command.
 pub struct Described {
     pub name: &'static str,
     pub summary: &'static str,
@@ -16,8 +16,7 @@ pub struct Described {
     pub flags: &'static str,
     pub categories: &'static str,
     pub tips: &'static str,
-    /// What happens to the key, which is the first argument if there is one; or to the keys, of
-    /// which the first argument says how many there are.
+    /// The key spec flags, or an empty string if the command has no keys.
     pub key: &'static str,
 }
 
@@ -317,7 +316,7 @@ pub const COMMANDS: &[Described] = &[
 ];
 
 impl Described {
-    /// What `COMMAND INFO` has to say.
+    /// The expected reply of `COMMAND INFO`.
     pub fn info(&self, flavour: Flavour) -> String {
         let Self {
             name,
@@ -327,7 +326,7 @@ impl Described {
             key,
             ..
         } = self;
-        // A module can say so only from 7.2 on.
+        // Modules can assign ACL categories since Redis 7.2, and add their own since 7.4.
         let categories = if flavour.has_lock_category() {
             self.categories
         } else if flavour.at_least_7_2() {
@@ -355,7 +354,7 @@ impl Described {
         format!("{name} {arity} ({flags}) {positions} ({categories}) ({tips}) ({key_specs}) ()")
     }
 
-    /// The module that has it.
+    /// The name of the module that implements the command.
     pub fn module(&self) -> &'static str {
         if self.name.starts_with("LOCK.Q") && self.flags.contains("blocking") {
             "quorum"
@@ -364,12 +363,12 @@ impl Described {
         }
     }
 
-    /// Whether it has as many keys as its first argument says.
+    /// Whether the command takes `numkeys` and several keys.
     pub fn has_several(&self) -> bool {
         self.args.contains(&KEYS)
     }
 
-    /// What `COMMAND DOCS` has to say.
+    /// The expected reply of `COMMAND DOCS`.
     pub fn docs(&self, flavour: Flavour) -> String {
         let argument = |(name, kind, word): &(&str, &str, &str)| {
             let shown = if flavour.at_least_7_2() {
@@ -423,12 +422,12 @@ impl Described {
         )
     }
 
-    /// Whether it may write, by its flags.
+    /// Whether the command has the `write` flag.
     pub fn writes(&self) -> bool {
         self.flags.split(' ').any(|flag| flag == "write")
     }
 
-    /// The command with arguments that are right, on the key `key`.
+    /// A valid call of the command on `key`, with only its required arguments.
     pub fn call(&self, key: &str) -> Vec<String> {
         let value = |(name, kind, _): &(&str, &str, &str)| match (*name, *kind) {
             (_, "key" | "keys") => key.to_owned(),

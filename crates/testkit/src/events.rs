@@ -8,7 +8,7 @@ use super::words::Words;
 /// `<database> <event> <key>`: `assert_eq!(events.so_far(), ["0 set k", "0 del k"])`.
 pub struct Events {
     connection: Raw,
-    /// How often the stream was marked, so that no two marks are alike.
+    /// A counter that makes each end marker unique.
     marks: u32,
 }
 
@@ -25,12 +25,11 @@ impl Events {
         }
     }
 
-    /// The events that were published since the last look. It waits for none: an event of a command
-    /// that was answered is there.
+    /// The events published since the previous call. This includes those of every command that has already replied.
     pub fn so_far(&mut self) -> Vec<Words> {
         self.marks += 1;
         let mark = format!("mark-{}", self.marks);
-        // A subscriber may send `PING`, and its answer comes after what was published before.
+        // The reply to `PING` marks the end, since it follows all earlier messages.
         self.connection.send(("PING", &mark));
         let mut events = Vec::new();
         loop {

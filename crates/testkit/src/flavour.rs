@@ -115,21 +115,21 @@ impl Flavour {
         }
     }
 
-    /// Whether it leaves a client in the database of an event that a module is told of (valkey#4024).
-    /// There the module is told when a key goes away or is written over, and not of its deadline.
+    /// Whether notifying a module of a keyspace event leaves the client in that event's database (valkey#4024). On
+    /// these servers the module sees only removals and overwrites of keys, not TTL changes.
     pub fn misleads_clients(self) -> bool {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }
 
-    /// By how many milliseconds its clock may be ahead of the machine's. Valkey 9.1 reads that once in a millisecond, and
-    /// adds what has passed since on the monotonic clock. If it was interrupted between reading the two, it is ahead
-    /// until it reads them again.
+    /// How many milliseconds the server's clock may be ahead of the machine's. Valkey 9.1 samples the wall clock once
+    /// per millisecond and extrapolates with the monotonic clock. If it is preempted between the two reads, it runs
+    /// ahead until the next sample.
     pub fn clock_ahead_ms(self) -> i64 {
         i64::from(self.at_least("valkey-9.1"))
     }
 
-    /// How many requests a test sends to it: `default`, or what `REDIS_LOCK_OPERATIONS` says, which is a number for
-    /// all servers, and those of some by their names, as in `100000 valkey-9.1=1000000`.
+    /// The number of requests that a test should send to this server. `REDIS_LOCK_OPERATIONS` overrides `default`, for
+    /// all servers or per server, as in `100000 valkey-9.1=1000000`.
     pub fn operations(self, default: usize) -> usize {
         let wanted = env::var("REDIS_LOCK_OPERATIONS").unwrap_or_default();
         let (mut of_all, mut of_this) = (default, None);
@@ -145,7 +145,7 @@ impl Flavour {
         of_this.unwrap_or(of_all)
     }
 
-    /// Its executable. A server that was not fetched fails the test; it never skips it.
+    /// The server's executable. Panics if it is not installed, so that no test is skipped silently.
     pub fn binary(self) -> PathBuf {
         if let Some((_, program)) = BY_PATH.as_ref().filter(|_| !self.is_listed) {
             return program.clone();

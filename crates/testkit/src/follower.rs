@@ -1,9 +1,8 @@
-//! A replica for every server, to find writes that a replica does not get.
+//! Detects unreplicated writes by giving every test server a replica.
 //!
-//! With `REDIS_LOCK_REPLICAS=1` in the environment every server with the module gets a replica
-//! without it when it starts. When the test is over, and the server is still a primary that can be
-//! asked, both must have the same keys. Nodes of a cluster and replicas that a test starts itself
-//! are left alone.
+//! With `REDIS_LOCK_REPLICAS=1`, each server with the module gets a replica without it. If the server is still a
+//! reachable primary at the end of the test, both must have the same data. Cluster nodes and a test's own replicas get
+//! none.
 
 use std::env;
 use std::thread;
@@ -14,7 +13,7 @@ use super::snapshot::Snapshot;
 use super::wait::{deadline, wait_at_most};
 use super::words::ToWords;
 
-/// Whether servers have such replicas.
+/// Whether `REDIS_LOCK_REPLICAS=1` is set.
 pub(super) fn is_on() -> bool {
     env::var_os("REDIS_LOCK_REPLICAS").is_some_and(|value| value == "1")
 }
@@ -26,7 +25,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Starts it, and waits for its first synchronisation.
+    /// Starts a replica of `primary`, and waits for its first sync.
     pub(super) fn of(primary: &Server) -> Self {
         let replica = Server::build(primary.flavour())
             .without_module()
@@ -38,7 +37,7 @@ impl Follower {
         }
     }
 
-    /// A connection to the server, if it is a primary that this test can ask.
+    /// A connection to the server, if it is reachable and still a primary.
     fn primary(&self) -> Option<Raw> {
         let mut connection = Raw::connect(self.primary).ok()?;
         connection.try_send(&"ROLE".to_words()).ok()?;

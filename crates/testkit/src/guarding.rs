@@ -2,14 +2,15 @@
 
 use crate::{Flavour, Raw, Reply, Server, ToWord, ToWords, Words};
 
-/// A command under a token of a lock.
+/// Wraps `command` in `LOCK.GUARD`.
 pub fn guard(lock: impl ToWord, token: impl ToWord, command: impl ToWords) -> Words {
     let mut words = ("LOCK.GUARD", lock, token).to_words();
     words.0.extend(command.to_words().0);
     words
 }
 
-/// A script that makes one call. It declares no keys.
+/// Wraps `command` in an `EVAL` that declares no keys. `call` is `"call"` or `"pcall"`, whose errors are returned as
+/// strings.
 pub fn scripted(call: &str, command: &Words) -> Words {
     let script = format!(
         "local reply = redis.{call}(unpack(ARGV)) \
@@ -29,7 +30,7 @@ pub fn login(server: &Server, name: &str, rules: &str) -> Raw {
     client
 }
 
-/// Whether it is the answer to one who has no right. Redis before 7.2 tells modules in its own way.
+/// Whether the reply is an ACL denial. Redis 7.0 uses a different error for commands called by a module.
 pub fn is_denied(flavour: Flavour, reply: &Reply) -> bool {
     match reply {
         Reply::Error(text) => {

@@ -1,4 +1,4 @@
-//! What a server tells about itself.
+//! Reads a server's state and statistics.
 
 use std::collections::HashMap;
 
@@ -47,7 +47,7 @@ impl Server {
         self.info_number("clients", "blocked_clients")
     }
 
-    /// Waits until just so many clients wait in a blocking command.
+    /// Waits until exactly `clients` clients are blocked.
     pub fn wait_for_blocked(&self, clients: u64) {
         wait_until(&format!("{clients} blocked clients"), || {
             self.blocked_clients() == clients
@@ -62,7 +62,7 @@ impl Server {
     /// The counters for a command, all zero when it never ran.
     pub fn command_stats(&self, command: &str) -> CommandStats {
         let info = self.info("commandstats");
-        // Servers write the names of a module's commands as the module does.
+        // Compare case-insensitively, since module commands keep the case in which they were registered.
         let name = format!("cmdstat_{command}");
         let Some((_, line)) = info
             .iter()
@@ -93,15 +93,15 @@ impl Server {
         Events::of(self)
     }
 
-    /// All commands in the append only file. See [`ServerBuilder::aof`].
+    /// All commands in the append-only file. See [`ServerBuilder::aof`](crate::ServerBuilder::aof).
     pub fn aof_commands(&self) -> Vec<Words> {
-        // The file is written before the server answers, so this answer comes after all that
-        // happened before, also by a timer.
+        // The server writes the file before it replies, so after this `PING` it has all earlier writes, including those
+        // of timers.
         self.call("PING");
         aof::commands(self.dir())
     }
 
-    /// All keys with all that is stored.
+    /// A snapshot of all keys, values and expiry times.
     pub fn snapshot(&self) -> Snapshot {
         Snapshot::of(self)
     }
@@ -115,7 +115,7 @@ impl Server {
         });
     }
 
-    /// Whether this replica has its copy and gets what is new.
+    /// Whether this replica has finished syncing and is connected to its primary.
     pub fn is_linked(&self) -> bool {
         self.info("replication")
             .get("master_link_status")

@@ -1,26 +1,31 @@
-//! What every server test stands on: real servers, clients that see every byte, and ways to look
-//! at what a server did.
+//! The harness for tests against real Redis and Valkey servers.
 //!
-//! - [`Flavour`] and [`on_every_server`]: which servers there are, and a test on each of them.
-//! - [`Server`]: a process in its own directory on its own port, gone when the test is over.
-//! - [`Server::raw`] and [`Reply`]: a client that keeps the types of the protocol apart.
-//! - [`wait_until`] and [`wait_for`]: waiting for a condition with a deadline, never for a time.
-//! - [`Server::replication_stream`], [`Server::aof_commands`], [`Server::events`],
-//!   [`Server::snapshot`]: what a command wrote, and [`Server::witness`]: whether it wrote at all.
-//! - [`Quorum`]: servers that are the nodes of one quorum, and [`Server::pause`]: one that stands
-//!   still.
-//! - [`Sentinels`], and [`Proxy`]: what replaces a primary, and a network that fails.
-//! - [`Cluster`], and [`Server::move_slot_at_once`]: a slot of a cluster that goes to another server.
-//! - `REDIS_LOCK_REPLICAS=1` in the environment: a replica for every server, compared at the end.
-//! - `REDIS_LOCK_CONFIG` and `REDIS_LOCK_NEIGHBOUR`: settings, and another module, for every server.
-//! - `REDIS_LOCK_TLS=1` and `REDIS_LOCK_CLUSTER=1`: all servers speak TLS, or are clusters of one.
-//! - [`Server::leased`]: how long a lease a command gave.
-//! - [`Server::load_neighbour`]: another module that handles the same events.
-//! - [`SetClock`]: a clock of a server that can be set.
-//! - [`SilentResolver`]: name servers that do not answer.
-//! - `Server::timers`: which timers of the system a server has open, on Linux.
+//! A test is declared with [`on_every_server`], which runs it once per [`Flavour`]. It starts a [`Server`], a process
+//! with its own directory and port that is killed on drop. [`Server::call`] encodes a command as [`Words`], sends it on
+//! a [`Raw`] connection, and returns a [`Reply`] with its exact RESP type. Tests wait for conditions with
+//! [`wait_until`] and [`wait_for`] instead of sleeping.
+//!
+//! To observe a server:
+//!
+//! - [`Server::replication_stream`], [`Server::aof_commands`], [`Server::events`] and [`Server::snapshot`] show what a
+//!   command wrote. [`Server::witness`] asserts that it wrote nothing.
+//! - [`Server::leased`] checks the length of a lease.
+//! - `Server::timers` lists the server's `timerfd` timers, on Linux.
+//!
+//! To build deployments and inject faults:
+//!
+//! - [`Quorum`], [`Sentinels`] and [`Cluster`] manage groups of servers. [`Server::move_slot_at_once`] migrates a slot.
+//! - [`Server::pause`] suspends a server, and [`Proxy`] partitions the network.
+//! - [`SetClock`] fakes the wall clock, and [`SilentResolver`] fakes DNS.
+//! - [`Server::load_neighbour`] loads another module that handles the same keyspace events.
+//!
+//! These environment variables apply to every server:
+//!
+//! - `REDIS_LOCK_REPLICAS=1` adds a replica, whose data is compared at the end of the test.
+//! - `REDIS_LOCK_CONFIG` adds settings, and `REDIS_LOCK_NEIGHBOUR` loads the other module.
+//! - `REDIS_LOCK_TLS=1` enables TLS, and `REDIS_LOCK_CLUSTER=1` makes each server a one-node cluster.
 
-// A test says what it expects by panicking when it does not get it.
+// Tests report failure by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -36,7 +36,7 @@ fn original() -> PathBuf {
     if let Some(path) = env::var_os("REDIS_LOCK_MODULE") {
         return fs::canonicalize(path).expect("the library that REDIS_LOCK_MODULE names");
     }
-    // The tests are `<profile>/deps/servers-<hash>`.
+    // The test executable is `<profile>/deps/<name>-<hash>`.
     let tests = env::current_exe().expect("the path of the tests");
     let profile = tests.ancestors().nth(2).expect("the folder of the profile");
     let library = profile.join(format!("{DLL_PREFIX}redis_lock{DLL_SUFFIX}"));
@@ -46,8 +46,7 @@ fn original() -> PathBuf {
     library
 }
 
-/// Looks whether the library is there and not older than its sources, because `cargo test` builds
-/// the tests but not a library that only servers load.
+/// Checks that the library exists and is not older than its sources, since `cargo test` does not rebuild it.
 fn check(library: &Path) -> Result<(), String> {
     let built = modified(library).ok_or_else(|| format!("no module at {}", library.display()))?;
     // Cargo lists the sources beside the library: `<library>: <source> <source> ...`.
@@ -62,7 +61,7 @@ fn check(library: &Path) -> Result<(), String> {
     }
 }
 
-/// The library of the coordinator, which is beside the other.
+/// The coordinator's library, which is in the same folder as the lock module's.
 pub fn coordinator_path() -> PathBuf {
     coordinator_beside(&module_path())
 }

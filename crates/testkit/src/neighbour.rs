@@ -1,4 +1,4 @@
-//! Another module beside this one.
+//! Small C modules that tests load alongside the lock module.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
     preload::build(dir, "neighbour", include_str!("neighbour.c"))
 });
 
-/// A module that reads each key that it hears of in an event, and deletes it if its name begins with `prey`.
+/// A module that reads the key of each keyspace event, and deletes it if its name begins with `prey`.
 pub(super) fn library() -> &'static Path {
     &LIBRARY
 }
@@ -22,7 +22,7 @@ impl Server {
         self.load_source("relay", include_str!("relay.c"));
     }
 
-    /// Loads a module with the commands `WORK.*`, which block without the flag.
+    /// Loads a module with the commands `WORK.*`, some of which block without declaring the `blocking` flag.
     pub fn load_worker(&self) {
         self.load_source("worker", include_str!("worker.c"));
     }
@@ -38,7 +38,8 @@ impl Server {
         assert_eq!(self.call(("MODULE", "LOAD", path)), "OK");
     }
 
-    /// Loads [`library`], unless every server of the run has it.
+    /// Loads a module that reads the key of each keyspace event, and deletes keys that begin with `prey`. With
+    /// `REDIS_LOCK_NEIGHBOUR` it is already loaded.
     pub fn load_neighbour(&self) {
         let path = library().to_str().expect("a path of text");
         let loaded = self.call(("MODULE", "LOAD", path));

@@ -1,4 +1,4 @@
-//! Where files are.
+//! Paths of the repository and of temporary files.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};

@@ -1,4 +1,4 @@
-//! Libraries that a server is started with, to take the place of functions of the system.
+//! Compiles C libraries for `LD_PRELOAD` and `MODULE LOAD`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

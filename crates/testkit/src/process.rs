@@ -12,7 +12,7 @@ use super::valgrind;
 use super::wait::{deadline, scaled, wait_at_most, wait_for};
 use super::words::ToWords;
 
-/// How long a server that is starting may take for an answer before it is asked anew.
+/// The reply timeout of each readiness probe during startup.
 const PROBE: Duration = Duration::from_millis(500);
 
 /// How many lines of its log a failing test shows.
@@ -24,7 +24,7 @@ pub(super) struct Process {
     port: u16,
     dir: PathBuf,
     log: PathBuf,
-    /// Whether it has ended in a way that the test wanted.
+    /// Whether the test has ended the process on purpose.
     over: bool,
 }
 
@@ -44,7 +44,7 @@ impl Process {
             Command::new(binary)
         };
         if home.overwrites_freed {
-            // Of jemalloc, as servers build it and as Debian does, and of the C library.
+            // For bundled jemalloc, Debian's jemalloc and glibc, respectively.
             command.env("JE_MALLOC_CONF", "junk:true");
             command.env("MALLOC_CONF", "junk:true");
             command.env("MALLOC_PERTURB_", "165");
@@ -55,8 +55,7 @@ impl Process {
         if let Some(resolver) = &home.resolver {
             resolver.give_to(&mut command);
         }
-        // Without a `logfile` the log goes to the standard output, and so does what is said before
-        // the server has read its configuration.
+        // Capture stdout instead of setting `logfile`, to include messages from before the configuration is read.
         let child = command
             .arg("server.conf")
             .current_dir(dir)
@@ -74,7 +73,7 @@ impl Process {
         }
     }
 
-    /// The number of the process.
+    /// The process id.
     pub(super) fn id(&self) -> u32 {
         self.child.id()
     }
@@ -84,7 +83,7 @@ impl Process {
         self.child.try_wait().expect("a process to ask")
     }
 
-    /// A connection, if the server is ready; not one to another process that has taken the port.
+    /// Connects if the server is ready. Checks the process id, in case another server has taken the port.
     pub(super) fn connect(&self) -> Option<Raw> {
         let mut connection = Raw::connect(self.port).ok()?;
         connection.expect_replies_within(scaled(PROBE)).ok()?;
@@ -102,17 +101,17 @@ impl Process {
             .then_some(connection)
     }
 
-    /// Whether the server still answers, whatever it says.
+    /// Whether the server still replies, even with an error.
     fn is_alive(&self) -> bool {
         Raw::connect(self.port).is_ok_and(|mut connection| {
             connection.try_send(&"PING".to_words()).is_ok() && connection.try_read().is_ok()
         })
     }
 
-    /// Looks, at the end of a test that has passed so far, whether all is well with the server.
+    /// Checks that the server is still running at the end of a passing test.
     fn check(&mut self) -> Result<(), String> {
-        // A process that crashes hangs up a little before it is gone, and a sentinel that makes the server something
-        // else ends all connections.
+        // Poll, since a crashing server closes connections shortly before it exits, and Sentinel closes them on a role
+        // change.
         let seen = wait_at_most(deadline(), || {
             if self.is_alive() {
                 return Some(Ok(()));
@@ -124,8 +123,7 @@ impl Process {
         });
         seen.ok_or("the server does not answer any more")??;
         if valgrind::is_on() {
-            // Valgrind looks for leaks when the server ends by itself, which a signal asks of one that
-            // wants a password as well.
+            // Valgrind checks for leaks on a clean exit. Unlike `SHUTDOWN`, `SIGTERM` needs no password.
             let status = Command::new("kill").arg(self.id().to_string()).status();
             assert!(
                 status.is_ok_and(|status| status.success()),
@@ -143,7 +141,7 @@ impl Process {
         self.child.wait().expect("a process to wait for")
     }
 
-    /// Asks the server to end. It answers only when it does not.
+    /// Sends a shutdown command. The server replies only if it refuses.
     pub(super) fn request_shutdown(&self, command: &str) -> Result<(), String> {
         if let Ok(mut connection) = Raw::connect(self.port)
             && connection.try_send(&command.to_words()).is_ok()
@@ -159,7 +157,7 @@ impl Process {
         wait_for("the server's end", || self.ended())
     }
 
-    /// Takes note that the process has ended in a way that the test wanted.
+    /// Marks the exit as expected.
     pub(super) fn finish(mut self) {
         self.over = true;
     }
@@ -206,8 +204,7 @@ pub(super) fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&log).into_owned()
 }
 
-/// The last lines of a log, under a heading; or those from the report of a crash on, because that
-/// ends with many lines that say little.
+/// An excerpt of a log for a failure message: the last lines, or the start of a crash report, whose end is less useful.
 pub(super) fn log_tail(log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     let start = lines

@@ -1,4 +1,4 @@
-//! The network between a server and the others, as a port in front of it.
+//! A TCP proxy in front of a server, for simulating partitions and replication lag.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -10,11 +10,11 @@ use std::thread;
 
 use super::builder::free_port;
 
-/// What a replica says of itself before anything else that is long.
+/// The part of the replication handshake that precedes the replica's port.
 const LISTENING_PORT: &[u8] = b"listening-port\r\n$";
 
-/// Passes everything on to a server, but what it is told to hold back. What it holds back is lost if the
-/// server or the connection ends.
+/// Forwards connections to a server, and holds traffic back on request. Held data is lost if the server or the
+/// connection ends.
 pub struct Proxy {
     port: u16,
     network: Arc<Network>,
@@ -31,14 +31,14 @@ struct Network {
 
 #[derive(Default)]
 struct Held {
-    /// The replicas that get nothing, by the ports that they name.
+    /// The announced ports of the replicas that receive no data.
     replicas: BTreeSet<u16>,
-    /// Whether nothing passes, in neither direction, but what is of these replicas.
+    /// If set, all traffic is held in both directions, except that of these replicas.
     all_but: Option<BTreeSet<u16>>,
 }
 
 impl Held {
-    /// Whether what a client sends, or is sent, does not pass. A client that is no replica has port 0.
+    /// Whether a client's traffic in this direction is held. `replica` is 0 for clients that are not replicas.
     fn holds(&self, replica: u16, is_from_client: bool) -> bool {
         let is_cut_off = |others: &BTreeSet<u16>| !others.contains(&replica);
         self.all_but.as_ref().is_some_and(is_cut_off)
@@ -47,7 +47,7 @@ impl Held {
 }
 
 impl Proxy {
-    /// Listens on a port of its own. The server is not known yet.
+    /// Listens on a free port. Call [`Self::lead_to`] to set the server.
     pub fn start() -> Self {
         // Another process can take a port that was free.
         let (port, listener) = iter::repeat_with(free_port)
@@ -60,38 +60,37 @@ impl Proxy {
                 if accepting.is_over.load(Ordering::Relaxed) {
                     return;
                 }
-                // A client that cannot be connected sees that.
+                // On failure the client's connection is dropped, so the error needs no other handling.
                 let _ = accepting.connect(client);
             }
         });
         Self { port, network }
     }
 
-    /// Where the server is reached.
+    /// The port on which the proxy listens.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Says where the server listens.
+    /// Sets the port of the server behind the proxy.
     pub fn lead_to(&self, server: u16) {
         self.network.server.store(server, Ordering::Relaxed);
     }
 
-    /// From now on nothing comes to this replica. What it sends arrives, so that the primary takes it
-    /// for one that follows.
+    /// Holds back all data to `replica`. Its acknowledgements still arrive, so the primary counts it as healthy.
     pub fn hold_back_from(&self, replica: u16) {
         self.change(|held| {
             held.replicas.insert(replica);
         });
     }
 
-    /// Cuts the server off from everybody who reaches it by this port, but from these replicas.
+    /// Holds back all traffic through the proxy, except that of `replicas`.
     pub fn cut_off_from_all_but(&self, replicas: &[u16]) {
         let replicas = replicas.iter().copied().collect();
         self.change(|held| held.all_but = Some(replicas));
     }
 
-    /// Everything passes again, and what was held back comes first.
+    /// Resumes all traffic, starting with the data that was held back.
     pub fn heal(&self) {
         self.change(|held| *held = Held::default());
     }
@@ -116,14 +115,14 @@ impl Network {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connects a client to the server, or hangs up if that is not there.
+    /// Connects a client to the server, or closes it if the server is down.
     fn connect(self: &Arc<Self>, client: TcpStream) -> io::Result<()> {
         let port = self.server.load(Ordering::Relaxed);
         let server = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
         let (to_client, from_server) = (client.try_clone()?, server.try_clone()?);
-        // Which replica the client is, once it has said so.
+        // The client's announced port, once it has identified itself as a replica.
         let replica = Arc::new(AtomicU16::new(0));
         let (network, named) = (Arc::clone(self), Arc::clone(&replica));
         thread::spawn(move || network.pass(&client, &server, &named, true));
@@ -132,7 +131,7 @@ impl Network {
         Ok(())
     }
 
-    /// Passes on what comes in one direction, until one of the ends hangs up.
+    /// Forwards one direction until either side closes.
     fn pass(&self, from: &TcpStream, to: &TcpStream, replica: &AtomicU16, is_from_client: bool) {
         // An error is the end of the connection, too.
         let _ = self.copy(from, to, replica, is_from_client);
@@ -155,7 +154,7 @@ impl Network {
             if is_from_client && let Some(port) = listening_port(bytes) {
                 replica.store(port, Ordering::Relaxed);
             }
-            // The end of a connection does not pass either.
+            // A partition also delays the closing of a connection.
             let is_held =
                 |held: &mut Held| held.holds(replica.load(Ordering::Relaxed), is_from_client);
             drop(self.changed.wait_while(self.held(), is_held));
@@ -167,8 +166,8 @@ impl Network {
     }
 }
 
-/// The port that a replica names when it introduces itself. It waits for the answer, so this comes in one
-/// piece.
+/// Extracts the port from `REPLCONF listening-port`. The replica waits for the reply, so the command arrives in one
+/// read.
 fn listening_port(bytes: &[u8]) -> Option<u16> {
     let start = bytes
         .windows(LISTENING_PORT.len())

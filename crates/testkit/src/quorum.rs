@@ -11,21 +11,21 @@ use super::flavour::Flavour;
 use super::server::{Server, Stopped};
 use super::wait::wait_until;
 
-/// Servers that know all of them as the nodes of a quorum. Each can be asked for its locks.
+/// Servers that form a quorum. Each is both a node and a coordinator.
 ///
-/// A node has a minute for an answer, which is longer than any test waits: who gets an answer did
-/// not wait for a node that is stopped. A test that wants a node to be given up sets a short time.
+/// The node timeout is one minute, longer than any test waits. So a reply proves that the coordinator did not wait for
+/// a suspended node. Tests that need a node to time out set a shorter value.
 pub struct Quorum {
     nodes: Vec<Server>,
 }
 
 impl Quorum {
-    /// So many servers of one kind, with files that let them vote at once.
+    /// Starts `count` servers with synced append-only files, ready to vote.
     pub fn start(flavour: Flavour, count: usize) -> Self {
         Self::start_all((0..count).map(|_| Server::build(flavour).aof()))
     }
 
-    /// The servers that are described here.
+    /// Starts one server per builder, and configures them as a quorum.
     pub fn start_all(builders: impl IntoIterator<Item = ServerBuilder>) -> Self {
         let starting: Vec<_> = builders
             .into_iter()
@@ -46,25 +46,25 @@ impl Quorum {
         quorum
     }
 
-    /// The list of all nodes, as the setting has it.
+    /// The addresses of all nodes, in the format of `quorum.nodes`.
     pub fn addresses(&self) -> String {
         let addresses = self.nodes.iter().map(address);
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Sets something on every node that has the module.
+    /// Runs `CONFIG SET` on every node, and asserts that it succeeds.
     pub fn set(&self, name: &str, value: &str) {
         for node in &self.nodes {
             assert_eq!(node.call(("CONFIG", "SET", name, value)), "OK", "{name}");
         }
     }
 
-    /// Kills the last node, as `kill -9` does. The others have it in their lists all the same.
+    /// Kills the last node with `SIGKILL`. It stays in the other nodes' `quorum.nodes`.
     pub fn kill_last(&mut self) -> Stopped {
         self.nodes.pop().expect("a node").kill()
     }
 
-    /// Takes a node in that was killed and has been started again.
+    /// Configures a restarted node and adds it back.
     pub fn rejoin(&mut self, node: Server, addresses: &str) {
         configure(&node, addresses);
         self.nodes.push(node);
@@ -79,12 +79,12 @@ impl Deref for Quorum {
     }
 }
 
-/// Where a server listens, as the setting has it.
+/// A server's address, in the format of `quorum.nodes`.
 pub fn address(node: &Server) -> String {
     format!("127.0.0.1:{}", node.port())
 }
 
-/// Tells a node of all nodes. One without the module is left alone.
+/// Applies the quorum settings to a node. Ignores errors if it has no lock module.
 fn configure(node: &Server, addresses: &str) {
     for (name, value) in [
         ("quorum.nodes", addresses),
@@ -104,25 +104,25 @@ fn has_module(node: &Server) -> bool {
     modules.any(|module| *module.field("name") == *"lock")
 }
 
-/// A process that stands still until this is dropped.
+/// Keeps a process suspended until dropped.
 pub struct Paused {
     pid: u32,
 }
 
 impl Server {
-    /// Tells a new server that it has granted nothing, so that it votes at once.
+    /// Ends a new server's quiet time, so that it grants and votes at once.
     pub fn into_new_node(self) -> Self {
         assert_eq!(self.call("LOCK.QUIET END"), "OK");
         self
     }
 
-    /// Stops the process, which keeps its connections and gets what is sent to it later.
+    /// Suspends the server with `SIGSTOP`. Its connections stay open, and it reads their data when resumed.
     pub fn pause(&self) -> Paused {
         pause(self.pid())
     }
 }
 
-/// Stops a process that a test has started.
+/// Suspends a process that the test has started.
 pub fn pause(pid: u32) -> Paused {
     let paused = Paused { pid };
     paused.signal(Signal::STOP);

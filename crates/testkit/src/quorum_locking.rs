@@ -6,7 +6,7 @@ use crate::{Reply, Server, wait_until};
 /// The longest validity that a grant of [`LONG`] can have.
 pub const LONGEST: i64 = LONG - (LONG / 100 + 2);
 
-/// Asks a node for `k`.
+/// Sends `LOCK.QACQUIRE` for `k`.
 pub fn ask(node: &Server, owner: &str) -> Reply {
     node.call(("LOCK.QACQUIRE", "k", owner, LONG))
 }
@@ -24,7 +24,7 @@ pub fn token(grant: &Reply) -> i64 {
     }
 }
 
-/// By which token a node has `k` for this owner.
+/// The token with which `owner` holds `k` on this node, if any.
 pub fn held(node: &Server, owner: &str) -> Option<i64> {
     let info = node.call("LOCK.INFO k");
     let mut grants = info.field("grants").items().iter();
@@ -32,15 +32,15 @@ pub fn held(node: &Server, owner: &str) -> Option<i64> {
     Some(grant.field("token").as_int())
 }
 
-/// Waits until all these nodes have `k` for this owner by this token.
+/// Waits until `owner` holds `k` with `token` on all `nodes`.
 pub fn wait_held(nodes: &[Server], owner: &str, token: i64) {
     wait_until("the token on every node", || {
         nodes.iter().all(|node| held(node, owner) == Some(token))
     });
 }
 
-/// Waits until a majority of these nodes has `k` for this owner by this token. A node that had not
-/// heard of the release of another owner yet does not have it.
+/// Waits until `owner` holds `k` with `token` on a majority. A node misses the grant if the previous release reached it
+/// late.
 pub fn wait_held_by_most(nodes: &[Server], owner: &str, token: i64) {
     wait_until("the token on a majority", || {
         let has = |node: &&Server| held(node, owner) == Some(token);
@@ -55,7 +55,7 @@ pub fn wait_free(nodes: &[Server]) {
     });
 }
 
-/// Waits until a node has so many requests under way.
+/// Waits until exactly `clients` requests are in progress on a coordinator.
 pub fn wait_asking(node: &Server, clients: u64) {
     wait_until("the requests to be under way", || {
         node.info_number("quorum", "quorum_waiting") == clients

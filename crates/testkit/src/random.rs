@@ -1,4 +1,4 @@
-//! Random numbers that can be had again.
+//! Seeded, reproducible random numbers.
 
 use std::env;
 use std::hash::{BuildHasher, RandomState};
@@ -7,12 +7,12 @@ use std::hash::{BuildHasher, RandomState};
 pub struct Random(u64);
 
 impl Random {
-    /// That of the run: `REDIS_LOCK_SEED`, or any.
+    /// A generator seeded from `REDIS_LOCK_SEED`, or randomly if that is not set.
     pub fn new() -> Self {
         Self::with_seed().0
     }
 
-    /// As [`Self::new`], with the number by which they can be had again.
+    /// Like [`Self::new`], but also returns the seed.
     #[allow(
         clippy::print_stderr,
         reason = "the harness shows it when the test fails"
@@ -27,7 +27,7 @@ impl Random {
         (Self(seed), seed)
     }
 
-    /// Those that begin with a number, always the same.
+    /// A generator with a fixed seed.
     pub fn from(seed: u64) -> Self {
         Self(seed)
     }
@@ -41,17 +41,17 @@ impl Random {
         usize::try_from((mixed ^ (mixed >> 31)) % end as u64).unwrap()
     }
 
-    /// Whether something happens that does `percent` times out of a hundred.
+    /// Returns true with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
-    /// One of these.
+    /// A random element of `from`.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.below(from.len())]
     }
 
-    /// A ttl or a time-out that is over soon.
+    /// A short ttl or timeout, from 1 to 20 milliseconds.
     pub fn brief(&mut self) -> i64 {
         i64::try_from(1 + self.below(20)).unwrap()
     }

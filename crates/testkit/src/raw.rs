@@ -1,4 +1,4 @@
-//! A client that shows every byte of a conversation.
+//! A minimal RESP client that preserves the exact type of each reply.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::net::Shutdown;
@@ -9,11 +9,10 @@ use super::wait::deadline;
 use super::wire::Wire;
 use super::words::{ToWords, Words};
 
-/// A connection. It fails the test when a reply does not come before the deadline, when the server
-/// hangs up, and when what comes is no reply.
+/// A connection. Except for the `try_` methods, it panics on a timeout, a disconnect or a malformed reply.
 pub struct Raw {
     stream: BufReader<Wire>,
-    /// What was sent last, for the message of a failure.
+    /// The last command sent, for failure messages.
     last: Words,
 }
 
@@ -28,7 +27,7 @@ impl Raw {
         Ok(connection)
     }
 
-    /// How long a reply may take from now on.
+    /// Sets the read timeout.
     pub(super) fn expect_replies_within(&self, time: Duration) -> io::Result<()> {
         let socket = self.stream.get_ref().socket();
         socket.set_read_timeout(Some(time))
@@ -59,20 +58,20 @@ impl Raw {
         })
     }
 
-    /// Sends commands in one go and reads all replies.
+    /// Sends `commands` in one write, and reads all replies.
     pub fn pipeline<C: ToWords>(&mut self, commands: impl IntoIterator<Item = C>) -> Vec<Reply> {
         let sent = self.send_all(commands);
         (0..sent).map(|_| self.read()).collect()
     }
 
-    /// Sends commands in one go and leaves their replies for later. The server runs them one after
-    /// the other, with nothing in between, up to one that blocks. Returns how many they were.
+    /// Sends `commands` in one write without reading replies, and returns their number. The server runs a short
+    /// pipeline without interruption, until a command blocks.
     pub fn send_all<C: ToWords>(&mut self, commands: impl IntoIterator<Item = C>) -> usize {
         self.try_send_all(commands)
             .unwrap_or_else(|error| panic!("cannot send a pipeline to {}: {error}", self.last))
     }
 
-    /// As [`Self::send_all`], where the server may have hung up.
+    /// Like [`Self::send_all`], but returns I/O errors.
     pub fn try_send_all<C: ToWords>(
         &mut self,
         commands: impl IntoIterator<Item = C>,
@@ -88,19 +87,18 @@ impl Raw {
         Ok(sent)
     }
 
-    /// Sends bytes that need not be a command, where the server may have hung up.
+    /// Sends arbitrary bytes, and returns I/O errors.
     pub fn try_send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.get_mut().write_all(bytes)
     }
 
-    /// The server's number for this connection.
+    /// The connection's `CLIENT ID`.
     pub fn id(&mut self) -> i64 {
         self.call("CLIENT ID").as_int()
     }
 
-    /// Whether something is there to be read now, be it the end of the connection. When it is not,
-    /// although the server answered a command that another connection sent later, the command that
-    /// was sent here is waiting.
+    /// Whether data or the end of the connection can be read without blocking. If not, although a later command on
+    /// another connection has replied, this connection's command is blocked.
     pub fn has_reply(&mut self) -> bool {
         let block = |stream: &BufReader<Wire>, blocks: bool| {
             stream.get_ref().socket().set_nonblocking(!blocks).unwrap();
@@ -112,7 +110,7 @@ impl Raw {
         !is_silent
     }
 
-    /// Waits until the server has ended this connection, whatever it still sends before that.
+    /// Discards incoming data until the server closes the connection.
     pub fn wait_until_closed(mut self) {
         loop {
             match self.stream.fill_buf().map(<[u8]>::len) {
@@ -136,11 +134,11 @@ impl Raw {
 
     /// Hangs up at once.
     pub fn close(self) {
-        // The server may have hung up before: then there is nothing left to do.
+        // The server may have closed the connection already.
         let _ = self.stream.get_ref().socket().shutdown(Shutdown::Both);
     }
 
-    /// Sends a command, where the server may be gone.
+    /// Like [`Self::send`], but returns I/O errors.
     pub fn try_send(&mut self, command: &Words) -> io::Result<()> {
         self.last = command.clone();
         let mut request = Vec::new();
@@ -148,18 +146,18 @@ impl Raw {
         self.try_send_bytes(&request)
     }
 
-    /// Reads a reply, where the server may be gone.
+    /// Like [`Self::read`], but returns I/O errors.
     pub fn try_read(&mut self) -> io::Result<Reply> {
         Reply::read(&mut self.stream)
     }
 
-    /// The bytes that come in, for what is no reply.
+    /// The underlying reader, for data that is not RESP.
     pub(super) fn reader(&mut self) -> &mut impl BufRead {
         &mut self.stream
     }
 }
 
-/// Appends a command as the protocol wants it.
+/// Appends the RESP encoding of `command` to `request`.
 fn encode(command: &Words, request: &mut Vec<u8>) {
     request.extend(format!("*{}\r\n", command.len()).into_bytes());
     for word in command.iter() {

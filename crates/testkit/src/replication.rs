@@ -6,22 +6,21 @@ use super::raw::Raw;
 use super::server::Server;
 use super::words::Words;
 
-/// What the marks are published to. Nobody listens there.
+/// The channel for end markers. It has no subscribers.
 const MARKS: &str = "harness.marks";
 
-/// A connection that the server takes for a replica, and that shows every command it is sent.
+/// A fake replica that exposes the commands that it receives.
 pub struct ReplicationStream {
     connection: Raw,
-    /// How often the stream was marked, so that no two marks are alike.
+    /// A counter that makes each end marker unique.
     marks: u32,
 }
 
 impl ReplicationStream {
-    /// Makes a full synchronisation with `server`, and starts with what comes after it.
+    /// Syncs with `server` and discards the snapshot, so that only later commands are seen.
     pub(super) fn of(server: &Server) -> Self {
         let mut connection = server.raw();
-        // The oldest form of the request: the server answers with the file and its length, and does
-        // not expect a replica that speaks of its progress.
+        // With the old `SYNC`, the server sends a length-prefixed RDB file and expects no acknowledgements.
         connection.send("SYNC");
         skip_rdb(connection.reader()).expect("a full synchronisation");
         Self {
@@ -30,7 +29,7 @@ impl ReplicationStream {
         }
     }
 
-    /// Tells the server how far this replica is.
+    /// Acknowledges the stream up to `offset`.
     pub fn acknowledge(&mut self, offset: u64) {
         self.connection.send(format!("REPLCONF ACK {offset}"));
     }
@@ -40,10 +39,10 @@ impl ReplicationStream {
         self.connection.read().to_words()
     }
 
-    /// All commands that `server` has sent since the last look, `SELECT` and `PING` included.
+    /// All commands replicated since the previous call, including `SELECT` and `PING`.
     ///
-    /// The end is marked by a message that `server` publishes, which changes no key. A cluster has another way for
-    /// messages, and is made to ask replicas how far they are.
+    /// The end is marked with a `PUBLISH`, which changes no key. A cluster does not replicate `PUBLISH`, so there the
+    /// marker is the `REPLCONF GETACK` that `WAIT` triggers.
     pub fn until_marker(&mut self, server: &Server) -> Vec<Words> {
         self.marks += 1;
         let mut mark = format!("PUBLISH {MARKS} {}", self.marks);
@@ -63,8 +62,7 @@ impl ReplicationStream {
         }
     }
 
-    /// The commands that changed keys: those of [`Self::until_marker`] without what replication
-    /// needs for itself.
+    /// Like [`Self::until_marker`], without `SELECT`, `PING` and `REPLCONF`.
     pub fn writes(&mut self, server: &Server) -> Vec<Words> {
         let mut commands = self.until_marker(server);
         commands.retain(|command| {
@@ -75,7 +73,7 @@ impl ReplicationStream {
     }
 }
 
-/// Reads the file of a full synchronisation away.
+/// Reads and discards the RDB file of a full sync.
 fn skip_rdb(from: &mut impl BufRead) -> io::Result<()> {
     let mut header = String::new();
     // While the server writes the file, it sends empty lines to show that it is alive.

@@ -1,4 +1,4 @@
-//! The replies of a server, as the protocol types that they are.
+//! RESP2 and RESP3 replies.
 
 use std::fmt;
 use std::io::{self, BufRead, Error, ErrorKind};
@@ -20,9 +20,9 @@ pub enum Reply {
     Int(i64),
     /// A string of any bytes.
     Bulk(Vec<u8>),
-    /// The nil of RESP2 where a string would stand, `$-1`.
+    /// The RESP2 null bulk string, `$-1`.
     NilBulk,
-    /// The nil of RESP2 where an array would stand, `*-1`.
+    /// The RESP2 null array, `*-1`.
     NilArray,
     /// The nil of RESP3, `_`.
     Null,
@@ -32,13 +32,13 @@ pub enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// A set of RESP3.
     Set(Vec<Reply>),
-    /// A message of RESP3 that answers no command.
+    /// A RESP3 push message.
     Push(Vec<Reply>),
     /// A boolean of RESP3.
     Bool(bool),
     /// A floating point number of RESP3.
     Double(f64),
-    /// A text of RESP3 with its format, three letters.
+    /// A RESP3 verbatim string: its three-letter format and its text.
     Verbatim(String, Vec<u8>),
 }
 
@@ -58,7 +58,7 @@ impl Reply {
         matches!(self, Self::NilBulk | Self::NilArray | Self::Null)
     }
 
-    /// The first word of an error, such as `WRONGTYPE`; nothing if it is no error.
+    /// The first word of an error, such as `WRONGTYPE`, or `None` for other replies.
     pub fn error_code(&self) -> Option<&str> {
         match self {
             Self::Error(text) => text.split(' ').next(),
@@ -66,7 +66,7 @@ impl Reply {
         }
     }
 
-    /// The integer that it must be.
+    /// The value of an integer reply. Panics on other types.
     pub fn as_int(&self) -> i64 {
         match self {
             Self::Int(number) => *number,
@@ -74,7 +74,7 @@ impl Reply {
         }
     }
 
-    /// The bytes of the string that it must be, an error included.
+    /// The bytes of a string or error reply. Panics on other types.
     pub fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Simple(text) | Self::Error(text) => text.as_bytes(),
@@ -83,12 +83,12 @@ impl Reply {
         }
     }
 
-    /// The text of the string that it must be, an error included.
+    /// The UTF-8 text of a string or error reply. Panics otherwise.
     pub fn as_text(&self) -> &str {
         str::from_utf8(self.as_bytes()).unwrap_or_else(|_| panic!("{self:?} is not text"))
     }
 
-    /// The elements of the array, set or push message that it must be.
+    /// The elements of an array, set or push message. Panics on other types.
     pub fn items(&self) -> &[Self] {
         match self {
             Self::Array(items) | Self::Set(items) | Self::Push(items) => items,
@@ -96,7 +96,7 @@ impl Reply {
         }
     }
 
-    /// The value of a field, in a map or in the array of fields and values that RESP2 has for it.
+    /// The value of a field in a RESP3 map or a flat RESP2 array. Panics if it is missing.
     pub fn field(&self, name: &str) -> &Self {
         let value = match self {
             Self::Map(pairs) => pairs
@@ -110,7 +110,7 @@ impl Reply {
         value.unwrap_or_else(|| panic!("no field `{name}` in {self:?}"))
     }
 
-    /// The strings of an array that must have nothing else, as words.
+    /// Converts an array of strings to [`Words`]. Panics on other types.
     pub fn to_words(&self) -> Words {
         Words(
             self.items()
@@ -166,7 +166,7 @@ fn read_many(from: &mut impl BufRead, count: usize) -> io::Result<Vec<Reply>> {
     (0..count).map(|_| Reply::read(from)).collect()
 }
 
-/// Reads the string whose length stands in `length`, which may be that of a nil.
+/// Reads a bulk string of `length` bytes, or returns `None` if `length` is -1.
 fn read_bulk(from: &mut impl BufRead, length: &str) -> io::Result<Option<Vec<u8>>> {
     if length == "-1" {
         return Ok(None);
@@ -174,7 +174,7 @@ fn read_bulk(from: &mut impl BufRead, length: &str) -> io::Result<Option<Vec<u8>
     read_string(from, length).map(Some)
 }
 
-/// Reads the string whose length stands in `length`, and the end of line after it.
+/// Reads `length` bytes and the CRLF after them.
 fn read_string(from: &mut impl BufRead, length: &str) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; parse::<usize>(length)? + 2];
     from.read_exact(&mut bytes)?;
@@ -185,7 +185,7 @@ fn read_string(from: &mut impl BufRead, length: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a line, without its end.
+/// Reads a line and strips its CRLF.
 fn read_line(from: &mut impl BufRead) -> io::Result<String> {
     let mut line = Vec::new();
     from.read_until(b'\n', &mut line)?;
@@ -199,12 +199,12 @@ fn read_line(from: &mut impl BufRead) -> io::Result<String> {
     }
 }
 
-/// A number out of a reply.
+/// Parses a number in a reply.
 fn parse<T: std::str::FromStr>(number: &str) -> io::Result<T> {
     number.parse().map_err(|_| malformed(number))
 }
 
-/// The error for what no server should send.
+/// The error for invalid RESP.
 fn malformed(what: &str) -> Error {
     Error::new(ErrorKind::InvalidData, format!("not a reply: {what:?}"))
 }
@@ -215,7 +215,7 @@ impl PartialEq<i64> for Reply {
     }
 }
 
-/// For what [`Reply::field`] gives.
+/// Allows comparing the result of [`Reply::field`] with a number.
 impl PartialEq<i64> for &Reply {
     fn eq(&self, number: &i64) -> bool {
         **self == *number
@@ -239,7 +239,7 @@ impl PartialEq<str> for Reply {
 }
 
 impl fmt::Debug for Reply {
-    /// Shows a reply about as it is on the wire, on one line.
+    /// Formats a reply on one line, in a notation close to RESP.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Simple(text) => write!(f, "+{text}"),

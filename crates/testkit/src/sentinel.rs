@@ -1,4 +1,4 @@
-//! Sentinels, which watch a primary and put a replica into its place.
+//! Sentinel processes for failover tests.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,19 +21,18 @@ use super::words::ToWords;
 const SENTINELS: usize = 3;
 const QUORUM: usize = 2;
 
-/// After how many milliseconds without an answer a server is down for a sentinel while all is well: for
-/// ever, since a busy machine must not make a fault of its own.
+/// The initial `down-after-milliseconds`. It is effectively infinite, so that load cannot trigger a failover.
 const UNHURRIED: u32 = 600_000;
 
-/// How often a sentinel pings a server, in milliseconds. It promotes no replica whose `INFO` is older
-/// than five times as long, and asks for that once a second while the primary is down.
+/// Sentinel's ping interval in milliseconds. It cannot be much shorter: Sentinel promotes no replica whose `INFO` is
+/// older than five intervals, and refreshes that only once a second while the primary is down.
 const PING_PERIOD: u32 = 400;
 
-/// After how many milliseconds sentinels give a failover up, and after twice as many they elect anew: another
-/// replica would be promoted beside the first, if this took longer.
+/// Sentinel's `failover-timeout` in milliseconds. A failover that exceeds it is retried after twice this time, which
+/// could promote a second replica.
 const FAILOVER_TIMEOUT: u32 = 3_000;
 
-/// How long sentinels may take: they wait for a while before they vote again.
+/// The timeout for waits on Sentinels. It allows for their delay between elections.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const REST: Duration = Duration::from_millis(20);
@@ -41,7 +40,7 @@ const REST: Duration = Duration::from_millis(20);
 /// The file in a sentinel's directory that it logs to.
 const LOG: &str = "sentinel.log";
 
-/// Looks less often than other waits do: each look takes several connections.
+/// Polls less often than the general `wait_until`, since each check opens several connections.
 fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let outcome = wait_at_most(LIMIT, || {
         let is_done = done();
@@ -53,12 +52,12 @@ fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     outcome.unwrap_or_else(|| panic!("waited {LIMIT:?} in vain for {what}"));
 }
 
-/// Three sentinels of one primary, which they call `locks`. They end with the test.
+/// Three Sentinels that monitor one primary under the name `locks`. They are killed on drop.
 pub struct Sentinels(Vec<Sentinel>);
 
 impl Sentinels {
-    /// Watches the primary on this port, and its replicas on these. No failover begins by itself before
-    /// [`Self::find_down_after`].
+    /// Starts Sentinels for the primary and replicas on these ports. They begin no failover on their own until
+    /// [`Self::find_down_after`] is called.
     pub fn watch(flavour: Flavour, primary: u16, replicas: &[u16]) -> Self {
         let sentinels = (0..SENTINELS).map(|_| Sentinel::start(flavour, primary));
         let sentinels = Self(sentinels.collect());
@@ -66,9 +65,8 @@ impl Sentinels {
         sentinels
     }
 
-    /// Has a server count as down after so many milliseconds without an answer. More than
-    /// [`PING_PERIOD`], which is also how long a sentinel takes to connect again: sentinels end the
-    /// connections to the server that they promote, and would call it down.
+    /// Sets `down-after-milliseconds`. `ms` must exceed `PING_PERIOD`, which is also Sentinel's reconnect delay.
+    /// Otherwise a promoted server, whose connections Sentinel closes, would be considered down.
     pub fn find_down_after(&self, ms: u32) {
         self.set("down-after-milliseconds", ms);
     }
@@ -84,7 +82,7 @@ impl Sentinels {
         }
     }
 
-    /// Has them replace a primary that is down, and returns the port of the new one.
+    /// Lets the Sentinels replace a primary that is down, and returns the new primary's port.
     pub fn replace(&self, primary: u16) -> u16 {
         self.find_down_after(1_000);
         let next = self.wait_for_successor(primary);
@@ -92,14 +90,15 @@ impl Sentinels {
         next
     }
 
-    /// Replaces a primary that is well. The old one is told later.
+    /// Replaces a healthy primary with `SENTINEL FAILOVER`, which demotes it only later. Returns the new primary's
+    /// port.
     pub fn fail_over(&self, primary: u16) -> u16 {
         self.fail_over_by("SENTINEL FAILOVER locks", primary)
     }
 
-    /// Has a primary that is well wait for its successor, as Valkey can from 9.0 on.
+    /// Runs a coordinated failover, in which the primary waits for its successor to catch up. Needs Valkey 9.0.
     pub fn fail_over_coordinated(&self, primary: u16) -> u16 {
-        // It is not begun in the last second.
+        // Sentinel does not start a coordinated failover in the last second of its timeout.
         self.set("failover-timeout", 10 * FAILOVER_TIMEOUT);
         self.fail_over_by("SENTINEL FAILOVER locks COORDINATED", primary)
     }
@@ -110,8 +109,8 @@ impl Sentinels {
             let is_old = *seen.field("port") == *primary.to_string().as_str();
             let flags = seen.field("flags").as_text();
             if is_old && !flags.contains("failover_in_progress") {
-                // It refuses for as long as its last failover is not over, and gives up if it has not heard of a
-                // replica for a while.
+                // Retry, since Sentinel refuses while its previous failover is in progress, and aborts if its replica
+                // data is stale.
                 self.0[0].call(command);
             }
             !is_old
@@ -119,7 +118,7 @@ impl Sentinels {
         self.wait_for_successor(primary)
     }
 
-    /// Waits until all of them name one other primary, and until it is one.
+    /// Waits until all Sentinels agree on a new primary and that server has been promoted. Returns its port.
     pub fn wait_for_successor(&self, primary: u16) -> u16 {
         let mut next = primary;
         wait_until("the sentinels to agree", || {
@@ -130,7 +129,7 @@ impl Sentinels {
         next
     }
 
-    /// Waits until each of them knows the others and these replicas, and finds all of them well.
+    /// Waits until each Sentinel sees the other Sentinels and `replicas` as healthy.
     pub fn wait_until_ready(&self, replicas: &[u16]) {
         for sentinel in &self.0 {
             wait_until("a sentinel that is ready", || sentinel.is_ready(replicas));
@@ -138,8 +137,7 @@ impl Sentinels {
     }
 }
 
-/// The answer to a command over a connection of its own: sentinels end those of all clients when they make a
-/// server something else.
+/// Sends a command on a new connection, since Sentinel disconnects all clients when it changes a server's role.
 fn ask(port: u16, command: &str) -> io::Result<Reply> {
     let mut connection = Raw::connect(port)?;
     connection.try_send(&command.to_words())?;
@@ -153,14 +151,14 @@ fn is_primary(port: u16) -> bool {
 struct Sentinel {
     child: Child,
     port: u16,
-    /// Its configuration, which it writes itself, and its log.
+    /// The directory with the Sentinel's configuration file and log.
     dir: TempDir,
 }
 
 impl Sentinel {
-    /// Looks at the servers several times a second, so that a failover takes about a second and not half a
-    /// minute. It tells the others less often: one that was told of no failover for four times as long makes
-    /// the new primary a replica again.
+    /// Starts a Sentinel with short polling periods, so that a failover takes about a second instead of half a minute.
+    /// The publish period stays longer: a Sentinel that has not heard of a failover after four such periods demotes the
+    /// new primary.
     fn start(flavour: Flavour, primary: u16) -> Self {
         // Another process can take a port that was free.
         let started = iter::repeat_with(|| Self::try_start(flavour, primary))
@@ -213,15 +211,15 @@ impl Sentinel {
         Raw::connect(self.port).expect("a sentinel").call(command)
     }
 
-    /// Where it says that the primary is.
+    /// The primary's port according to this Sentinel.
     fn primary(&self) -> u16 {
         let address = self.call("SENTINEL GET-MASTER-ADDR-BY-NAME locks");
         address.items()[1].as_text().parse().expect("a port")
     }
 
-    /// Whether it knows all others, and replicas that could take over.
+    /// Whether this Sentinel sees the primary, the other Sentinels and `replicas` as healthy.
     fn is_ready(&self, replicas: &[u16]) -> bool {
-        // What another sentinel last said of the primary ("master_down") may be of the former one.
+        // Ignore the flag `master_down`, which may still refer to the former primary.
         let is_up = |flags: &str| {
             let mut flags = flags.split(',');
             !flags.any(|flag| ["s_down", "o_down", "disconnected"].contains(&flag))

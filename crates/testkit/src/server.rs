@@ -21,7 +21,7 @@ use super::silent_resolver::SilentResolver;
 use super::wait::{deadline, scaled, wait_at_most, wait_until};
 use super::words::{ToWords, Words};
 
-/// How long a server may take until it answers.
+/// The startup timeout.
 const READY: Duration = Duration::from_secs(20);
 
 /// A running server. It is killed, and its directory removed, when it goes out of scope.
@@ -29,7 +29,7 @@ const READY: Duration = Duration::from_secs(20);
 /// A test fails, with the server's log, when the server does not answer any more at the end of it.
 /// The log also comes with any other failure.
 pub struct Server {
-    // Before `process`, so that it is compared with a server that still runs.
+    // Dropped before `process`, so that the replica is compared with a running server.
     follower: Option<Follower>,
     // Before `home`, so that the process ends before its directory is removed.
     process: Process,
@@ -44,17 +44,17 @@ pub struct Stopped {
     status: ExitStatus,
 }
 
-/// What a server has to become before it is ready.
+/// The state that a server must reach before it counts as started.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Role {
     Primary,
-    /// With its first copy from a primary.
+    /// A replica that has finished its first sync.
     Replica,
-    /// A cluster by itself.
+    /// A one-node cluster with all slots.
     Cluster,
 }
 
-/// What stays of a server when its process ends.
+/// A server's directory and launch options, which outlive its process.
 pub(super) struct Home {
     pub(super) flavour: Flavour,
     pub(super) port: u16,
@@ -62,16 +62,15 @@ pub(super) struct Home {
     pub(super) overwrites_freed: bool,
     /// Whether a replica follows the server, see [`Follower`].
     pub(super) is_followed: bool,
-    /// The file by which the server's clock is set, if it has one of its own.
+    /// The server's fake wall clock, if any.
     pub(super) clock: Option<SetClock>,
-    /// The name servers that it asks, if they are not those of this machine.
+    /// The server's fake DNS resolver, if any.
     pub(super) resolver: Option<SilentResolver>,
     pub(super) dir: TempDir,
 }
 
 impl Home {
-    /// Starts the process and waits until it answers. When it ends by itself instead, what is left
-    /// of it comes back.
+    /// Starts the process and waits until it is ready. Returns `Err(self)` if it exits during startup.
     pub(super) fn launch(self) -> Result<Server, Self> {
         let mut process = Process::spawn(&self);
         let ready = wait_at_most(scaled(READY), || match process.ended() {
@@ -145,14 +144,14 @@ impl Stopped {
         self.home.log()
     }
 
-    /// All commands in the append only file. See [`ServerBuilder::aof`].
+    /// All commands in the append-only file. See [`ServerBuilder::aof`].
     pub fn aof_commands(&self) -> Vec<Words> {
         aof::commands(self.dir())
     }
 }
 
 impl Server {
-    /// A server with the module, started.
+    /// Starts a server with both modules and the default test settings.
     pub fn start(flavour: Flavour) -> Self {
         Self::build(flavour).start()
     }
@@ -162,7 +161,7 @@ impl Server {
         ServerBuilder::new(flavour)
     }
 
-    /// Which server it is.
+    /// The server's product and version.
     pub fn flavour(&self) -> Flavour {
         self.home.flavour
     }
@@ -172,12 +171,12 @@ impl Server {
         self.home.port
     }
 
-    /// Whether it is a cluster by itself.
+    /// Whether `REDIS_LOCK_CLUSTER` has made this server a one-node cluster.
     pub fn is_whole_cluster(&self) -> bool {
         self.home.role == Role::Cluster
     }
 
-    /// The number of its process.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
@@ -196,12 +195,12 @@ impl Server {
     pub fn kill(mut self) -> Stopped {
         let status = self.process.kill();
         let stopped = self.stopped(status);
-        // Anything else means that the server had ended before.
+        // Any other status means that the server had already exited.
         assert_eq!(status.signal(), Some(9), "{}", log_tail(&stopped.log()));
         stopped
     }
 
-    /// Ends the server in the orderly way. Before that it saves all keys to its RDB file.
+    /// Stops the server with `SHUTDOWN SAVE`.
     pub fn shutdown(mut self) -> Stopped {
         self.process.request_shutdown("SHUTDOWN SAVE").unwrap();
         let status = self.process.wait();
@@ -214,7 +213,7 @@ impl Server {
         stopped
     }
 
-    /// Ends the server in the orderly way and starts it again; all keys are kept.
+    /// Shuts the server down cleanly and starts it again with the same data.
     pub fn restart(self) -> Self {
         self.shutdown().start()
     }
@@ -225,7 +224,7 @@ impl Server {
         self.stopped(status)
     }
 
-    /// What is left when the process has ended.
+    /// Converts a server whose process has exited into a [`Stopped`].
     fn stopped(self, status: ExitStatus) -> Stopped {
         self.process.finish();
         Stopped {
@@ -254,8 +253,8 @@ impl Server {
         connection
     }
 
-    /// Sends a command over the server's own connection, on database 0, and reads the reply. See
-    /// [`ToWords`] for what a command can be.
+    /// Sends a command on this handle's default connection, in database 0, and reads the reply. See [`ToWords`] for the
+    /// accepted types.
     pub fn call(&self, command: impl ToWords) -> Reply {
         self.connection
             .lock()

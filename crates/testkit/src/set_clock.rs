@@ -1,4 +1,4 @@
-//! A wall clock of a server that can be set, since a test cannot set that of the machine.
+//! A fake wall clock for servers, since tests cannot change the machine's clock.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::preload;
 
-/// The clock of one server, or of several. It is as far ahead of the machine's as was said last.
+/// A clock with an adjustable offset from the machine's. Several servers can share one.
 #[derive(Clone)]
 pub struct SetClock {
     dir: Arc<TempDir>,
@@ -18,7 +18,7 @@ pub struct SetClock {
 }
 
 impl SetClock {
-    /// A clock that is right. A library is built for it, which the server is started with.
+    /// Creates a clock with offset 0, and compiles its preload library.
     pub fn new() -> Self {
         let dir = TempDir::with_prefix("redis-lock-").expect("a temporary directory");
         preload::build(dir.path(), "set_clock", include_str!("set_clock.c"));
@@ -31,14 +31,14 @@ impl SetClock {
         clock
     }
 
-    /// Sets it ahead of the machine's by so many milliseconds, or behind it.
+    /// Sets the offset in milliseconds. A negative value puts the clock behind.
     pub fn set_ahead(&self, ms: i64) {
         let nanos = ms * 1_000_000;
         let written = self.file.write_all_at(&nanos.to_ne_bytes(), 0);
         written.expect("a clock to set");
     }
 
-    /// Lets a process that is about to start have this clock.
+    /// Makes `command` use this clock.
     pub(super) fn give_to(&self, command: &mut Command) {
         let path = |name: &str| -> PathBuf { self.dir.path().join(name) };
         command.env("LD_PRELOAD", path("set_clock.so"));

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use crate::waiters::LONG;
 use crate::{Reply, Server, ToWord, unix_millis, wait_until};
 
-/// Asks for a share of `k` that expires in no test, and returns its token.
+/// Acquires a share of `k` with a long lease, and returns its token.
 pub fn share(server: &Server, owner: &str) -> i64 {
     let request = ("LOCK.ACQUIRE", "k", owner, LONG, "SHARED");
     server.call(request).as_int()
 }
 
-/// Those who hold a lock, as `LOCK.INFO` says.
+/// The owners of a lock according to `LOCK.INFO`, sorted.
 pub fn holders(server: &Server, key: impl ToWord) -> Vec<Vec<u8>> {
     let info = server.call(("LOCK.INFO", key));
     let owners = info.field("owners").items().chunks(2);
@@ -40,7 +40,7 @@ pub fn deadline_of(server: &Server, owner: &str) -> i64 {
     members(server, "k")[format!("o:{owner}").as_bytes()]
 }
 
-/// Makes sure that the TTL of `k` is the latest of all deadlines.
+/// Asserts that the key `k` expires at the latest deadline of its shares.
 pub fn assert_expires_with_the_last(server: &Server) {
     let members = members(server, "k");
     let deadlines = members
@@ -50,7 +50,7 @@ pub fn assert_expires_with_the_last(server: &Server) {
     assert_eq!(Some(server.deadline("k")), latest, "{members:?}");
 }
 
-/// Lets leases of up to `ttl` milliseconds expire that began before this call.
+/// Waits until any existing lease of at most `ttl` milliseconds has expired.
 pub fn outwait(ttl: i64) {
     let begun = unix_millis();
     wait_until("leases to expire", || unix_millis() > begun + ttl);

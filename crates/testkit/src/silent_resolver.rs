@@ -1,4 +1,4 @@
-//! Name servers that do not answer until a test lets them, and a name that a test can move.
+//! A fake DNS resolver, with lookups that hang and a host whose address can change.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -8,12 +8,12 @@ use tempfile::TempDir;
 
 use super::preload;
 
-/// For hosts whose names begin with `silent` there is no answer before [`SilentResolver::answer`].
+/// Blocks lookups of names that begin with `silent` until [`SilentResolver::answer`] is called.
 #[derive(Clone)]
 pub struct SilentResolver(Arc<TempDir>);
 
 impl SilentResolver {
-    /// One that says nothing yet.
+    /// Creates the resolver, and compiles its preload library.
     pub fn new() -> Self {
         let dir = TempDir::with_prefix("redis-lock-").expect("a temporary directory");
         preload::build(
@@ -24,24 +24,25 @@ impl SilentResolver {
         Self(Arc::new(dir))
     }
 
-    /// Says that no name can be looked up.
+    /// Makes the blocked lookups return a failure.
     pub fn answer(&self) {
         File::create(self.0.path().join("answer")).expect("a file");
     }
 
-    /// Lets the host `moving` stand for this address, or for two with a space between them. With none, it cannot be looked up.
+    /// Resolves the host `moving` to `address`, which may be two addresses separated by a space. An empty string makes
+    /// the lookup fail.
     pub fn point_at(&self, address: &str) {
         fs::write(self.0.path().join("address"), address).expect("a file");
-        // There is none before the first look-up.
+        // The file does not exist before the first lookup.
         let _ = fs::remove_file(self.0.path().join("asked"));
     }
 
-    /// Whether that host was looked up since then.
+    /// Whether `moving` was looked up since the last call of [`Self::point_at`].
     pub fn was_asked(&self) -> bool {
         self.0.path().join("asked").exists()
     }
 
-    /// Lets a process that is about to start ask this resolver.
+    /// Makes `command` use this resolver.
     pub(super) fn give_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", self.0.path().join("silent_resolver.so"));
         command.env("SILENT_UNTIL", self.0.path().join("answer"));

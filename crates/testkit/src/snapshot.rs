@@ -1,4 +1,4 @@
-//! All that a server stores, to compare two servers or two moments.
+//! Snapshots of a server's data, for comparing two servers or two points in time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,10 +17,9 @@ pub struct Snapshot(BTreeMap<(u32, Vec<u8>), Entry>);
 pub struct Entry {
     /// The type, as `TYPE` names it.
     pub kind: String,
-    /// The elements, sorted where the server gives them in no order. A type without a command that
-    /// gives all of it, such as a stream, is what `DUMP` makes of it.
+    /// The elements, sorted if the type is unordered. For streams and other types, the `DUMP` payload.
     pub value: Words,
-    /// The time in unix milliseconds, or -1 for never.
+    /// The expiry time in Unix milliseconds, or -1 for none.
     pub expires: i64,
 }
 
@@ -98,7 +97,7 @@ impl Entry {
 
 /// Each element of a vector set, followed by its vector.
 ///
-/// `DUMP` includes the graph for searches, which each server builds with random numbers of its own.
+/// `DUMP` is not comparable, since it includes a search graph that each server builds randomly.
 fn vectors(connection: &mut Raw, key: &[u8]) -> Reply {
     let count = connection.call(("VCARD", key)).as_int();
     let mut words = Vec::new();
@@ -109,7 +108,7 @@ fn vectors(connection: &mut Raw, key: &[u8]) -> Reply {
     Reply::Array(words)
 }
 
-/// The words in order, where each `size` of them belong together.
+/// Sorts `words` in groups of `size`.
 fn sorted(words: &Words, size: usize) -> Words {
     let mut groups: Vec<&[Vec<u8>]> = words.chunks(size).collect();
     groups.sort();

@@ -1,4 +1,4 @@
-//! The timers of the system that a server has open.
+//! Inspects a server's `timerfd` timers through `/proc`.
 
 use std::fs;
 use std::path::Path;
@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use super::server::Server;
 
-/// A timer of the system.
+/// The state of a `timerfd`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timer {
-    /// The time until it goes off; none when it is not set.
+    /// The time until the timer fires, or zero if it is disarmed.
     pub left: Duration,
-    /// How often it went off and nobody took note.
+    /// The number of expirations that have not been read.
     pub unread: u64,
 }
 
 impl Server {
-    /// The timers that the process has open, as Linux tells.
+    /// The server's open `timerfd` timers.
     pub fn timers(&self) -> Vec<Timer> {
         let process = Path::new("/proc").join(self.info_number("server", "process_id").to_string());
         fs::read_dir(process.join("fd"))
             .unwrap()
             .map(|entry| entry.unwrap())
-            // Others may be closed meanwhile.
+            // Ignore errors, since other descriptors may be closed during the scan.
             .filter(|entry| {
                 fs::read_link(entry.path()).is_ok_and(|to| *to == *"anon_inode:[timerfd]")
             })

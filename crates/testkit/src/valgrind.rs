@@ -1,8 +1,7 @@
-//! Servers under valgrind, to find what the module does wrong with memory.
+//! Runs servers under Valgrind to find memory errors in the module.
 //!
-//! With `REDIS_LOCK_VALGRIND=1` in the environment every server of every test runs so. What
-//! valgrind finds in the server itself is not the module's business and fails nothing; what it finds
-//! there while the module calls it is in `valgrind.supp`, with the reasons.
+//! `REDIS_LOCK_VALGRIND=1` enables this for every server. Errors without a module frame are ignored. Errors of the
+//! server itself that occur during a module call are listed in `valgrind.supp`, with reasons.
 
 use std::env;
 use std::fs;
@@ -16,8 +15,8 @@ pub(super) fn is_on() -> bool {
     env::var_os("REDIS_LOCK_VALGRIND").is_some_and(|value| value == "1")
 }
 
-/// The command that runs `binary` under valgrind, with a report per process in `dir`. The report
-/// alone tells what was found, not the exit status: a server's own leaks must fail nothing.
+/// The command that runs `binary` under Valgrind, with one report per process in `dir`. Errors do not affect the exit
+/// status, since the server's own leaks must not fail a test.
 pub(super) fn command(binary: &Path, dir: &Path) -> Command {
     let mut command = Command::new("valgrind");
     command
@@ -25,13 +24,13 @@ pub(super) fn command(binary: &Path, dir: &Path) -> Command {
         .arg("--errors-for-leak-kinds=definite")
         .arg("--show-leak-kinds=definite")
         .arg(format!("--suppressions={SUPPRESSIONS}"))
-        // A server forks to save its keys; the copy has nothing new to report.
+        // A child forked for a snapshot has nothing new to report.
         .arg("--child-silent-after-fork=yes")
         // So that frames of the module have names also after it was unloaded.
         .arg("--keep-debuginfo=yes")
-        // A command passes through the server before it comes to the module.
+        // Stacks must be deep enough to include the module's frames among the server's.
         .arg("--num-callers=40")
-        // The process number, because a server that is started again has a second report.
+        // Include the process id, so that a restart does not overwrite the report.
         .arg(format!("--log-file={}/valgrind.%p.log", dir.display()))
         .arg(binary);
     command
@@ -67,8 +66,8 @@ pub fn module_errors(report: &str) -> Vec<String> {
     errors
 }
 
-/// Whether a line names code of the module: by its file or, where there are debug symbols, by a
-/// Rust source, since the servers have none.
+/// Whether a line is a stack frame of the module. With debug symbols any Rust source counts, since the servers have
+/// none.
 fn is_frame_of_module(line: &str) -> bool {
     let is_frame = line.trim_start().starts_with("at 0x") || line.trim_start().starts_with("by 0x");
     is_frame

@@ -8,34 +8,33 @@ use super::valgrind;
 /// How long a condition may take to come true, and a reply to arrive.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The rest between two looks at a condition is a hundredth of the wait so far, within these bounds.
-/// A thousand looks a second would keep a core busy for a few tests that only wait.
+/// The polling interval is 1% of the time waited so far, within these bounds. Always polling every millisecond would
+/// let a few idle tests occupy a core.
 const SHORTEST_REST: Duration = Duration::from_millis(1);
 const LONGEST_REST: Duration = Duration::from_millis(5);
 
-/// The general deadline, longer where the servers run slowly.
+/// The default timeout, which is longer under Valgrind.
 pub fn deadline() -> Duration {
     scaled(DEADLINE)
 }
 
-/// `time` as it is, or what it becomes where the servers run under valgrind.
+/// Lengthens `time` if the servers run under Valgrind.
 pub(super) fn scaled(time: Duration) -> Duration {
     if valgrind::is_on() { time * 12 } else { time }
 }
 
-/// Looks again and again until `done` says yes; fails the test, naming `what`, at the deadline.
+/// Polls until `done` returns true. Panics after [`deadline`], with `what` in the message.
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     wait_for(what, || done().then_some(()));
 }
 
-/// Looks again and again until `look` finds something; fails the test, naming `what`, at the
-/// deadline.
+/// Polls until `look` returns a value. Panics after [`deadline`], with `what` in the message.
 pub fn wait_for<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
     let limit = deadline();
     wait_at_most(limit, look).unwrap_or_else(|| panic!("waited {limit:?} in vain for {what}"))
 }
 
-/// Looks again and again until `look` finds something, for `limit` at most.
+/// Polls until `look` returns a value. Returns `None` after `limit`.
 pub fn wait_at_most<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
     loop {
@@ -45,7 +44,7 @@ pub fn wait_at_most<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> 
         if start.elapsed() > limit {
             return None;
         }
-        // Nobody unparks a test's thread, so this is a short rest; to wake early would be no harm.
+        // This serves as a sleep. An early wakeup is harmless.
         thread::park_timeout((start.elapsed() / 100).clamp(SHORTEST_REST, LONGEST_REST));
     }
 }

@@ -1,12 +1,11 @@
-//! What the tests of waiting share.
+//! Helpers for tests in which clients wait for the lock `k`.
 
 use crate::{Raw, Server, wait_until};
 
-/// The ttl of a lease that expires in no test.
+/// A ttl in milliseconds that outlasts any test.
 pub const LONG: i64 = 100_000;
 
-/// What keeps a server from writing, and what lets it go on: a pause, and a master that has too few
-/// replicas.
+/// Pairs of commands that stop and resume a server's writes: by a pause, and by requiring too many replicas.
 pub const HALTS: [(&str, &str); 2] = [
     ("CLIENT PAUSE 100000 WRITE", "CLIENT UNPAUSE"),
     (
@@ -15,15 +14,14 @@ pub const HALTS: [(&str, &str); 2] = [
     ),
 ];
 
-/// A client that stands last in the queue of `k` as `owner`, for as long as it takes.
+/// Queues a new client for `k` as `owner`, without a timeout.
 pub fn waiter(server: &Server, owner: &str) -> Raw {
     let mut client = server.raw();
     wait_in(server, &mut client, owner, 0);
     client
 }
 
-/// Sends `client` into the queue of `k` as `owner`, for `timeout`. Unless it has been answered
-/// already, it stands there when this is over.
+/// Sends a blocking request for `k`, and waits until it is queued or has a reply.
 pub fn wait_in(server: &Server, client: &mut Raw, owner: &str, timeout: i64) {
     client.send(("LOCK.ACQUIRE", "k", owner, LONG, "BLOCK", timeout));
     wait_until("the client to wait", || {
@@ -43,8 +41,7 @@ pub fn take(server: &Server) {
     assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
 }
 
-/// Reads the grant of `k` to `client`, which asked for it as `owner`, and returns its token. The
-/// key must say the same.
+/// Reads a waiter's token, asserts that `owner` holds `k` with it, and returns it.
 pub fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
     let token = client.read().as_int();
     let info = server.call("LOCK.INFO k");
@@ -59,7 +56,7 @@ pub fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
     token
 }
 
-/// Nobody waits, for whatever it is.
+/// Asserts that the server has no waiters and no blocked clients.
 pub fn nobody_waits(server: &Server) {
     assert!(server.call("LOCK.CONTENDED").items().is_empty());
     assert_eq!(server.info_number("lock", "lock_waiters"), 0);
@@ -72,8 +69,8 @@ pub fn clock_of(server: &Server) -> i64 {
     time.int(0) * 1_000 + time.int(1) / 1_000
 }
 
-/// Unloads the module. The server refuses that while it has a blocked client or a timer of the
-/// module's. A timer that ends subscriptions may be due at once, so it is tried again.
+/// Unloads the lock module, which the server refuses while it has blocked clients or timers. Retries, since a cleanup
+/// timer may still be pending.
 pub fn unload(server: &Server) {
     unload_module(server, "lock");
 }
@@ -92,8 +89,8 @@ pub fn clear(server: &Server) {
     assert_eq!(server.call("FLUSHALL"), "OK");
 }
 
-/// Tries `attempt` with longer and longer times, in milliseconds, until it says that it was done
-/// before the time was over. So it does not matter how fast the machine is.
+/// Calls `attempt` with a time budget in milliseconds, and doubles the budget until it returns true. This makes a test
+/// with a deadline independent of the machine's speed.
 pub fn with_time_enough(mut attempt: impl FnMut(i64) -> bool) {
     let mut time = 20;
     wait_until("a time that is long enough", || {

@@ -2,8 +2,7 @@
 
 use crate::{Raw, Reply, Server, ToWord, ToWords, wait_until};
 
-/// A client that has sent a request and waits with it. Requests stand in the queue in the order of
-/// these calls.
+/// Sends `request` on a new connection and waits until it blocks, so successive calls queue in order.
 pub fn waiter(server: &Server, request: impl ToWords) -> Raw {
     waiter_in(server, 0, request)
 }
@@ -18,8 +17,7 @@ pub fn waiter_in(server: &Server, database: u32, request: impl ToWords) -> Raw {
     client
 }
 
-/// Asserts that nobody waits and nothing is left of those who did: the module can be unloaded,
-/// which a server refuses while a client is blocked or a timer pends.
+/// Asserts that no waiters remain, and unloads the module to prove that no blocked client or timer has leaked.
 pub fn assert_nobody_waits(server: &Server) {
     server.wait_for_blocked(0);
     assert_eq!(server.info_number("lock", "lock_waiters"), 0);

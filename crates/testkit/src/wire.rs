@@ -1,4 +1,4 @@
-//! The bytes between a test and a server. With `REDIS_LOCK_TLS=1` in the environment they are encrypted.
+//! The transport between a test and a server: TCP, or TLS with `REDIS_LOCK_TLS=1`.
 
 use std::env;
 use std::io::{self, Read, Write};
@@ -68,7 +68,7 @@ pub(super) fn is_encrypted() -> bool {
     env::var_os("REDIS_LOCK_TLS").is_some()
 }
 
-/// The lines of the configuration by which a server listens on this port.
+/// The configuration lines that make a server listen on `port`.
 pub(super) fn listen(port: u16) -> Vec<String> {
     if !is_encrypted() {
         return vec![format!("port {port}")];
@@ -85,7 +85,7 @@ pub(super) fn listen(port: u16) -> Vec<String> {
     ]
 }
 
-/// The lines by which a coordinator reaches such servers.
+/// The configuration lines that make a coordinator use TLS, if it is enabled.
 pub(super) fn reach_nodes() -> Vec<String> {
     if !is_encrypted() {
         return Vec::new();
@@ -113,14 +113,14 @@ static TRUST: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     roots
         .add(authority.expect("the certificate of an authority"))
         .expect("an authority");
-    // Servers send tickets after the handshake of TLS 1.3. A client that hangs up before it has read them resets the
-    // connection, and what it sent just before is lost.
+    // Use TLS 1.2. With 1.3, the server sends session tickets after the handshake. A client that closes without reading
+    // them resets the connection, which discards its last request.
     let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
     let config = config.with_root_certificates(roots);
     Arc::new(config.with_no_client_auth())
 });
 
-/// Makes an authority of this name and a certificate of it for 127.0.0.1.
+/// Creates a CA called `name`, and a certificate for 127.0.0.1 signed by it.
 pub fn certify(dir: &Path, name: &str) {
     std::fs::write(dir.join("names"), "subjectAltName=IP:127.0.0.1").unwrap();
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";

@@ -1,4 +1,4 @@
-//! Looking whether anything happened at all.
+//! Checks whether commands had any side effects.
 
 use super::events::Events;
 use super::replication::ReplicationStream;
@@ -6,9 +6,9 @@ use super::server::Server;
 use super::snapshot::Snapshot;
 use super::words::Words;
 
-/// Sees all that a server stores, replicates and tells from a moment on.
+/// Observes a server's data, replication stream and keyspace events.
 ///
-/// No key may expire while it looks on.
+/// No key may expire during the observation.
 pub struct Witness<'s> {
     server: &'s Server,
     stored: Snapshot,
@@ -18,7 +18,7 @@ pub struct Witness<'s> {
 }
 
 impl Server {
-    /// Begins to look on.
+    /// Starts observing the server.
     pub fn witness(&self) -> Witness<'_> {
         let stream = self.replication_stream();
         let events = self.events();
@@ -27,7 +27,7 @@ impl Server {
             stored: self.snapshot(),
             stream,
             events,
-            // The copy for the stream is done, so nothing but writes changes this number.
+            // Read this after the stream's full sync, which can reset the counter.
             changes: self.changes(),
         }
     }
@@ -39,8 +39,8 @@ impl Server {
 }
 
 impl Witness<'_> {
-    /// Makes sure that `what` has written nothing, replicated nothing, told no event and counted as
-    /// no change.
+    /// Asserts that no keys changed, and that nothing was replicated, notified or counted as a write. `what` names the
+    /// action in failure messages.
     pub fn saw_nothing(&mut self, what: &str) {
         let replicated = self.stream.writes(self.server);
         assert!(replicated.is_empty(), "{what} replicated {replicated:?}");
@@ -50,7 +50,7 @@ impl Witness<'_> {
         assert_eq!(self.server.snapshot(), self.stored, "the keys after {what}");
     }
 
-    /// What was replicated since the last look, and the events of the same time.
+    /// The replicated commands and keyspace events since the previous check.
     pub fn saw(&mut self) -> (Vec<Words>, Vec<Words>) {
         let replicated = self.stream.writes(self.server);
         self.stored = self.server.snapshot();

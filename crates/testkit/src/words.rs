@@ -80,7 +80,7 @@ pub trait ToWords {
     fn to_words(&self) -> Words;
 }
 
-/// What can be one word of a command.
+/// A value that can be sent as one command argument.
 pub trait ToWord {
     /// The bytes to send.
     fn to_word(&self) -> Vec<u8>;
