@@ -1,18 +1,19 @@
-//! The settings of a quorum: which texts are none, when they take effect, passwords and TLS.
+//! Quorum settings: invalid values, when changes take effect, passwords and TLS.
 
 use super::setup::set;
 use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{Quorum, Reply, Server, address, coordinator_path, on_every_server, wait_until};
 
-/// What a setting is.
+/// The value of a setting.
 fn get(node: &Server, name: &str) -> String {
     node.call(("CONFIG", "GET", name)).items()[1]
         .as_text()
         .to_owned()
 }
 
-/// After a long silence of most nodes, those that answer first decide a round, and the others get no vote to store.
+/// Waits until `nodes` nodes are reachable. Right after an outage, the first nodes to reply decide a round, and the
+/// others would not store the lock.
 fn wait_reachable(coordinator: &Server, nodes: i64) {
     wait_until("the nodes to answer", || {
         *coordinator.call("LOCK.QINFO k").field("reachable") == nodes
@@ -65,7 +66,7 @@ on_every_server! {
         let token = token(&reply);
         assert_eq!(held(&other, "o"), Some(token));
         assert_eq!(server.call("EXISTS k"), 0);
-        // The one that writes the file is the one that knows the password.
+        // The password survives `CONFIG REWRITE` and a restart, without being logged.
         assert_eq!(server.call("CONFIG REWRITE"), "OK");
         let server = server.shutdown().start();
         assert_eq!(server.call("LOCK.QRELEASE k o"), 1);
@@ -89,7 +90,7 @@ on_every_server! {
         let other = take(node, "o");
         assert_eq!(held(&alone, "o"), Some(other));
         wait_held(&quorum, "a", token);
-        // A host can have a name.
+        // Host names work as well as IP addresses.
         set(node, "quorum.nodes", &format!("localhost:{}", alone.port()));
         assert_eq!(node.call("LOCK.QRELEASE k o"), 1);
         assert_eq!(alone.call("EXISTS k"), 0);
@@ -125,7 +126,7 @@ on_every_server! {
     fn a_password_is_needed_and_kept_secret(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 3);
         let node = &quorum[0];
-        // A connection that is open needs no password.
+        // Force new connections, since `requirepass` does not affect open ones.
         set(node, "quorum.nodes", "");
         quorum.set("requirepass", "open-sesame");
         set(node, "quorum.nodes", &quorum.addresses());
@@ -145,7 +146,7 @@ on_every_server! {
         quorum.set("quorum.password", "open-sesame");
         let token = take(node, "o");
         wait_held(&quorum, "o", token);
-        // The user is another when one is named.
+        // With `quorum.user`, the coordinator logs in as that user, which does not exist yet.
         set(node, "quorum.user", "coordinator");
         assert_eq!(node.call("LOCK.QRELEASE k o").error_code(), Some("NOQUORUM"));
         for other in quorum.iter() {
@@ -153,7 +154,7 @@ on_every_server! {
         }
         wait_until("the release", || node.call("LOCK.QRELEASE k o") == 1);
         wait_free(&quorum);
-        // Nobody is shown it who does not ask for just that.
+        // Only a `CONFIG GET` of the exact name reveals the password.
         shown.extend([
             info,
             node.call("LOCK.QINFO k"),
@@ -209,7 +210,7 @@ on_every_server! {
         let quorum = Quorum::start(flavour, 3);
         let node = &quorum[0];
         let addresses = quorum.addresses();
-        // Who waits keeps the module.
+        // A waiter prevents unloading.
         let token = take(&quorum[1], "a");
         wait_held(&quorum, "a", token);
         let mut client = node.raw();
@@ -221,7 +222,7 @@ on_every_server! {
         wait_asking(node, 0);
         assert_eq!(quorum[1].call("LOCK.QRELEASE k a"), 1);
         wait_free(&quorum);
-        // The module stays for as long as a node has for its answer.
+        // A pending message delays unloading until it times out.
         set(node, "quorum.node-timeout", "200");
         let paused = quorum[2].pause();
         let token = take(node, "o");
@@ -239,7 +240,7 @@ on_every_server! {
         wait_until("every node to be empty", || quorum.iter().all(|node| node.dbsize() == 0));
     }
 
-    /// A node has one connection from each server that coordinates, however many clients that has.
+    /// Each coordinator has one connection per node, regardless of its number of clients.
     fn connections_to_nodes_are_few_and_end_with_the_module(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 3);
         let (node, others) = quorum.split_first().unwrap();
@@ -327,12 +328,12 @@ mod tls {
             assert_eq!(node.call("LOCK.QRELEASE k o"), 1);
             wait_free(&nodes);
             for wrong in [
-                // It speaks another protocol.
+                // Plaintext to a TLS port.
                 &[("quorum.tls", "no".to_owned())][..],
-                // Nobody knows who certifies the nodes.
+                // The coordinator does not trust the nodes' CA.
                 &[("quorum.tls-ca-cert-file", path(&dir, "theirs-ca.crt"))],
                 &[("quorum.tls-ca-cert-file", String::new())],
-                // The nodes do not know who certifies the coordinator.
+                // The coordinator has no certificate that the nodes trust.
                 &[
                     ("quorum.tls-cert-file", path(&dir, "theirs.crt")),
                     ("quorum.tls-key-file", path(&dir, "theirs.key")),
