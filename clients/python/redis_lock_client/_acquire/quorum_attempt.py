@@ -80,6 +80,8 @@ class Attempt:
         return release
 
     def _release_again(self, first: Request, has_failed: bool) -> None:
+        if self._session.is_inherited:
+            return
         # The first release may have overtaken the request.
         self.release()
         is_answered = self.request.has_reply and not isinstance(self.request.reply, Exception)

@@ -4,6 +4,7 @@ A coordinator that returns from a network cut can grant a wait before TCP tells 
 has disconnected. No reply rules out such a grant, so the releases go on for a fixed time.
 """
 
+import os
 from collections import deque
 from collections.abc import Sequence
 
@@ -30,6 +31,7 @@ class AbandonedAttempts:
         # Each with the time at which its releases end, the oldest first.
         self._attempts: deque[tuple[float, Holder]] = deque(maxlen=MAX_ATTEMPTS)
         self._is_running = False
+        self._pid = os.getpid()
 
     def add(self, holder: Holder) -> None:
         """The owner must be unique to the attempt, since the releases carry no token."""
@@ -52,6 +54,10 @@ class AbandonedAttempts:
                     self._attempts.popleft()
                 attempts = list(self._attempts)
             for start in range(0, len(attempts), BATCH_SIZE):
+                if self._pid != os.getpid():
+                    # Greenlets survive a fork, and would read replies from the parent's sockets.
+                    self._attempts.clear()
+                    return
                 batch, now = attempts[start : start + BATCH_SIZE], self._runtime.now()
                 await self._release([holder for end, holder in batch if now < end])
         finally:
