@@ -188,13 +188,16 @@ class ClusterAdapter extends SingleAdapter<Cluster> {
 function duplicate(template: Promise<Single>, address?: Address): Connection {
   let own: Single | undefined;
   let isClosed = false;
+  // A connecting socket keeps the process alive in spite of unref().
+  const connecting = new AbortController();
   let onBroken: (cause: unknown) => void = () => {};
   const broken = new Promise((resolve) => {
     onBroken = resolve;
   });
   const ready = template.then(async (client) => {
     if (isClosed) throw new Error("the connection is closed");
-    const socket = { ...client.options?.socket, ...address, reconnectStrategy: false };
+    const { signal } = connecting;
+    const socket = { signal, ...client.options?.socket, ...address, reconnectStrategy: false };
     const created = client.duplicate({ socket, clientSideCache: undefined, pingInterval: 0 });
     created.on("error", onBroken);
     // node-redis 5 leaks a socket that is destroyed while it connects.
@@ -211,6 +214,7 @@ function duplicate(template: Promise<Single>, address?: Address): Connection {
 
   function close(): void {
     isClosed = true;
+    if (!own) connecting.abort();
     if (!own?.isOpen) return;
     // In node-redis 4 the method is called disconnect.
     (own.destroy ?? Object(own).disconnect).call(own);

@@ -53,7 +53,9 @@ export class AbandonedAttempts {
 
   #release(holder: Holder): Promise<unknown> {
     const expires = this.session.clock.now() + ATTEMPT_TIMEOUT;
-    return this.session.send(new Request(holder.release(null), "release", expires, "single"));
+    const request = new Request(holder.release(null), "release", expires, "single");
+    request.isExpendable = true;
+    return this.session.send(request);
   }
 
   /** Unlike `Clock.sleepUntil`, this does not keep the process alive. */

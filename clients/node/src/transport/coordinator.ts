@@ -16,6 +16,8 @@ export class Coordinator {
   inFlight = 0;
   /** Each with the time of its last reply. The newest is used first, so that the others expire. */
   readonly #idle: { readonly connection: Connection; readonly since: number }[] = [];
+  /** In use, but closed with the idle ones: while they connect, the process cannot exit. */
+  readonly #expendable = new Set<Connection>();
   readonly #broken = new WeakSet<Connection>();
   #lastProbe: Promise<unknown> = Promise.resolve();
   #unansweredProbe: Reply | undefined;
@@ -23,19 +25,21 @@ export class Coordinator {
   constructor(
     readonly adapter: Adapter,
     private readonly clock: Clock,
-    private readonly onIdle: () => void,
+    private readonly startSweeping: () => void,
   ) {}
 
   get hasConnections(): boolean {
-    return this.#idle.length > 0;
+    return this.#idle.length > 0 || this.#expendable.size > 0;
   }
 
   /** Makes one attempt, within the attempt timeout. Only a withdrawal outlives the client. */
-  async send(command: Command, isWithdrawal = false): Promise<Reply> {
+  async send(command: Command, isWithdrawal = false, isExpendable = false): Promise<Reply> {
     const sent = this.clock.now();
     try {
       const isRefused = this.adapter.isClosed() && !isWithdrawal;
-      const value = await (isRefused ? this.adapter.send(command) : this.#exchange(command));
+      const value = await (isRefused
+        ? this.adapter.send(command)
+        : this.#exchange(command, isExpendable));
       if (command[0] !== "LOCK.QINFO" || stateOf(value) !== "unknown") return { sent, value };
       return { sent, error: new Error("NOQUORUM too few nodes answered") };
     } catch (error) {
@@ -62,10 +66,20 @@ export class Coordinator {
   closeIdle(unusedFor = CONNECTION_IDLE): void {
     const usedBy = this.clock.now() - unusedFor;
     while (this.#idle[0] && this.#idle[0].since <= usedBy) this.#idle.shift()?.connection.close();
+    if (unusedFor > 0) return;
+    for (const connection of this.#expendable) {
+      this.#broken.add(connection);
+      connection.close();
+    }
+    this.#expendable.clear();
   }
 
-  async #exchange(command: Command): Promise<unknown> {
+  async #exchange(command: Command, isExpendable: boolean): Promise<unknown> {
     const connection = this.#take();
+    if (isExpendable) {
+      this.#expendable.add(connection);
+      this.startSweeping();
+    }
     try {
       const value = await this.clock.attempt(connection.send(command));
       this.#keep(connection);
@@ -79,6 +93,8 @@ export class Coordinator {
         if (!isFull(error)) this.closeIdle(0);
       }
       throw error;
+    } finally {
+      this.#expendable.delete(connection);
     }
   }
 
@@ -94,6 +110,6 @@ export class Coordinator {
 
   #keep(connection: Connection): void {
     this.#idle.push({ connection, since: this.clock.now() });
-    this.onIdle();
+    this.startSweeping();
   }
 }

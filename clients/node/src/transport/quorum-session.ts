@@ -141,7 +141,8 @@ export class QuorumSession extends Session {
   async #send(request: Request, coordinator: Coordinator): Promise<Reply> {
     const sent = this.clock.now();
     coordinator.inFlight++;
-    const reply = coordinator.send(request.command, request.priority === "withdrawal");
+    const { command, priority, isExpendable } = request;
+    const reply = coordinator.send(command, priority === "withdrawal", isExpendable);
     const free = () => {
       coordinator.inFlight--;
       this.#drain();

@@ -21,6 +21,8 @@ export class Request {
   onRetry: ((error: unknown) => void) | undefined;
   /** Gets the replies that arrive when the request is over. */
   onStrayReply: ((reply: Reply) => void) | undefined;
+  /** Over a quorum: whether closing may end an attempt that is in flight. */
+  isExpendable = false;
   attempts = 0;
   /** The last transient error other than a timeout. */
   cause: unknown;
