@@ -52,7 +52,7 @@ pub fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
             None => host,
         };
         if host.is_empty() {
-            return Err(format!("{word} has no host that can be told from its port"));
+            return Err(format!("{word} is not host:port or [IPv6]:port"));
         }
         let port = match port.parse() {
             Ok(port) if port > 0 => port,
@@ -117,15 +117,9 @@ mod tests {
             ("a:", "a: has no port from 1 to 65535"),
             ("a:0", "a:0 has no port from 1 to 65535"),
             ("a:65536", "a:65536 has no port from 1 to 65535"),
-            (":1", ":1 has no host that can be told from its port"),
-            (
-                "::1:7000",
-                "::1:7000 has no host that can be told from its port",
-            ),
-            (
-                "[::1:7000",
-                "[::1:7000 has no host that can be told from its port",
-            ),
+            (":1", ":1 is not host:port or [IPv6]:port"),
+            ("::1:7000", "::1:7000 is not host:port or [IPv6]:port"),
+            ("[::1:7000", "[::1:7000 is not host:port or [IPv6]:port"),
             ("a:1,a:1", "a:1 is given twice, and would vote twice"),
         ] {
             assert_eq!(parse_nodes(text), Err(reason.to_owned()));

@@ -33,9 +33,9 @@ on_every_server! {
             ("a:x", "a:x has no port from 1 to 65535"),
             ("a:0", "a:0 has no port from 1 to 65535"),
             ("a:65536", "a:65536 has no port from 1 to 65535"),
-            (":1", ":1 has no host that can be told from its port"),
-            ("::1:7000", "::1:7000 has no host that can be told from its port"),
-            ("[::1:7000", "[::1:7000 has no host that can be told from its port"),
+            (":1", ":1 is not host:port or [IPv6]:port"),
+            ("::1:7000", "::1:7000 is not host:port or [IPv6]:port"),
+            ("[::1:7000", "[::1:7000 is not host:port or [IPv6]:port"),
             ("a:1,b:1,a:1", "a:1 is given twice, and would vote twice"),
             (&many.join(","), "there are more than 15 nodes"),
         ] {
