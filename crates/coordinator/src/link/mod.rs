@@ -280,8 +280,11 @@ impl<T: Copy> Link<T> {
                 match (open.is_stalled(now), open.is_logged_in()) {
                     (true, true) => {
                         // TCP would deliver old votes long after a cut has healed, when the node may have forgotten
-                        // that their attempts ended.
-                        open.socket.transport.reset_on_close();
+                        // that their attempts ended. Without votes, a normal close is better: it still delivers
+                        // releases, which are not resent if a majority missed them.
+                        if open.awaits_vote() {
+                            open.socket.transport.reset_on_close();
+                        }
                         self.broke(&ErrorKind::TimedOut.into(), now);
                     }
                     (true, false) => self.connect_timed_out(TIMED_OUT, now),

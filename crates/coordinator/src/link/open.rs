@@ -7,7 +7,7 @@ use super::login::Login;
 use super::{Outbound, Report, Sent, TIMED_OUT};
 use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
-use redis::{Parser, Value};
+use redis::{Arg, Parser, Value};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -82,6 +82,8 @@ pub(super) struct Open<T> {
     pub(super) expected: VecDeque<Expected<T>>,
     /// The number of overdue entries in `expected`. They are at the front, since all requests have the same timeout.
     late: usize,
+    /// The number of entries in `expected` up to and including the last `VOTE`.
+    through_last_vote: usize,
     /// Whether the socket has been read empty since the last readiness event.
     is_drained: bool,
     /// The remaining read budget of this event loop iteration, in bytes.
@@ -103,6 +105,7 @@ impl<T: Copy> Open<T> {
             written: 0,
             expected: [Expected::Login(until), Expected::Subscription(until)].into(),
             late: 0,
+            through_last_vote: 0,
             is_drained: false,
             left: READ_AT_ONCE,
             unfinished: 0,
@@ -124,6 +127,9 @@ impl<T: Copy> Open<T> {
     /// Queues a request to be written.
     pub(super) fn post(&mut self, request: Unanswered<T>) {
         let command = &request.request.command;
+        if matches!(command.args_iter().nth(1), Some(Arg::Simple(b"VOTE"))) {
+            self.through_last_vote = self.expected.len() + 1;
+        }
         let alias = self.uses_aliases.then(|| alias_of(command)).flatten();
         alias
             .as_ref()
@@ -198,6 +204,7 @@ impl<T: Copy> Open<T> {
     /// Pops the command that the reply just read belongs to.
     pub(super) fn next_expected(&mut self) -> Option<Expected<T>> {
         let expected = self.expected.pop_front();
+        self.through_last_vote = self.through_last_vote.saturating_sub(1);
         if let Some(Expected::Late(..)) = expected {
             self.late = self.late.saturating_sub(1);
         }
@@ -220,6 +227,11 @@ impl<T: Copy> Open<T> {
             reports.extend(tag.map(|tag| (tag, report())));
             self.late += 1;
         }
+    }
+
+    /// Whether the reply to a `VOTE` is outstanding.
+    pub(super) fn awaits_vote(&self) -> bool {
+        self.through_last_vote > 0
     }
 
     /// Whether the node has been silent for so long that the connection is of no use.

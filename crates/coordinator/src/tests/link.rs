@@ -382,12 +382,39 @@ fn a_node_that_stands_still_is_connected_to_again_some_time() {
     assert!(play.link.fd().is_some());
     play.pass(1);
     assert!(play.link.fd().is_none());
-    // A normal close would leave undelivered votes in the kernel.
-    let error = play.turn_until("reset", |_| node.take_error().expect("a socket"));
-    assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     play.send(2, true);
     let mut node = play.logged_in();
     play.expect(&mut node, &ping(2));
+}
+
+/// After a normal close, TCP still delivers what was sent. That is wanted for releases, but not for votes.
+#[test]
+fn a_stalled_connection_is_reset_only_if_a_vote_is_outstanding() {
+    for (messages, expected) in [
+        (["END", "VOTE", "END"], Err(io::ErrorKind::ConnectionReset)),
+        (["VOTE", "END", "UNVOTE"], Ok(())),
+    ] {
+        let mut play = Play::new("127.0.0.1", "");
+        for (tag, message) in (1..).zip(messages) {
+            let request = Outbound {
+                tag,
+                command: Rc::new(cmd("LOCK.NODE").arg(message).clone()),
+                may_repeat: true,
+            };
+            play.link.send(request, play.now);
+        }
+        let mut node = play.logged_in();
+        play.expect(&mut node, "*2");
+        node.write_all(b":1\r\n").expect("a reply");
+        play.turn_until("reply", |play| play.replies.pop());
+        play.pass(TIMEOUT);
+        play.pass(10_000_000);
+        let closed = play.turn_until("close", |_| match node.read_to_end(&mut Vec::new()) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            read => Some(read.map(drop).map_err(|error| error.kind())),
+        });
+        assert_eq!(closed, expected, "{messages:?}");
+    }
 }
 
 #[test]
