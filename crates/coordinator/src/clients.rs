@@ -27,7 +27,7 @@ pub(crate) struct Clients {
     pub(crate) settings: Settings,
     /// The coordinator and connections for the current settings. `None` if no nodes are configured.
     network: Option<Network>,
-    /// Networks of earlier settings, kept until their rounds have finished.
+    /// The coordinators and connections from before settings changes, kept until their rounds have finished.
     former: Vec<Network>,
     blocked: HashMap<Number, Blocked<Clients>>,
     /// Counts and limits the clients that wait with `BLOCK`.
@@ -66,7 +66,7 @@ pub(crate) struct Stats {
     pub(crate) stale: u64,
     pub(crate) unavailable: u64,
     pub(crate) queue_full: u64,
-    /// Counts late replies from nodes, not client requests.
+    /// The number of node votes that arrived after the node timeout.
     pub(crate) slow_votes: u64,
 }
 
@@ -152,7 +152,8 @@ impl Clients {
         Ok(Reply::Later)
     }
 
-    /// Replaces the network if the settings have changed. Rounds in progress finish on the old one.
+    /// Replaces the coordinator and its connections if the settings have changed. Rounds in progress finish on the old
+    /// ones.
     pub(crate) fn apply_settings(&mut self, ctx: Context<'_>) {
         let is_present = |network: &Network| network.settings == self.settings;
         if (self.network.as_ref()).map_or(self.settings.nodes.is_empty(), is_present) {
@@ -202,8 +203,8 @@ impl Clients {
         self.health().map_or(0, |health| health.slow(now()))
     }
 
-    /// Moves pending requests from retired networks to the current one. If there is none, returns error results for
-    /// them.
+    /// After a settings change, moves pending requests from the old coordinators to the current one. If no nodes are
+    /// configured any more, returns a `NoNodes` result for each request instead.
     fn move_requests(&mut self) -> Vec<Done> {
         let mut ended = Vec::new();
         for former in &mut self.former {
@@ -223,7 +224,7 @@ impl Clients {
         ended
     }
 
-    /// The current network and the retired ones.
+    /// The [`Network`] for the current settings, followed by those of earlier settings that are still in use.
     fn networks(&mut self) -> impl Iterator<Item = &mut Network> {
         self.network.iter_mut().chain(&mut self.former)
     }
@@ -263,13 +264,14 @@ impl Clients {
         self.needs_flush = true;
     }
 
-    /// Writes pending messages and replies to clients. Call it before the server sleeps. Returns whether there was any
-    /// work.
+    /// Writes pending messages to the nodes, and unblocks the clients whose requests have finished. Call it before the
+    /// server sleeps. Returns whether there was any work.
     pub(crate) fn flush(&mut self) -> bool {
         if !mem::take(&mut self.needs_flush) {
             return false;
         }
-        // Loop, because requests that move to the current network produce more messages.
+        // Repeat if `deliver` moved requests to a new coordinator after a settings change, which produces more
+        // messages.
         loop {
             let now = now();
             for network in self.networks() {
@@ -308,7 +310,8 @@ impl Clients {
                 was_delivered: Cell::new(false),
             };
             if !message.is_grant() {
-                // Only a grant has to be undone if the reply is never delivered.
+                // Forget the request now. Only a grant is tracked until delivery, since it must be undone if the client
+                // has gone.
                 self.told(message.done.number);
             }
             client.answer(message);
@@ -327,7 +330,7 @@ impl Clients {
         }
     }
 
-    /// Records that a reply was delivered to its client.
+    /// Makes the coordinator forget a finished request, because its reply was delivered or has nothing to undo.
     fn told(&mut self, number: Number) {
         for network in self.networks() {
             network.coordinator.reply_delivered(number);
@@ -347,8 +350,8 @@ impl Clients {
         }
     }
 
-    /// Releases a grant that never reached its client. Writes at once, because [`flush`](Self::flush) may already have
-    /// run in this iteration of the event loop.
+    /// Cancels the request of a disconnected client, and releases any lock that it was granted. Writes to the nodes at
+    /// once, because [`flush`](Self::flush) may already have run in this iteration of the event loop.
     fn release(&mut self, number: Number) {
         let now = now();
         for network in self.networks() {

@@ -6,7 +6,7 @@ use quorum::settings::{
     MAX_TIME_MS, NODE_TIMEOUT_MS, RETRY_DELAY_MS, RETRY_JITTER_MS, normalize_nodes,
 };
 
-/// An upper bound beyond any real number of connections.
+/// The largest value that the waiter limits accept. It exceeds any realistic number of connections.
 const MAX_WAITERS: i64 = 10_000_000;
 
 /// All settings.

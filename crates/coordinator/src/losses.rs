@@ -8,10 +8,11 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
 
-/// The minimum number of recent releases to remember. A retry or a late renewal follows its release closely.
+/// The minimum number of recent releases to remember. Older ones are not needed, because a repeated release or a late
+/// renewal arrives soon after the original release.
 const REMEMBERED: usize = 10_000;
 
-/// The counter of lost leases, and the state that keeps it from counting released ones.
+/// Counts lost leases. It remembers recent releases, so that a lock that its owner released is not counted as lost.
 #[derive(Default)]
 pub(crate) struct Losses {
     pub(crate) count: u64,
@@ -23,7 +24,8 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Records the start of a request. Only requests with a token count, since only those prove an earlier grant.
+    /// Records the start of a request. Only a renewal or release with a token can count as a lost lease, because only
+    /// the token shows that the client once held the lock.
     pub(crate) fn asked(&mut self, number: Number, job: &Job) {
         let (Task::Renew {
             token: Some(token), ..
@@ -47,7 +49,8 @@ impl Losses {
         }
     }
 
-    /// Records the end of a request. `result` is `None` if the client disconnected.
+    /// Records the end of a request, and counts a lost lease if a holder found its lock gone. `result` is `None` if the
+    /// client disconnected.
     pub(crate) fn ended(&mut self, number: Number, result: Option<&Finished>) {
         let is_gone = matches!(
             result,

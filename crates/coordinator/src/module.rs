@@ -29,7 +29,7 @@ impl Module for Clients {
                 "can't subscribe to the server's configuration and event loop events".to_owned(),
             );
         }
-        // The lock module exposes these settings under deprecated names.
+        // Export the settings to the lock module, which also offers them under their deprecated names.
         if !ctx.share_settings::<Self>() {
             return Err("can't export the settings to the lock module".to_owned());
         }
@@ -37,7 +37,8 @@ impl Module for Clients {
         Ok(())
     }
 
-    /// Refuses while a lookup thread runs: unloading would unmap its code, and joining it would block the server.
+    /// Refuses `MODULE UNLOAD` while a DNS lookup thread runs. Unloading would unmap the thread's code, and joining the
+    /// thread would block the server.
     fn can_unload(&self) -> bool {
         !self.has_threads()
     }
@@ -64,7 +65,8 @@ impl Module for Clients {
                 false
             }
             Event::Cron => {
-                // No event fires for settings from the configuration file, or for those set under a deprecated name.
+                // Check for changed settings here too, because `SettingsChanged` does not fire for those from the
+                // configuration file or those set under a deprecated name.
                 self.apply_settings(ctx);
                 self.watch(ctx);
                 false

@@ -16,7 +16,8 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Returns `None` if no nodes are configured. Inherits the coordinator's state from `former`.
+    /// Creates a coordinator and its links. The coordinator inherits state from `former`, the network of the previous
+    /// settings. Returns `None` if no nodes are configured.
     pub(super) fn new(
         settings: &Settings,
         host: &Rc<dyn Host>,
@@ -53,13 +54,14 @@ impl Network {
         self.exchange(now);
     }
 
-    /// Takes over a request from a retired network.
+    /// Takes over a pending request from the network that was in use before a settings change.
     pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: MonotonicMicros) {
         self.coordinator.adopt(number, moved, now);
         self.exchange(now);
     }
 
-    /// Stops starting rounds, after a settings change.
+    /// Marks this network as replaced after a settings change. Its rounds in progress finish, but it starts no new
+    /// ones.
     pub(super) fn retire(&mut self, now: MonotonicMicros) {
         self.coordinator.retire(now);
         self.exchange(now);

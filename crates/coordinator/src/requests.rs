@@ -13,7 +13,7 @@ use quorum::node::{Place, Waiter};
 use quorum::round::{Message, NodeReply};
 use redis::{Cmd, Value, cmd};
 
-/// Encodes a message. `VOTE` and `UNVOTE` include the place of `waiter`, if any.
+/// Encodes a message as a `LOCK.NODE` command. `VOTE` and `UNVOTE` include the queue position of `waiter`, if any.
 pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -> Cmd {
     let name = match message {
         Message::Vote { .. } => "VOTE",
@@ -73,7 +73,8 @@ pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -
     command
 }
 
-/// The command that removes a waiter from a node's queue: an `UNVOTE` with no attempt and a `keep` of 0.
+/// Builds the command that removes a waiter from a node's queue: an `UNVOTE` with a placeholder attempt, which asks the
+/// node to keep the waiter's place for 0 ms.
 pub(super) fn leave_command(key: &[u8], place: &Place) -> Cmd {
     let mut command = cmd("LOCK.NODE");
     command.arg("UNVOTE").arg(key).arg("*");
@@ -88,7 +89,8 @@ fn with_place(command: &mut Cmd, place: &Place, keep_ms: u64) {
     command.arg("PLACE").arg(text);
 }
 
-/// Parses a node's notification: the waiter's rank, a space, and the lock's key.
+/// Parses a node's notification that a lock is free. It consists of the token that identifies the waiter
+/// (`Place::since`), a space, and the lock's key.
 pub(super) fn notification_of(message: &[u8]) -> Option<(Token, &[u8])> {
     let space = message.iter().position(|byte| *byte == b' ')?;
     let (since, key) = message.split_at_checked(space)?;
@@ -108,7 +110,8 @@ fn with_token(command: &mut Cmd, token: Option<Token>) {
     }
 }
 
-/// Parses the reply to a message. If a renewal finds a share, records that in `job`.
+/// Parses the reply to a message. If a renewal's reply says that the hold is shared, adds its attempt to
+/// `job.found_shares`.
 pub(super) fn reply_to(job: &Job, message: Message, sent: Sent) -> NodeReply {
     let value = match sent {
         Sent::Replied(value) => value,
@@ -172,7 +175,7 @@ pub(super) fn status_command() -> Cmd {
     command
 }
 
-/// Parses the reply to `STATUS`. The times of request and reply bound when the node read its clock.
+/// Parses the reply to `STATUS`. The node read its clock at some time between `asked` and `replied`.
 pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMicros) -> Status {
     let votes = |value: &Value| match value.as_sequence()? {
         [time, Value::BulkString(id), ..] => Some(Status::Votes {
@@ -189,8 +192,9 @@ pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMi
     }
 }
 
-/// Whether an error for `STATUS` just means that the node runs an older release. Such a node rejects either the missing
-/// key argument, or the ttl or key of the dummy vote that replaces `STATUS`.
+/// Whether an error reply to `STATUS` only means that the node runs an older release. Such a node complains that the
+/// key argument is missing. If it was sent a dummy vote instead of `STATUS` (see `link/aliases.rs`), it rejects that
+/// vote's ttl or key.
 fn lacks_status(error: &str) -> bool {
     error.starts_with("ERR wrong number of arguments")
         || error.starts_with("ERR ttl ")

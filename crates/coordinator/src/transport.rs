@@ -78,7 +78,7 @@ impl Transport {
     /// Starts a non-blocking connect. With TLS, the node's certificate must match `host`.
     pub(super) fn connect(address: SocketAddr, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let socket = TcpStream::connect(address)?;
-        // Requests are small and latency matters.
+        // Disable Nagle's algorithm, because requests are small and latency matters.
         let _ = socket.set_nodelay(true);
         let Some(Tls(config)) = tls else {
             return Ok(Self::Plain(socket));
@@ -95,7 +95,8 @@ impl Transport {
         }
     }
 
-    /// Makes closing reset the connection, so that the kernel stops retransmitting undelivered requests.
+    /// Sets `SO_LINGER` to zero, so that closing the socket resets the connection and the kernel stops retransmitting
+    /// undelivered requests.
     pub(super) fn reset_on_close(&self) {
         // If this fails, the connection is closed normally.
         let _ = SockRef::from(self.socket()).set_linger(Some(Duration::ZERO));
@@ -118,7 +119,7 @@ impl Transport {
         }
     }
 
-    /// Whether a short read means that no data is left. TLS may have buffered more.
+    /// Whether a short read means that no data is left. That is true for plain TCP, but TLS may have buffered more.
     pub(super) fn is_unbuffered(&self) -> bool {
         matches!(self, Self::Plain(_))
     }

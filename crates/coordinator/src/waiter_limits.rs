@@ -1,4 +1,4 @@
-//! Limits how many clients may wait for locks, in all and for each user.
+//! Limits how many clients may wait for locks, in total and per user.
 
 use super::coordinator::Number;
 use super::error::Error;

@@ -1,8 +1,8 @@
-//! Attempts, and their encoding as the request id of a hold.
+//! Attempts, which are the random ids of acquire rounds, and their encoding as the request id of a hold.
 //!
-//! The id is `q:` followed by the attempt as sixteen lower-case hex digits. A hold with any other id, or none, is not a
-//! quorum's. A client may choose such an id for a single-server lock. The node then mistakes that lock for a quorum's,
-//! but no other node has its token, so it never gets a majority.
+//! The request id is `q:` followed by the attempt as sixteen lower-case hex digits. A hold with any other id, or none,
+//! was not acquired through a quorum. A client may choose an id of this form for a single-server lock. The node then
+//! mistakes that lock for a quorum lock, but no other node has its token, so it never gets a majority.
 
 use lock::record::RequestId;
 use std::io::Write;

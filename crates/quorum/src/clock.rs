@@ -1,17 +1,19 @@
 //! The clock from which a coordinator proposes tokens: its own, corrected if a majority of the nodes disagrees.
 //!
-//! A token that is too high raises all later tokens of its lock, and one that is too low jumps every queue. So a
-//! coordinator with a wrong clock would harm the clients of all the others.
+//! Tokens are timestamps, and also determine the order of waiters. A token that is too high raises all later tokens of
+//! its lock, and a request whose token is too low overtakes all other waiters. So a coordinator with a wrong clock
+//! would harm the clients of all the others.
 
 use crate::round::Nodes;
 use lock::fence::Token;
 use lock::time::{MonotonicMicros, UnixMicros};
 
-/// How far proposals may run ahead of the clock to keep increasing, in microseconds. A larger gap means that the clock
-/// was set back, and proposals follow it. The nodes still ensure that granted tokens increase.
+/// How far a proposed token may be ahead of the clock, in microseconds. Within this limit, each proposal exceeds the
+/// previous one. A larger gap means that the clock was set back, so proposals restart from the clock. The nodes still
+/// ensure that granted tokens increase.
 const MAX_AHEAD: u64 = 1_000_000;
 
-/// Bounds on the offset of a node's wall clock from the coordinator's monotonic clock, in microseconds.
+/// A lower and an upper bound for a node's wall time minus the coordinator's monotonic time, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
     least: i128,
@@ -19,7 +21,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// The node read `time` at some point between the request and its reply.
+    /// Computes the bounds from the node's wall `time`, which it read at some point between `asked` and `replied`.
     pub fn new(time: UnixMicros, asked: MonotonicMicros, replied: MonotonicMicros) -> Self {
         Self {
             least: ahead(time, replied),
@@ -35,9 +37,10 @@ fn ahead(wall: UnixMicros, now: MonotonicMicros) -> i128 {
 /// Proposes tokens from the corrected wall clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
-    /// The offset of the coordinator's wall clock from its monotonic clock, in microseconds.
+    /// The coordinator's wall time minus its monotonic time, in microseconds.
     own: i128,
-    /// The lower and upper bound for that offset, each supported by a majority of the nodes.
+    /// The range in which `own` should lie according to the nodes' clocks. A majority of the nodes contradicts any
+    /// value outside it. `None` until a majority has reported its time.
     bounds: Option<(i128, i128)>,
     proposed: u64,
 }
@@ -48,7 +51,8 @@ impl Clock {
         self.own = ahead(wall, now);
     }
 
-    /// Updates the bounds from the nodes' clocks. With fewer readings than a majority, no correction applies.
+    /// Computes from the nodes' clock readings the range to which the coordinator's time is clamped. If fewer than a
+    /// majority of the nodes have a reading, the time is not corrected.
     pub fn compare(&mut self, readings: &[Reading], nodes: Nodes) {
         let mut least: Vec<i128> = readings.iter().map(|reading| reading.least).collect();
         let mut most: Vec<i128> = readings.iter().map(|reading| reading.most).collect();
@@ -73,7 +77,8 @@ impl Clock {
         self.bounds.map_or(self.own, within)
     }
 
-    /// The corrected time as a token. `None` if it exceeds the largest token.
+    /// Returns the token to propose: the corrected time, raised slightly if needed to exceed the previous proposal.
+    /// Returns `None` if that is above the largest valid token.
     pub fn propose(&mut self, now: MonotonicMicros) -> Option<Token> {
         let wall = (i128::from(now.0) + self.corrected()).max(1);
         let wall = u64::try_from(wall).ok()?;
@@ -110,7 +115,7 @@ mod tests {
             (NOW - HOUR, &[NOW, NOW], NOW),
             (0, &[NOW, NOW], NOW),
             (u64::MAX, &[NOW, NOW], NOW + 20),
-            // The coordinator shares its machine with a node.
+            // The coordinator and one node have the same wrong clock, as if they shared a machine.
             (NOW + HOUR, &[NOW + HOUR, NOW, NOW], NOW + 20),
             (NOW, &[NOW + HOUR, NOW, NOW - HOUR], NOW),
             (NOW, &[NOW + HOUR, NOW], NOW),

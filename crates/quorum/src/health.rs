@@ -1,4 +1,4 @@
-//! Which nodes vote, as far as a coordinator knows, and how many more may fail.
+//! A coordinator's view of its nodes: which of them vote, which are slow, and how many more may fail.
 
 use crate::clock::Reading;
 use crate::latency::Latency;
@@ -28,7 +28,8 @@ pub enum Contact {
     Late,
 }
 
-/// Why each node does not vote; `None` if it does. A server that is in the list twice counts once.
+/// Returns, for each node, the reason why it does not vote, or `None` if it does. If two addresses lead to the same
+/// server, the second is reported as not voting.
 pub fn faults<'s>(
     statuses: impl IntoIterator<Item = (&'s str, &'s Status)>,
 ) -> Vec<Option<String>> {
@@ -63,7 +64,7 @@ struct Known {
 }
 
 impl Known {
-    /// Whether no vote is to be expected, however long a round waits.
+    /// Whether the node has failed, or is so unresponsive that a round should not expect its vote at all.
     fn is_gone(&self, now: MonotonicMicros) -> bool {
         match self.contact {
             Contact::Replied => false,
@@ -72,13 +73,13 @@ impl Known {
         }
     }
 
-    /// Whether no vote is to be expected within the node timeout.
+    /// Whether the node is unlikely to vote within the node timeout, because it timed out last time or has failed.
     fn is_behind(&self, now: MonotonicMicros) -> bool {
         self.contact == Contact::Late || self.is_gone(now)
     }
 }
 
-/// A node has stopped voting, or votes again.
+/// A report that a node has stopped voting or has recovered.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Change {
     pub is_fault: bool,
@@ -94,7 +95,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Nodes that are also in `former` keep their state. Returns `None` if there are no nodes, or too many.
+    /// Creates the tracker for these nodes. Those that are also in `former`, the tracker from before a settings change,
+    /// keep their state. Returns `None` if there are no nodes, or too many.
     pub fn new(addresses: Vec<String>, former: Option<&Self>) -> Option<Self> {
         let before = former.map_or(&[][..], |former| &former.known);
         let known = |address: String| {
@@ -134,7 +136,8 @@ impl Health {
         self.known.iter().filter_map(clock).collect()
     }
 
-    /// The nodes whose votes a request need not wait for. Slow ones are among them if the others are a majority.
+    /// The nodes whose votes a request need not wait for: those that have failed or are unresponsive. Nodes whose last
+    /// message merely timed out are included only if the remaining nodes form a majority.
     pub fn down(&self, now: MonotonicMicros) -> NodeSet {
         let behind = self.those(|known| known.is_behind(now));
         if self.is_majority_without(behind) {
@@ -144,15 +147,16 @@ impl Health {
         }
     }
 
-    /// Whether the node is unreachable and the others are no majority. A vote would then arrive too late to count, and
-    /// block other coordinators' clients until it is undone.
+    /// Whether sending `VOTE` to this node is pointless: it is unresponsive, and the remaining nodes cannot form a
+    /// majority. Its vote would arrive too late to count, and would block other coordinators' clients until it is
+    /// undone.
     pub fn is_vote_futile(&self, node: usize, now: MonotonicMicros) -> bool {
         self.is_late(node)
             && self.is_out_of_reach(node, now)
             && !self.is_majority_without(self.down(now))
     }
 
-    /// Whether a node has been silent for as long as a round waits, or took longer than that for its last reply.
+    /// Whether the node has been silent for `LONGEST_WAIT`, or its last reply took longer than that.
     pub fn is_out_of_reach(&self, node: usize, now: MonotonicMicros) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.latency.is_out_of_reach(now))
@@ -174,7 +178,8 @@ impl Health {
             .count()
     }
 
-    /// How many microseconds the quickest majority takes for a vote, if every majority has a slow node.
+    /// The vote latency of the fastest possible majority, in microseconds, if that majority has to include a slow node.
+    /// Returns `None` if there are enough fast nodes, or too few nodes for any majority.
     pub fn slowness_of_majority(&self, now: MonotonicMicros) -> Option<u64> {
         let present = || self.known.iter().filter(|known| !known.is_gone(now));
         let is_quick =
@@ -200,7 +205,7 @@ impl Health {
 
     /// Whether a round can still find a majority if it leaves these nodes out.
     pub fn can_spare(&self, nodes: NodeSet, now: MonotonicMicros) -> bool {
-        // A node that does not vote yet still replies to other messages.
+        // Also leave out nodes that reply but refuse to vote, as they may after a restart.
         let gone = self.those(|known| {
             known.is_gone(now) || (known.is_faulty && known.contact == Contact::Replied)
         });
@@ -225,7 +230,8 @@ impl Health {
         known.is_some_and(|known| known.contact == Contact::Late)
     }
 
-    /// Records the result of a message. Returns true if it newly contradicts the node's known status.
+    /// Records the result of a message. Returns true if the result differs from the previous one and contradicts the
+    /// node's status: a faulty node has replied, or a healthy one has failed or timed out.
     pub fn contacted(&mut self, node: usize, contact: Contact) -> bool {
         self.known.get_mut(node).is_some_and(|known| {
             let is_new = std::mem::replace(&mut known.contact, contact) != contact;
@@ -328,7 +334,8 @@ mod tests {
         let (slow, now) = ([1].into_iter().collect(), MonotonicMicros(0));
         assert!(health.can_spare(slow, now));
         health.heard(2, Status::Fails("NOVOTE".to_owned()));
-        // The node rejects `VOTE` but accepts `UNVOTE`, so its last contact can be either.
+        // A node that does not vote rejects `VOTE` but accepts `UNVOTE`, so its last message may have failed or
+        // succeeded.
         for contact in [Contact::Failed, Contact::Replied] {
             health.contacted(2, contact);
             assert!(!health.can_spare(slow, now), "{contact:?}");

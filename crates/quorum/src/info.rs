@@ -14,7 +14,7 @@ pub struct NodeInfo {
     pub lock: Result<LockInfo, String>,
 }
 
-/// A lock on one node, or on a majority.
+/// The holders, token and remaining lease of a lock, according to one node or to a majority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LockInfo {
     pub is_held: bool,
@@ -26,13 +26,13 @@ pub struct LockInfo {
     pub ttl: i64,
 }
 
-/// A lock on a quorum.
+/// The state of a lock according to the quorum as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// A majority has the same exclusive hold, or the shares of these owners. The ttl is the time until fewer than a
-    /// majority have the lock.
+    /// A majority of the nodes has the same exclusive hold, or each listed owner has a share on a majority. The `ttl`
+    /// is the time until fewer than a majority have the lock.
     Held(LockInfo),
-    /// No majority has the lock, even if every silent node has it.
+    /// No owner holds the lock on a majority, whatever the nodes that did not reply may have stored.
     Free,
     /// The state depends on nodes that did not reply.
     Unknown,
@@ -87,7 +87,7 @@ pub fn state<'n>(nodes: impl IntoIterator<Item = &'n NodeInfo>, quorum: Nodes) -
     })
 }
 
-/// The locks that are the same exclusive hold as `one`.
+/// The entries of `held` that are exclusive and have the same token and owner as `one`.
 fn alike<'l>(held: &[&'l LockInfo], one: &LockInfo) -> Vec<&'l LockInfo> {
     held.iter()
         .copied()
@@ -105,7 +105,8 @@ fn owners_by_nodes(shared: &[&LockInfo]) -> Vec<(Vec<u8>, usize)> {
         .collect()
 }
 
-/// The longest time for which a majority of these locks is held.
+/// The milliseconds until fewer than `majority` of these locks are still held. As with `PTTL`, -1 means never, and -2
+/// means that there are already too few.
 fn ttl_of_majority(locks: &[&LockInfo], majority: usize) -> i64 {
     let mut ttls: Vec<i64> = locks
         .iter()

@@ -2,13 +2,13 @@
 
 use lock::time::MonotonicMicros;
 
-/// The longest time that a round waits for late replies, in microseconds. It is just under the packages' timeout of two
-/// seconds, so that they receive `NOQUORUM` with its cause.
+/// The longest time that a round waits for late replies, in microseconds. It is just under the two-second timeout of
+/// the client packages, so that they receive `NOQUORUM` with its cause instead of timing out.
 pub const LONGEST_WAIT: u64 = 1_900_000;
 
-/// A node stops counting as slow after `IN_A_ROW` timely votes, or `REMEMBERED_FOR` microseconds after its last slow
-/// one.
+/// A slow node stops counting as slow after it has stored this many votes in a row within the node timeout.
 const IN_A_ROW: u8 = 4;
+/// A slow node also stops counting as slow this many microseconds after its last late vote.
 const REMEMBERED_FOR: u64 = 60_000_000;
 
 /// One node's recent latency. Times are in microseconds.
@@ -36,7 +36,7 @@ impl Latency {
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }
 
-    /// Records a timeout.
+    /// Records a timeout. If the node has never replied, its silence is measured from its first timeout.
     pub fn missed(&mut self, now: MonotonicMicros) {
         self.heard.get_or_insert(now);
     }
@@ -50,8 +50,8 @@ impl Latency {
         });
     }
 
-    /// Records a timely vote that the node had to store. Other replies need no fsync, so they say nothing about its
-    /// disk.
+    /// Records that the node stored a vote and replied in time. After `IN_A_ROW` such votes it no longer counts as
+    /// slow. Replies without a write do not count, because they need no fsync and so say nothing about the node's disk.
     pub fn stored_in_time(&mut self) {
         self.slow_vote.take_if(|vote| {
             vote.in_time_since += 1;

@@ -15,8 +15,8 @@ pub struct NodeFailure {
     pub reason: String,
 }
 
-/// Says how many nodes agreed, how many have to, and what was wrong with the others. Texts of nodes are cut off when
-/// they are long, and control characters in them are escaped.
+/// Builds the text of `NOQUORUM`: how many nodes agreed, how many are needed, and why the others failed. The nodes'
+/// error messages are truncated if long, and their control characters are escaped.
 pub fn describe(counts: Counts, failures: &[NodeFailure]) -> String {
     let Counts {
         agreed, refused, ..

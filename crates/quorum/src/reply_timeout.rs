@@ -1,8 +1,9 @@
 //! Decides how long a round waits for a reply beyond the node timeout.
 //!
-//! A [`Round`](crate::round::Round) is safe however late its replies are, because the validity counts from its start.
-//! So this is only a trade-off. Giving up on a slow majority fails acquires and loses leases, while waiting for a slow
-//! minority delays rounds with split votes.
+//! A [`Round`](crate::round::Round) is safe however late its replies are, because the time that it took is deducted
+//! from the lock's validity. So the choice of timeout affects only availability and latency. If a round gives up on a
+//! slow majority, acquires fail and holders lose their leases. If it waits for a slow minority, rounds with split votes
+//! take longer.
 
 use crate::health::Health;
 use crate::latency::LONGEST_WAIT;
@@ -15,10 +16,10 @@ pub struct ReplyTimeout {
     start: MonotonicMicros,
     /// The node timeout, in microseconds.
     timeout: u64,
-    /// The nodes that were late before the round began.
+    /// The nodes that were known to be slow, or had just timed out, when the round began.
     late: NodeSet,
     replied: NodeSet,
-    /// When a majority had replied.
+    /// The time at which the replies first formed a majority, if they have.
     majority_at: Option<MonotonicMicros>,
 }
 
@@ -56,7 +57,8 @@ impl ReplyTimeout {
         let after =
             |moment: MonotonicMicros, micros| MonotonicMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
-        // A node that lacks the lock replies without an fsync, so it always beats a slow node that has the lock.
+        // A slow node may be needed even after a majority has replied. A node that lacks the lock replies without an
+        // fsync, so its refusal always arrives before the confirmation from a slow node that has the lock.
         let is_needed = match stake {
             Stake::Nothing => false,
             Stake::Reply => health.is_in_slow_majority(node, now),

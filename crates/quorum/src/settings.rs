@@ -11,7 +11,7 @@ pub const RETRY_JITTER_MS: i64 = 100;
 /// The maximum of the timeout and retry settings: one day.
 pub const MAX_TIME_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// The settings `quorum.*`, as far as they concern the nodes.
+/// The `quorum.*` settings that determine how the coordinator talks to the nodes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     /// The list of all nodes, in the format of [`parse_nodes`]. It includes this server if it is a node.
@@ -26,9 +26,11 @@ pub struct Settings {
     pub user: String,
     pub password: String,
     pub tls: bool,
-    /// This and the next two fields are paths of PEM files, or empty if unset.
+    /// The path of the PEM file with the CA certificates, or empty if unset.
     pub tls_ca: String,
+    /// The path of the PEM file with the client certificate, or empty if unset.
     pub tls_cert: String,
+    /// The path of the PEM file with the client's private key, or empty if unset.
     pub tls_key: String,
 }
 

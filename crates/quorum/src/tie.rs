@@ -5,10 +5,11 @@
 //! earliest request therefore gets a vote in every round, and eventually wins. The others give up after a round without
 //! a vote.
 //!
-//! The first round takes no place. Otherwise a request that gives up after that round could take the earliest one's
-//! votes.
+//! In its first round, a request does not join the queues. Otherwise a request that gives up after that round could
+//! take votes away from the earliest request.
 //!
-//! A held lock that one node lacks looks like an endless tie, so the number of rounds is limited.
+//! If a lock is held on a majority but missing on one node, that node votes for the request in every round. This looks
+//! like an endless tie, so the number of rounds is limited.
 
 use crate::round::{NodeReply, NodeSet, Nodes};
 use std::time::Duration;
@@ -23,25 +24,27 @@ const MOST_ROUNDS: u8 = 12;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tie {
     pub(super) rounds: u8,
-    /// This and the next two sets group the nodes by their reply in the latest round.
+    /// The nodes that granted the lock in the latest round.
     pub(super) granted: NodeSet,
+    /// The nodes that refused the lock in the latest round.
     pub(super) refused: NodeSet,
+    /// The nodes whose replies in the latest round are outstanding.
     pub(super) unheard: NodeSet,
 }
 
 /// The next action after a refused round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Somebody else holds the lock, waits for it, or is about to get it.
+    /// Give up, because somebody else holds the lock, waits for it, or is about to get it.
     Busy,
-    /// Wait for the outstanding replies, which may include a vote.
+    /// Wait for the outstanding replies, because one of those nodes may have voted for this request.
     Listen,
     /// Retry after at most this pause.
     Again(Duration),
 }
 
 impl Tie {
-    /// Notes that a round begins.
+    /// Counts a new round, and forgets the replies to the previous one.
     pub fn begin(&mut self, nodes: Nodes) {
         *self = Self {
             rounds: self.rounds.saturating_add(1),
@@ -50,7 +53,7 @@ impl Tie {
         };
     }
 
-    /// Whether the latest round is a retry, whose votes include a place.
+    /// Whether the latest round is a retry. Only a retry's `VOTE` asks the nodes to queue the request.
     pub fn is_repeated(&self) -> bool {
         self.rounds > 1
     }
@@ -65,13 +68,15 @@ impl Tie {
         }
     }
 
-    /// Whether the request may have a place on a node.
+    /// Whether the request may be in the queue of `node`. It is certainly not if the node refused it and no retry
+    /// followed.
     pub fn may_have_place(&self, node: usize) -> bool {
         self.is_repeated() || !self.refused.contains(node)
     }
 
-    /// The nodes that a round with split votes can skip, because they are `down` and all others have replied. The final
-    /// rounds skip none, in case one has recovered.
+    /// Returns the nodes that the round should stop waiting for. If a majority has replied but too few granted the
+    /// lock, and all remaining nodes are in `down`, it returns those nodes. From round number `ROUNDS` on, it returns
+    /// the empty set, in case a node has recovered.
     pub fn not_worth_waiting_for(&self, nodes: Nodes, down: NodeSet) -> NodeSet {
         let (granted, majority) = (self.granted.count(), nodes.majority());
         let is_divided = granted < majority && granted + self.refused.count() >= majority;
@@ -82,14 +87,16 @@ impl Tie {
         }
     }
 
-    /// Decides the next action after a refused round. `has_turn` means that the nodes have notified the request.
+    /// Decides the next action after a refused round. `has_turn` means that the request was notified and the lock is
+    /// free on a majority.
     pub fn next(&self, down: NodeSet, has_turn: bool) -> Next {
         if has_turn && self.rounds < MOST_ROUNDS {
             Next::Again(Duration::ZERO)
         } else if self.rounds >= ROUNDS {
             Next::Busy
         } else if self.granted.count() > 0 {
-            // Exponential backoff, starting at 0: the second round only takes the places, so it needs no pause.
+            // Exponential backoff: 0, 2, 6, 14 ms and so on. The first retry needs no pause, because its purpose is to
+            // put the request into the nodes' queues.
             let ms = (1 << self.rounds) - 2;
             Next::Again(Duration::from_millis(ms))
         } else if self.unheard.is_within(down) {

@@ -17,22 +17,23 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// Notes that a round begins.
+    /// Records that a new round begins, so earlier notifications no longer trigger a retry.
     pub fn begin(&mut self) {
         self.is_notified = false;
     }
 
-    /// The nodes on which the lock is free, if they are a minority. A vote that stayed there for a whole round would
-    /// keep the holder's renewal from copying its lock to them.
+    /// Returns the nodes on which the lock is free, if they are a minority. The caller undoes its votes on those nodes
+    /// at once, because a vote would occupy the lock there and prevent the holder's renewal from restoring its hold.
     ///
-    /// `None` until the request has had a vote in a failed round. Before that, a minority usually just means that a
-    /// near node's notification arrived first.
+    /// Returns `None` until some node has voted for this request in a failed round. Before that, a minority usually
+    /// just means that the notification from a nearby node arrived before the others.
     pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
         let is_minority = (1..nodes.majority()).contains(&self.free.count());
         (self.had_vote && is_minority).then_some(self.free)
     }
 
-    /// Notes that the round is [withdrawn](crate::round::Round::withdraw). If it finds the lock free, another must follow.
+    /// Records that the current round is [withdrawn](crate::round::Round::withdraw), so it cannot grant the lock. This
+    /// counts as a notification: if the round finds the lock free on a majority, the next round starts at once.
     pub fn withdrawn(&mut self) {
         self.is_notified = true;
     }
@@ -59,7 +60,7 @@ impl Turn {
         self.is_notified && self.free.count() >= nodes.majority()
     }
 
-    /// Whether the lock is not known to be free on any node.
+    /// Whether the lock appears to be held on all nodes, because none is known to have it free.
     pub fn is_held_everywhere(&self) -> bool {
         self.free.count() == 0
     }

@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Entry<Clients>] = &[
     Entry::of::<qinfo::QuorumInfo>(FIRST),
 ];
 
-/// Rejects a ttl that the allowance for clock drift would use up.
+/// Rejects a ttl so short that nothing is left of it after subtracting the allowance for clock drift.
 fn check_ttl(ttl: Ttl) -> Result<(), Error> {
     validity(ttl, 0).map(drop).ok_or(Error::TtlTooShort)
 }

@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::rc::Rc;
 
-/// The maximum number of queued messages. It is a fifth of the ended attempts that a node remembers.
+/// The maximum number of queued messages. A node remembers only the last 10,000 ended attempts, so resending a full
+/// backlog overwrites at most a fifth of them.
 const CAPACITY: usize = 2_000;
 
-/// Messages for longer keys are dropped, which bounds the list in bytes too.
+/// A message whose key is longer than this is not queued. That limits the memory that a backlog can use.
 const MAX_KEY_BYTES: usize = 4_096;
 
-/// The maximum number of resent messages without a reply. Renewals share the connection and must not queue behind many.
+/// The maximum number of resent messages that await a reply. It is small so that renewals, which share the connection,
+/// are not delayed.
 const MAX_IN_FLIGHT: usize = 32;
 
 /// A message that removes a finished hold from a node.
@@ -23,11 +25,12 @@ pub(super) struct Cleanup {
     pub(super) round: RoundId,
     pub(super) job: Rc<Job>,
     pub(super) message: Message,
-    /// When the hold was granted: its token, or the time of the message if the token is unknown.
+    /// The approximate time of the grant, by which the backlog is ordered. It is the hold's token, since tokens are
+    /// timestamps. If the token is unknown, it is the time at which this entry was created.
     pub(super) granted: Token,
 }
 
-/// The cleanups that one node has not acknowledged.
+/// The `UNVOTE` and `END` messages that one node has not acknowledged.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// Sent once and timed out, on a connection that may still deliver the reply.
@@ -40,7 +43,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Queues a cleanup. A full list drops the latest grant: the node has most likely missed that vote too.
+    /// Queues a message for resending, unless its key is too long. If the list is full, drops the message for the most
+    /// recent grant: the node was probably already down at that time, and so never stored that hold.
     pub(super) fn push(&mut self, cleanup: Cleanup) {
         if cleanup.job.key.len() > MAX_KEY_BYTES {
             self.dropped += 1;
@@ -54,7 +58,8 @@ impl Backlog {
         }
     }
 
-    /// Returns the next cleanup to resend and marks it as in flight, unless too many are.
+    /// Returns the next message to resend, and marks it as in flight. Returns `None` if none is queued or
+    /// `MAX_IN_FLIGHT` is reached.
     pub(super) fn start_next(&mut self) -> Option<Cleanup> {
         if self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
@@ -69,7 +74,8 @@ impl Backlog {
         mem::take(&mut self.dropped)
     }
 
-    /// Copies the list after a settings change. Everything is queued, since the new connection gets no old replies.
+    /// Copies the backlog for a new coordinator after a settings change. Messages that await a reply are queued again,
+    /// because their replies will not arrive on the new connection.
     pub(super) fn requeued(&self) -> Self {
         let mut backlog = Self {
             queued: self.queued.clone(),

@@ -22,15 +22,16 @@ pub(crate) struct Job {
     pub(crate) task: Task,
     /// Whether an acquire asks for a share.
     pub(crate) wants_share: bool,
-    /// The attempts that nodes reported as shared during a renewal. The mode is kept per attempt, because a node
-    /// outside the majority may have a stale hold of the same owner in the other mode.
+    /// For a renewal, the attempts (ids of holds) that nodes reported as shared, so that a missing hold is restored in
+    /// the right mode. One flag would not do, because a node outside the majority may have a stale hold of the same
+    /// owner in the other mode.
     pub(crate) found_shares: RefCell<Vec<Attempt>>,
     /// Whether the reply includes the owner, because the server generated it.
     pub(crate) returns_owner: bool,
 }
 
 impl Job {
-    /// A job for a lock that is not known to be shared.
+    /// Creates a job with the defaults: it does not ask for a share, and its reply does not include the owner.
     pub(crate) fn new(key: &[u8], owner: &[u8], task: Task) -> Self {
         Self {
             key: key.to_vec(),
@@ -42,7 +43,7 @@ impl Job {
         }
     }
 
-    /// Whether the hold of an attempt is a share.
+    /// Whether messages about the hold of `attempt` need the `SHARED` option.
     pub(crate) fn is_shared(&self, attempt: Attempt) -> bool {
         self.wants_share || self.found_shares.borrow().contains(&attempt)
     }
@@ -51,7 +52,7 @@ impl Job {
 /// The operation of a [`Job`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Task {
-    /// With a timeout, the client waits for a lock that is not free.
+    /// Acquire the lock. If `timeout` is set (`BLOCK`), the client waits while the lock is held.
     Acquire {
         ttl: Ttl,
         timeout: Option<Timeout>,
@@ -94,7 +95,7 @@ impl Task {
         };
         match (*timeout)? {
             Timeout::Forever => Some(delay),
-            // The last round starts at the timeout at the latest.
+            // Shorten the pause so that the last round starts no later than the client's timeout.
             Timeout::Millis(ms) => Duration::from_millis(ms.get())
                 .checked_sub(elapsed)
                 .filter(|left| !left.is_zero())
@@ -115,7 +116,7 @@ pub(crate) struct Done {
 /// The result of a request.
 #[derive(Debug)]
 pub(crate) enum Finished {
-    /// The outcome of the last round, and the nodes that failed in it.
+    /// The outcome of the last round. For `NoQuorum`, the list names the nodes that failed.
     Round(Outcome, Vec<NodeFailure>),
     /// Each node's view of a lock, and its reason for not voting, if any.
     Info {

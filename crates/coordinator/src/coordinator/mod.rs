@@ -73,27 +73,30 @@ enum Purpose {
     BeforeVote(Message),
     /// A periodic `STATUS`, with the time at which it was sent.
     Probe(MonotonicMicros),
-    /// `LOCK.INFO` for a survey, which also sends `Status`.
+    /// The `LOCK.INFO` that is sent to each node for a client's `LOCK.QINFO`.
     Info,
+    /// The `STATUS` that is sent to each node for a client's `LOCK.QINFO`, with the time at which it was sent.
     Status(MonotonicMicros),
     /// Removes a waiter from the node's queue. The reply is ignored.
     Leave,
-    /// A message from the node's [`Backlog`].
+    /// An `UNVOTE` or `END` that the node missed earlier, resent from its [`Backlog`].
     Resent,
 }
 
-/// Runs the requests of all clients against one list of nodes.
+/// The state machine that executes clients' quorum commands: it produces the messages for the nodes, and decides each
+/// result from their replies. Its list of nodes is fixed, so a settings change creates a new `Coordinator`.
 pub(super) struct Coordinator {
     nodes: Nodes,
     /// The `host:port` of each node.
     addresses: Vec<String>,
     /// The value of `quorum.node-timeout`.
     node_timeout_ms: u64,
-    /// The suffix after [`CHANNEL`] of the Pub/Sub channel on which nodes notify this coordinator's waiters.
+    /// This coordinator's random id. Nodes notify its waiters on the Pub/Sub channel named [`CHANNEL`] plus this id.
     channel: Rc<[u8]>,
     retry_delay: Duration,
     retry_jitter: Duration,
-    /// Not the thread-local generator, whose state would outlive `MODULE UNLOAD`.
+    /// Generates attempt ids and jitter. The thread-local generator is avoided, because its state would outlive
+    /// `MODULE UNLOAD`.
     random: fastrand::Rng,
     clock: Clock,
     /// Whether the log last said that this server's own clock is wrong.
@@ -106,7 +109,7 @@ pub(super) struct Coordinator {
     is_retired: bool,
     last_round: u64,
     requests: HashMap<Number, Pending>,
-    /// Requests that wait for a lock, by the token that they proposed first.
+    /// The requests that wait for a lock, keyed by `Pending::since`, which identifies them in the nodes' notifications.
     waiting: HashMap<Token, Number>,
     polls: Polls,
     /// The messages that each node has missed.
@@ -130,14 +133,15 @@ pub(super) struct Coordinator {
 pub(super) struct Pending {
     job: Rc<Job>,
     start: MonotonicMicros,
-    /// The first token that the request proposed, which is its rank in the queues.
+    /// The first token that the request proposed. It is the request's arrival time, by which the nodes order their
+    /// queues.
     since: Option<Token>,
     stage: Stage,
     /// The request's latest round.
     round: RoundId,
     /// The request's place in the nodes' queues, if any.
     waiter: Option<Rc<Waiter>>,
-    /// Whether the request has joined the postponed [`Polls`] since its latest round.
+    /// Whether the request's next periodic retry is already queued in [`Polls::postponed`]. Reset when a round starts.
     is_postponed: bool,
     turn: Turn,
     tie: Tie,
@@ -167,7 +171,7 @@ enum Stage {
     Pausing(MonotonicMicros),
 }
 
-/// The overdue messages that a round or a survey still waits for.
+/// The messages of one round or `LOCK.QINFO` that have passed the node timeout, but whose replies are still awaited.
 #[derive(Default)]
 struct Overdue {
     /// Each message with the result to assume if its reply never comes.
@@ -185,8 +189,8 @@ enum Due {
 }
 
 impl Coordinator {
-    /// Returns `None` if there are no nodes, or too many. Inherits node health, clock offset and backlogs from
-    /// `former`.
+    /// Creates a coordinator, or returns `None` if there are no nodes or too many. After a settings change, it inherits
+    /// node health, the clock offset and the messages to resend from `former`.
     pub(super) fn new(
         settings: &Settings,
         nodes: &[Address],
@@ -205,7 +209,8 @@ impl Coordinator {
             retry_delay: Duration::from_millis(settings.retry_delay_ms),
             retry_jitter: Duration::from_millis(settings.retry_jitter_ms),
             node_timeout_ms: settings.node_timeout_ms,
-            // With the same channel, requests keep their places on the nodes that stay.
+            // Reuse the previous coordinator's channel. It is part of each waiter's identity, so waiters keep their
+            // queue positions on the nodes that are still configured.
             channel: former.map_or_else(
                 || Uuid::new_v4().simple().to_string().into_bytes().into(),
                 |former| Rc::clone(&former.channel),
@@ -217,7 +222,7 @@ impl Coordinator {
             probes: vec![Probe::DUE; nodes.len()],
             gets_notifications: false,
             is_retired: false,
-            // The inherited backlogs are keyed by round.
+            // Continue the previous coordinator's round ids, because the inherited backlogs use them as keys.
             last_round: former.map_or(0, |former| former.last_round),
             requests: HashMap::new(),
             waiting: HashMap::new(),
@@ -257,7 +262,7 @@ impl Coordinator {
         [CHANNEL.as_bytes(), &self.channel].concat()
     }
 
-    /// Whether no request, round or survey is in progress.
+    /// Whether no client request or round is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.requests.is_empty()
             && self.moved.is_empty()
@@ -316,7 +321,8 @@ impl Coordinator {
         mem::take(&mut self.moved)
     }
 
-    /// Takes over a request from a retired coordinator. The request keeps its rank and its timeout.
+    /// Takes over a request from the coordinator that was in use before a settings change, and starts its next round.
+    /// The request keeps its queue position and its timeout.
     pub(super) fn adopt(&mut self, number: Number, moved: Pending, now: MonotonicMicros) {
         let pending = Pending {
             tie: moved.tie,
@@ -409,7 +415,8 @@ impl Coordinator {
         Some(reply)
     }
 
-    /// Sends a deferred vote if the node replied to `STATUS` in time and the round is still undecided.
+    /// Handles the result of the `STATUS` that was sent to an unresponsive node in place of `vote`. Sends the vote now,
+    /// unless the round is already decided or the `STATUS` went unanswered. Then the vote counts as failed.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: MonotonicMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
@@ -457,7 +464,8 @@ impl Coordinator {
         }
     }
 
-    /// Creates a request's next round, and returns its first steps. `None` if this coordinator cannot run one.
+    /// Creates a request's next round, and returns its first steps. Returns `None` if the request is gone, has to move
+    /// to a newer coordinator, or fails because no token can be proposed.
     fn open_round(&mut self, number: Number, now: MonotonicMicros) -> Option<(RoundId, Vec<Step>)> {
         if self.is_retired {
             let pending = self.requests.remove(&number);
@@ -506,7 +514,8 @@ impl Coordinator {
             Step::Reply(outcome) => Some(*outcome),
             Step::Send { .. } => None,
         });
-        // Conclude first, because the messages below tell the nodes whether the request keeps waiting.
+        // Handle the outcome first. It decides whether the request keeps waiting, which the messages below tell the
+        // nodes.
         if let Some(outcome) = outcome {
             self.conclude(round, outcome, now);
         }
@@ -526,7 +535,7 @@ impl Coordinator {
                     self.outgoing.push(status_request(round, node, purpose));
                     continue;
                 }
-                // Most messages are the same for all nodes.
+                // Reuse the encoded command if possible, since most messages are the same for all nodes.
                 let command = match &last {
                     Some((same, command)) if *same == message => Rc::clone(command),
                     _ => Rc::new(command_of(&running.job, message, running.waiter.as_deref())),
@@ -565,7 +574,7 @@ impl Coordinator {
         self.finish(number, outcome, failures);
     }
 
-    /// Tells the client the outcome of its request, and gives up its places.
+    /// Queues the outcome of a request for its client, and removes the request from the nodes' queues.
     fn finish(&mut self, number: Number, outcome: Outcome, failures: Vec<NodeFailure>) {
         let Some(pending) = self.requests.get_mut(&number) else {
             return;
@@ -611,7 +620,7 @@ impl Coordinator {
         }
     }
 
-    /// The reply timeout for a round or survey that starts now.
+    /// Creates the state that decides how long a round or `LOCK.QINFO` starting now waits for late replies.
     fn reply_timeout(&self, now: MonotonicMicros) -> ReplyTimeout {
         ReplyTimeout::new(
             &self.health,

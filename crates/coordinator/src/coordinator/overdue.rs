@@ -38,7 +38,8 @@ impl Coordinator {
         self.give_up_overdue(tag.round, now);
     }
 
-    /// Gives up the overdue messages of a round that are no longer worth waiting for, and sets the timer for the next.
+    /// Treats a round's overdue messages as timed out once their extended deadlines have passed. If any remain, sets a
+    /// timer for the earliest deadline.
     pub(super) fn give_up_overdue(&mut self, round: RoundId, now: MonotonicMicros) {
         while let Some(overdue) = self.overdue.get(&round) {
             let ends = overdue.messages.iter();
@@ -124,7 +125,8 @@ impl Coordinator {
         })
     }
 
-    /// Stops waiting for a message, and returns its fallback result. `None` if it was not awaited.
+    /// Stops waiting for an overdue message, and returns the result to assume in place of its reply. Returns `None` if
+    /// the message was not being awaited.
     fn take_overdue(&mut self, tag: Tag) -> Option<Sent> {
         let messages = &mut self.overdue.get_mut(&tag.round)?.messages;
         let index = messages.iter().position(|(other, _)| *other == tag)?;

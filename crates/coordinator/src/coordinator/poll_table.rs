@@ -1,16 +1,17 @@
-//! Limits the [polls](super::polls) in flight to slow nodes.
+//! Limits how many [polls](super::polls), the periodic retries of waiters, are in flight to each slow node.
 
 use super::job::Number;
 use super::running::RoundId;
 use quorum::round::NodeSet;
 use std::collections::{HashSet, VecDeque};
 
-/// The maximum number of polls in flight to a slow node. With the packages' owner names, they fit into one socket read.
+/// The maximum number of polls (periodic retries of waiters) in flight to a slow node. With owner names as long as the
+/// client packages use, this many fit into the 16 KB that a server reads from a socket at once.
 const AT_ONCE: usize = 32;
 
 /// The polls that are in flight to slow nodes, or postponed.
 pub(super) struct Polls {
-    /// For each node, the polls that it was sent while it was slow, and has not replied to.
+    /// For each node, the unanswered polls that were sent while the node counted as slow.
     pub(super) unanswered: Vec<HashSet<RoundId>>,
     /// The requests whose polls are postponed, each with its last round. The first has waited longest.
     pub(super) postponed: VecDeque<(Number, RoundId)>,
@@ -24,12 +25,12 @@ impl Polls {
         }
     }
 
-    /// The number of round trips that a slow majority needs for all postponed polls.
+    /// The number of full batches of `AT_ONCE` postponed polls. Each batch takes one round trip to a slow node.
     pub(super) fn backlog(&self) -> u64 {
         (self.postponed.len() / AT_ONCE) as u64
     }
 
-    /// The nodes that get no more polls for now.
+    /// The nodes that have reached the limit of `AT_ONCE` unanswered polls.
     pub(super) fn full(&self) -> NodeSet {
         let nodes = self.unanswered.iter().enumerate();
         nodes

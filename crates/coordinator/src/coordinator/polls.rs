@@ -1,6 +1,7 @@
 //! Polls: the rounds that a waiter starts when its pause ends, without a notification from the nodes.
 //!
-//! Polls refresh the waiter's places and make up for lost notifications. They could cost a holder its lock in two ways:
+//! Polls keep the waiter in the nodes' queues and make up for lost notifications. Without restrictions, they could make
+//! the current holder lose its lock in two ways:
 //!
 //! * They share a connection with renewals, and a node reads only 16 KB per connection between two fsyncs. So a slow
 //!   node gets only [a few](super::poll_table) polls at a time. Further polls skip that node, or are postponed if a
@@ -14,7 +15,8 @@ use lock::time::MonotonicMicros;
 use quorum::round::{Message, NodeReply, Step};
 
 impl Coordinator {
-    /// Begins a poll of a request. False if it is postponed.
+    /// Starts a poll, the periodic retry of a waiting request. Returns false if the poll is postponed, because a node
+    /// that is needed for a majority has too many polls in flight.
     pub(super) fn poll(&mut self, number: Number, now: MonotonicMicros) -> bool {
         let has_room = self.has_room_for_poll(now);
         let Some(pending) = self.requests.get_mut(&number) else {
@@ -34,7 +36,8 @@ impl Coordinator {
         true
     }
 
-    /// Frees the slot of a finished poll, and starts the postponed polls that now fit.
+    /// If `report` completes a poll's vote, stops counting that poll as in flight to the node. Then starts postponed
+    /// polls for as long as the nodes have room for them.
     pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         if let Purpose::Round(Message::Vote { .. }) | Purpose::BeforeVote(_) = tag.purpose
             && !matches!(report, Report::Overdue(_))
@@ -46,7 +49,8 @@ impl Coordinator {
             && self.has_room_for_poll(now)
             && let Some((number, round)) = self.polls.postponed.pop_front()
         {
-            // A notification may have started another round in the meantime.
+            // Skip a request that has finished or started another round since it was postponed, as after a
+            // notification.
             if self.requests.get(&number).is_some_and(|pending| {
                 pending.round == round && matches!(pending.stage, Stage::Pausing(_))
             }) {
@@ -60,7 +64,8 @@ impl Coordinator {
         full.count() == 0 || self.health.can_spare(full, now)
     }
 
-    /// Applies the restrictions for polls to a new round. Returns extra steps to execute after its votes.
+    /// Turns a new round into a poll. It skips nodes that have too many polls in flight, and if the lock is free on
+    /// only a minority, it undoes its votes there at once. Returns extra steps to execute after sending the votes.
     fn restrict_poll(&mut self, round: RoundId, now: MonotonicMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();

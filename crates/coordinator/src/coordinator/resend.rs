@@ -1,8 +1,9 @@
 //! Resends the `UNVOTE`s that a node missed while it was down, frozen or cut off.
 //!
-//! Otherwise the node keeps released holds until their leases expire, and the failure of a second node blocks those
-//! locks. An `UNVOTE` names a finished attempt, so it is safe however late it arrives. So is an `END` with a token,
-//! since later grants have higher tokens. An `END` without one could end its owner's next hold, and is never resent.
+//! Otherwise the node would keep released holds until their leases expire, and nobody could acquire those locks if a
+//! second node failed. An `UNVOTE` names a finished attempt, so it is safe however late it arrives. An `END` (release)
+//! with a token is safe to resend too, since later grants have higher tokens. An `END` without a token could end its
+//! owner's next hold, and is never resent.
 
 use super::backlog::{Backlog, Cleanup};
 use super::{Coordinator, LogLine, Purpose, RoundId, Running, Tag, Task};
@@ -12,12 +13,12 @@ use lock::time::MonotonicMicros;
 use quorum::round::{Message, Outcome};
 use std::rc::Rc;
 
-/// The fate of a cleanup, according to its link.
+/// Whether a [`Cleanup`] message (`UNVOTE` or `END`) has reached its node, according to the link's report.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
-    /// The node executed it, or rejected it with an error that a retry would get too.
+    /// The node executed the message, or rejected it with an error that a retry would get too.
     Done,
-    /// Another report will follow.
+    /// The reply is overdue but may still arrive. The link will report on the message again.
     Overdue,
     Lost,
 }
@@ -38,7 +39,8 @@ impl Delivery {
 }
 
 impl Coordinator {
-    /// Updates a node's backlog from a link's report. Call it before the report can end its round.
+    /// Updates a node's list of messages to resend from a link's report. Call it before passing the report to its
+    /// round, because that may remove the round, whose job is needed here.
     pub(super) fn track_cleanup(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         match tag.purpose {
             Purpose::Round(message @ Message::Unvote { .. }) => {
@@ -49,15 +51,18 @@ impl Coordinator {
         }
     }
 
-    /// Queues the `END` of a finished release for the nodes that missed it, if no majority named an attempt to `UNVOTE`.
+    /// Queues a finished release (`END`) for resending to the nodes that missed it. Does nothing if it has no token, or
+    /// if a majority confirmed it, in which case the other nodes get an `UNVOTE` instead.
     ///
-    /// That happens if the lock was on a bare majority, or if the client retries after its coordinator crashed.
+    /// A release can lack that confirmation if the lock was on a bare majority and one of those nodes is down, or if
+    /// the client repeats the release after its coordinator crashed.
     pub(super) fn queue_missed_release(&mut self, round: RoundId, running: &Running) {
         let Task::Release { token: Some(token) } = running.job.task else {
             return;
         };
         let missed = || (0..self.nodes.count()).filter(|node| running.round.has_failed(*node));
-        // If a majority missed it, the lock is still held, and the client's retry has to find it.
+        // Do not resend a release that a majority missed. The lock is then still held, and the client's own retry must
+        // find it, or the client would be told that it had lost the lock.
         if running.outcome == Some(Outcome::Released) || missed().count() >= self.nodes.majority() {
             return;
         }
@@ -73,7 +78,8 @@ impl Coordinator {
         }
     }
 
-    /// Resends the next cleanups to a node that has just replied.
+    /// Resends the next batch of missed `UNVOTE` and `END` messages to a node that has just replied. Logs how many were
+    /// dropped from its backlog, if any.
     pub(super) fn resend(&mut self, node: usize) {
         let Some(backlog) = self.backlogs.get_mut(node) else {
             return;
@@ -85,7 +91,7 @@ impl Coordinator {
                     node,
                     purpose: Purpose::Resent,
                 },
-                // No `PLACE`: the request may have stopped waiting.
+                // Omit the `PLACE` option, which could queue a request that has stopped waiting.
                 command: Rc::new(command_of(&cleanup.job, cleanup.message, None)),
                 may_repeat: true,
             });
@@ -101,7 +107,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the backlog of the node at `address`, for the coordinator that replaces this one.
+    /// Copies the list of messages that the node at `address` has missed, for the coordinator that replaces this one.
     pub(super) fn backlog_for(&self, address: &str) -> Option<Backlog> {
         let node = self.addresses.iter().position(|other| other == address)?;
         self.backlogs.get(node).map(Backlog::requeued)
@@ -134,7 +140,8 @@ impl Coordinator {
             && let Some(cleanup) = backlog.in_flight.remove(&tag.round)
         {
             if delivery == Delivery::Lost {
-                // The next successful `STATUS` resumes, so a failing node is not retried in a loop.
+                // Queue the message again, but do not send it now, so that a failing node is not retried in a loop.
+                // Resending resumes after the node's next successful `STATUS`.
                 backlog.push(cleanup);
             } else {
                 self.resend(tag.node);

@@ -13,11 +13,12 @@ use std::time::Duration;
 /// How long a refused non-blocking acquire waits for the nodes that are slower than the majority.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The longest pause between a waiter's polls while the nodes are fast. It bounds the cost of a lost notification.
+/// The longest pause between a waiter's periodic retries (polls) while the nodes are fast. It limits the delay that a
+/// lost notification causes.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Coordinator {
-    /// Schedules a pause after a round. Returns false if the round's outcome is final.
+    /// Pauses a request whose round failed, if it may be retried. Returns false if the outcome is final instead.
     pub(super) fn pause_after(
         &mut self,
         round: RoundId,
@@ -35,7 +36,8 @@ impl Coordinator {
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         let pause = match outcome {
             Outcome::NotAcquired if !task.is_blocking() => Some(STRAGGLER_TIMEOUT),
-            // The poll found the lock free but had withdrawn its votes, so retry even after the timeout.
+            // The round found the lock free, but could not take it because it had undone its votes early. Retry at
+            // once, even if the client's timeout has passed.
             Outcome::NotAcquired
                 if running.round.is_withdrawn() && pending.turn.has_come(self.nodes) =>
             {
@@ -59,8 +61,8 @@ impl Coordinator {
         if let Some(running) = self.rounds.get_mut(&round) {
             running.is_settled = true;
             running.waiter = match outcome {
-                // A waiter that reaches no majority must not block others, so it leaves the queues until its next
-                // round.
+                // A waiter that cannot reach a majority must not block others. A `keep_ms` of 0 removes it from the
+                // nodes' queues until its next round.
                 Outcome::NoQuorum(_) => waiter.map(|waiter| {
                     let place = waiter.place.clone();
                     Rc::new(Waiter { place, keep_ms: 0 })
@@ -85,7 +87,8 @@ impl Coordinator {
             if has_turn || self.is_retired {
                 self.wake(number, now);
             } else if !pending.turn.is_held_everywhere() {
-                // The node on which the lock is free keeps the place for one timeout only.
+                // Retry soon. The lock is free on some node, and that node drops the waiter from its queue unless it
+                // retries within `keep_ms`.
                 let delay = self.delay();
                 self.pause(number, delay, now);
             }
@@ -94,7 +97,8 @@ impl Coordinator {
         match pending.tie.next(self.health.down(now), has_turn) {
             Next::Listen => {}
             Next::Again(pause) if !pause.is_zero() => {
-                // Jitter breaks ties on old nodes, which have no queue.
+                // Randomize the pause. This breaks ties on nodes of older releases, which have no queue to order the
+                // requests.
                 let share = f64::midpoint(self.random.f64(), 1.0);
                 let pause = pause.min(self.node_timeout() / 2).mul_f64(share);
                 self.pause(number, pause, now);
@@ -103,7 +107,8 @@ impl Coordinator {
         }
     }
 
-    /// Ends the pause of a request.
+    /// Ends the pause of a request, usually by starting its next round. A non-blocking acquire that should not retry is
+    /// refused instead.
     pub(super) fn wake(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get_mut(&number) else {
             return;
@@ -116,7 +121,8 @@ impl Coordinator {
         let has_turn = pending.turn.has_come(self.nodes);
         let is_poll = !has_turn && pending.round != RoundId::NONE && !self.is_retired;
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
-        // A round at the end of the request's timeout is a full round, not a poll.
+        // If the client's timeout has passed, `task.pause` returns `None`. The last round then starts below, without
+        // the restrictions that `poll` puts on periodic retries.
         if is_poll && let Some(pause) = pending.job.task.pause(elapsed, MAX_POLL_INTERVAL) {
             if !self.poll(number, now) {
                 self.pause(number, pause, now);
@@ -149,8 +155,8 @@ impl Coordinator {
         self.due.insert((until, Due::Retry(number)));
     }
 
-    /// Ends the round of a non-blocking acquire if its votes are split and only nodes that are down have yet to reply.
-    /// Otherwise each round of a tie would take a whole node timeout.
+    /// Ends the round of a non-blocking acquire early if its votes are split and the only outstanding replies are from
+    /// nodes that are down. Otherwise every retry among competing requests would take a whole node timeout.
     pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;

@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// The reason reported for a node whose reply was malformed, or did not arrive before the ttl ran out.
 const NO_REASON: &str = "sent no valid reply in time";
 
-/// Identifies a round or a survey. Ids are never reused.
+/// Identifies a round or a survey (a `LOCK.QINFO` in progress). Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct RoundId(pub(super) u64);
 
@@ -33,16 +33,17 @@ pub(super) struct Running {
     /// The time of this round's `Due::EndRound` timer.
     pub(super) deadline: Option<MonotonicMicros>,
     pub(super) unanswered: usize,
-    /// The nodes that this poll skips, because they have too many polls in flight.
+    /// The nodes to which this round sends nothing. Only a poll (a waiter's periodic retry) skips nodes: those that
+    /// already have too many polls in flight.
     pub(super) left_out: NodeSet,
     /// The first error of each node, or why it did not reply.
     reasons: Vec<Option<String>>,
-    /// Set once a client disconnect can no longer require undoing this round.
+    /// Whether the round no longer has to be kept in order to undo its grant if the client disconnects.
     pub(super) is_settled: bool,
 }
 
 impl Running {
-    /// Begins a round. The steps are its first messages.
+    /// Creates a round, and returns it with the steps that send its first messages.
     pub(super) fn begin(
         (number, job, waiter): (Number, Rc<Job>, Option<Rc<Waiter>>),
         request: Request,
@@ -81,15 +82,18 @@ impl Running {
             first.get_or_insert_with(|| reason.clone());
         }
         let reply = reply_to(&self.job, message, sent);
-        // An `UNVOTE` can time out while the preceding `VOTE` is still awaited, and must not count as the vote's reply.
+        // Do not pass the result of an `UNVOTE` to the round. It can time out while the preceding `VOTE` is still
+        // awaited, and the round would mistake it for the reply to that `VOTE`.
         if matches!(message, Message::Unvote { .. }) {
             return (reply, Vec::new());
         }
         (reply, self.round.replied(node, reply, now))
     }
 
-    /// How much the outstanding replies matter. They still do after the outcome: a renewal has to learn which nodes
-    /// need a copy of the lock, and a waiter where its votes would block that copy.
+    /// What depends on the outstanding replies, which determines how long they are awaited.
+    ///
+    /// They can matter even after the outcome. A renewal has to learn which nodes lack the lock, in order to restore it
+    /// there. A waiter has to learn the same, so that its votes do not occupy those nodes and prevent that repair.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {

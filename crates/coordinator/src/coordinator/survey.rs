@@ -26,14 +26,15 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Whether the lock's state is still `unknown`. Client packages switch to another coordinator on that reply.
+    /// Whether the replies so far leave the lock's state `unknown`. It is then worth waiting for slow nodes, because
+    /// client packages switch to another coordinator if `LOCK.QINFO` reports that state.
     pub(super) fn is_unclear(&self, nodes: Nodes) -> bool {
         state(self.infos.iter().flatten(), nodes) == State::Unknown
     }
 }
 
 impl Coordinator {
-    /// Starts a survey.
+    /// Starts a `LOCK.QINFO` by sending `LOCK.INFO` and `STATUS` to every node.
     pub(super) fn survey(&mut self, number: Number, job: &Job, now: MonotonicMicros) {
         let round = self.next_round();
         let count = self.nodes.count();
@@ -72,7 +73,8 @@ impl Coordinator {
         });
     }
 
-    /// Records one of a node's two replies. The survey finishes when every node has replied or failed.
+    /// Records a node's reply to `LOCK.INFO` or `STATUS`. The `LOCK.QINFO` finishes when both commands have a reply or
+    /// a failure from every node.
     pub(super) fn surveyed(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Some(mut survey) = self.surveys.remove(&tag.round) else {
             return;

@@ -11,10 +11,11 @@ use redis::Cmd;
 use std::rc::Rc;
 
 impl Coordinator {
-    /// Handles a node's notification that the lock is free for the waiter with the rank `since`.
+    /// Handles a node's notification that the lock is free for a waiter. `since` identifies the waiter by its arrival
+    /// time.
     pub(crate) fn notified(&mut self, node: usize, key: &[u8], since: Token, now: MonotonicMicros) {
         if self.is_retired {
-            // The current coordinator subscribes to the same channel, and handles the notification.
+            // The coordinator that replaced this one subscribes to the same channel, and handles the notification.
             return;
         }
         let Some(&number) = self.waiting.get(&since) else {
@@ -38,7 +39,7 @@ impl Coordinator {
             }
         } else {
             let mut since = pending.since?;
-            // Ranks must be unique, but a clock that was set back can propose a token twice.
+            // `since` identifies the waiter, so make it unique. The same value can recur if the clock was set back.
             while self.waiting.contains_key(&since) {
                 since = Token::new(since.get() + 1)?;
             }
@@ -53,8 +54,11 @@ impl Coordinator {
         pending.waiter.clone()
     }
 
-    /// How long a node should keep a place after notifying its waiter. A slow majority delays both the notification and
-    /// the next vote. Without a notification, a place lasts ten times as long, which must cover the postponed polls.
+    /// How many milliseconds a node should keep a waiter queued after notifying it.
+    ///
+    /// This is the node timeout, plus extra time if the majority is slow, since that delays both the notification and
+    /// the next vote. More is added if periodic retries (polls) are being postponed: a node drops any waiter that does
+    /// not retry within ten times this value.
     fn keep_ms(&self, now: MonotonicMicros) -> u64 {
         let slowness = self.health.slowness_of_majority(now).unwrap_or(0);
         let for_call = slowness.saturating_mul(2).min(LONGEST_WAIT);
@@ -62,7 +66,7 @@ impl Coordinator {
         self.node_timeout_ms + (for_call + for_backlog) / 1_000
     }
 
-    /// Gives up the place of a request on these nodes, if it still has one.
+    /// Removes a request from the queues of `nodes`, if it is still waiting.
     pub(super) fn leave(
         &mut self,
         job: &Job,

@@ -12,7 +12,7 @@ use std::rc::Rc;
 /// The interval between probes of a node, in microseconds.
 const PROBE_INTERVAL: u64 = 1_000_000;
 
-/// The clock offset from the nodes above which a warning is logged, in microseconds.
+/// A warning is logged if this server's clock differs from the nodes' clocks by more than this many microseconds.
 const WRONG_CLOCK: u128 = 1_000_000;
 
 /// When to probe a node next.
@@ -51,7 +51,8 @@ impl Coordinator {
         mem::take(&mut self.log_lines)
     }
 
-    /// Handles a link's report on a `STATUS` from [`watch`](Self::watch) or from a survey.
+    /// Updates a node's health from the result of a `STATUS`, sent either by [`watch`](Self::watch) or for
+    /// `LOCK.QINFO`.
     pub(super) fn status_reported(
         &mut self,
         tag: Tag,
@@ -61,7 +62,7 @@ impl Coordinator {
     ) {
         let node = tag.node;
         let status = |sent: &Sent| status_of(sent.clone(), asked, now);
-        // Tolerate a single timeout, which a stall of this server may have caused.
+        // Do not mark the node as faulty after a single timeout, which a stall of this server may have caused.
         let is_doubtful = !self.health.is_late(node)
             && matches!(report, Report::Overdue(_) | Report::Final(Sent::Unknown(_)));
         match report {
@@ -102,7 +103,7 @@ impl Coordinator {
         }
     }
 
-    /// Records a node's status, resumes its backlog, and logs any change.
+    /// Records a node's status and clock, and logs any change. If the node votes, resends the releases that it missed.
     fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Answers

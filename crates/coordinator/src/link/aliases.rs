@@ -24,14 +24,14 @@ pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     let message = args.next()?;
     let mut alias = Cmd::new();
     if message == b"STATUS" {
-        // `STATUS` has no alias. A vote with a ttl of 0 has no effect, and its error shows whether the node would
-        // accept a real one.
+        // `STATUS` has no deprecated name, so send a dummy vote with a ttl of 0 instead. It has no effect, and its
+        // error shows whether the node would accept a real vote.
         alias.arg(&["LOCK.QVOTE", "lock.quorum", "status", "0", "0", "0"]);
         return Some(alias);
     }
     let (key, owner) = (args.next()?, args.next()?);
     alias.arg([b"LOCK.Q", message].concat()).arg(key).arg(owner);
-    // Old nodes have no queue. `PLACE` is always the last option.
+    // Drop the `PLACE` option, which is always last, because nodes of older releases have no queue.
     for arg in args.take_while(|arg| *arg != b"PLACE") {
         alias.arg(arg);
     }

@@ -33,7 +33,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Connects after a look-up.
+    /// Starts connecting to the resolved addresses in `route`, with a new timeout.
     pub(super) fn resolved(&mut self, route: Route, now: MonotonicMicros) {
         self.next_name_check = MonotonicMicros(now.0.saturating_add(CHECK_NAME_EVERY));
         let until = self.time_out(now);
@@ -46,11 +46,13 @@ impl<T: Copy> Link<T> {
         let mut reason = "the host has no address".to_owned();
         let (mut addresses, tls) = (route.addresses.into_iter(), route.tls);
         while let Some(address) = addresses.next() {
-            // With TLS, a proxy can route one address to several nodes by their names.
+            // Reserve the address, so that a node that is listed twice cannot vote twice. Skip this with TLS, where a
+            // proxy on one address can route to several nodes by their host names.
             let peer = tls.is_none().then(|| self.login.peers.reserve(address));
             let peer = match peer.transpose() {
                 Ok(peer) => peer,
-                // The host's other addresses would lead to the same node.
+                // Another link already uses this address. Do not try the host's other addresses, which would lead to
+                // the same node.
                 Err(reason) => return self.failed(&reason, now),
             };
             let socket = Transport::connect(address, &self.address.host, tls.as_ref())

@@ -1,4 +1,4 @@
-//! The event loop that watches connections.
+//! The interface to the server's event loop, and a socket that is registered with it.
 
 use super::super::transport::Transport;
 use super::peers::Peer;
@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// The server's event loop, as a link needs it.
+/// The operations that a link needs from the server's event loop.
 pub(crate) trait Host {
     /// Registers a descriptor, so that [`Link::ready`](super::Link::ready) is called when it is readable or, with
     /// `writes`, writable. Call it again to change `writes`.

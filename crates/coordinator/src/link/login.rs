@@ -5,7 +5,7 @@ use super::peers::Peers;
 use quorum::settings::Settings;
 use redis::cmd;
 
-/// The connection settings that all links of a network share.
+/// The connection settings that all links of one coordinator share.
 pub(crate) struct Login {
     /// The node timeout, in microseconds.
     pub(super) timeout: u64,
@@ -18,11 +18,13 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Every connection subscribes to `channel`. RESP3 lets Pub/Sub messages share a connection with ordinary replies.
+    /// Encodes the handshake, which logs in, selects RESP3 and subscribes to `channel`. RESP3 lets Pub/Sub messages
+    /// share a connection with ordinary replies.
     pub(crate) fn new(settings: &Settings, channel: &[u8]) -> Self {
         let (user, password) = (&settings.user, &settings.password);
         let mut commands = Vec::new();
-        // Existing configurations may name a user that the nodes lack, and rely on falling back to the default user.
+        // For a user without a password, send a separate `AUTH` whose failure is ignored. Existing configurations may
+        // name a user that the nodes lack, and rely on falling back to the default user.
         let tries_user = password.is_empty() && !user.is_empty();
         if tries_user {
             cmd("AUTH")

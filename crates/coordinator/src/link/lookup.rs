@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 
 /// The result of a lookup.
 pub(super) struct Route {
-    /// To be tried in this order.
+    /// The host's addresses, in the order in which to try them.
     pub(super) addresses: Vec<SocketAddr>,
     pub(super) tls: Option<Tls>,
 }
@@ -34,7 +34,8 @@ impl Lookup {
         let thread = std::thread::Builder::new()
             .name("lock-resolver".to_owned())
             .spawn(move || {
-                // This end is closed when the thread ends, which makes the other end readable.
+                // `done_writer` is closed when the thread ends, which makes `done_reader` readable and wakes the event
+                // loop.
                 let _done_writer = done_writer;
                 let tls = files.as_ref().map(Tls::read).transpose()?;
                 let found = (address.host.as_str(), address.port).to_socket_addrs();
@@ -49,7 +50,7 @@ impl Lookup {
         })
     }
 
-    /// The descriptor that is ready when the look-up is over.
+    /// The descriptor that becomes readable when the lookup has finished.
     pub(super) fn fd(&self) -> RawFd {
         self.done_reader.as_raw_fd()
     }

@@ -71,7 +71,8 @@ pub(super) enum Report {
     Overdue(Sent),
     /// The result of an overdue request, and its latency in microseconds.
     Late(Sent, u64),
-    /// A slow login has completed. The overdue request was not sent, because it may no longer be wanted.
+    /// The request became overdue while the link was connecting. The login has now completed, but the request was not
+    /// sent, because the caller may no longer want it.
     Unsent,
 }
 
@@ -89,10 +90,11 @@ pub(super) struct Link<T> {
     login: Rc<Login>,
     host: Rc<dyn Host>,
     state: State<T>,
-    /// Requests that wait for a connection, or behind a command that is being resent under its other name. Oldest
-    /// first.
+    /// Requests that cannot be written yet, oldest first. They wait for a connection, or until commands whose name the
+    /// node rejected can be resent (see `aliases.rs`).
     waiting: VecDeque<Unanswered<T>>,
-    /// Requests that became overdue while connecting, with the time of that report.
+    /// The tags of requests that became overdue while connecting, each with the time at which it was reported as
+    /// overdue.
     overdue: Vec<(T, MonotonicMicros)>,
     /// The buffer for [`take_reports`](Self::take_reports).
     reports: Vec<(T, Report)>,
@@ -100,7 +102,7 @@ pub(super) struct Link<T> {
     others: Option<Route>,
     /// Received Pub/Sub messages, buffered for [`take_messages`](Self::take_messages).
     messages: Vec<Vec<u8>>,
-    /// The pause after the next failure to connect.
+    /// The reconnect backoff to apply after the next failure, in microseconds.
     retry_after: u64,
     /// A running DNS lookup that checks whether the host name still resolves to the connected address.
     name_check: Option<Lookup>,
@@ -150,7 +152,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Whether this can be dropped without waiting for a thread.
+    /// Whether no DNS lookup thread is running, so that dropping the link does not block.
     pub(super) fn can_be_dropped(&self) -> bool {
         !matches!(self.state, State::Resolving(..)) && self.name_check.is_none()
     }
@@ -160,7 +162,7 @@ impl<T: Copy> Link<T> {
         matches!(&self.state, State::Open(open) if !open.is_subscribed || open.uses_aliases)
     }
 
-    /// Whether the event loop watches a descriptor for this link.
+    /// Whether `fd` belongs to this link's socket or to one of its DNS lookups.
     pub(super) fn owns(&self, fd: RawFd) -> bool {
         self.fd() == Some(fd) || self.name_check.as_ref().map(Lookup::fd) == Some(fd)
     }
@@ -279,9 +281,10 @@ impl<T: Copy> Link<T> {
                 open.report_overdue(now, &mut self.reports);
                 match (open.is_stalled(now), open.is_logged_in()) {
                     (true, true) => {
-                        // TCP would deliver old votes long after a cut has healed, when the node may have forgotten
-                        // that their attempts ended. Without votes, a normal close is better: it still delivers
-                        // releases, which are not resent if a majority missed them.
+                        // Reset the connection if a `VOTE` is outstanding. Otherwise TCP could deliver it long after a
+                        // partition has healed, when the node may have forgotten that it must refuse that vote. In
+                        // other cases, close normally so that TCP still delivers pending releases: the coordinator does
+                        // not resend a release that a majority missed.
                         if open.awaits_vote() {
                             open.socket.transport.reset_on_close();
                         }
@@ -295,9 +298,10 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// When to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush) at the latest. While the link
-    /// [connects](Self::is_connecting), the caller must also poll `run_timers` several times a second: a timer for that
-    /// would prevent `MODULE UNLOAD` for as long as a node is silent.
+    /// The latest time at which to call [`run_timers`](Self::run_timers) and [`flush`](Self::flush).
+    ///
+    /// It does not cover the timeouts of [connecting](Self::is_connecting), for which the caller must call `run_timers`
+    /// several times a second. A server timer for those would prevent `MODULE UNLOAD` for as long as a node is silent.
     pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         let waiting = self.waiting.front().map(|request| request.due);
         let state = match &self.state {
@@ -320,7 +324,8 @@ impl<T: Copy> Link<T> {
             let value = match open.next_value() {
                 Ok(Some(value)) => value,
                 Ok(None) => {
-                    // Resend rejected requests only when no reply is outstanding, to preserve their order.
+                    // Resend the requests whose command name the node rejected, and those queued behind them. To
+                    // preserve their order, do so only when no reply is outstanding.
                     if open.expected.is_empty() {
                         self.waiting
                             .drain(..)
@@ -358,7 +363,8 @@ impl<T: Copy> Link<T> {
                 Some(Expected::Late(tag, due)) => {
                     self.retry_after = 0;
                     let sent = match Sent::of(value) {
-                        // Resending it under its other name now would reorder it.
+                        // The node rejected the command's name. Report a timeout instead of retrying under the other
+                        // name, because the retry would arrive after newer requests.
                         Sent::Failed(error) if rejects_name(&error) => {
                             Sent::Unknown(TIMED_OUT.to_owned())
                         }
@@ -403,7 +409,8 @@ impl<T: Copy> Link<T> {
             .push((request.request.tag, Report::Final(sent)));
     }
 
-    /// Closes a connection that broke. Requests that may be repeated wait for the next one.
+    /// Closes a broken connection. Unanswered requests that are safe to repeat and not yet overdue are queued for the
+    /// next connection. If the login had not completed, all queued requests fail.
     fn broke(&mut self, error: &io::Error, now: MonotonicMicros) {
         let reason = error.to_string();
         let is_logged_in = matches!(&self.state, State::Open(open) if open.is_logged_in());
@@ -428,7 +435,7 @@ impl<T: Copy> Link<T> {
         }
         again.append(&mut self.waiting);
         again.make_contiguous().sort_by_key(|request| request.due);
-        // The node may have been upgraded or downgraded by the next connection.
+        // Forget which command names were rejected, because the node may run another release after the reconnect.
         for request in &mut again {
             request.rejection = None;
         }
@@ -464,7 +471,8 @@ impl<T: Copy> Link<T> {
         self.reports.push((request.request.tag, report));
     }
 
-    /// Reports a request as overdue because connecting is slow. Until that ends, new requests are reported so at once.
+    /// Reports a request as overdue because connecting is slow. Until the connection attempt ends, `send` reports every
+    /// new request as overdue at once.
     fn mark_overdue(&mut self, request: &Unanswered<T>, now: MonotonicMicros) {
         let (tag, sent) = (request.request.tag, request.without_reply(TIMED_OUT));
         self.overdue.push((tag, now));

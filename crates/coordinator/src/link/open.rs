@@ -26,9 +26,10 @@ pub(super) struct Unanswered<T> {
     pub(super) request: Outbound<T>,
     pub(super) due: MonotonicMicros,
     pub(super) was_sent: bool,
-    /// The error with which the node rejected the first of the command's two names.
+    /// The node's error, if it has rejected the command's name. The request is then retried once under its other name
+    /// (`LOCK.NODE` or the deprecated alias).
     pub(super) rejection: Option<String>,
-    /// Whether it was last sent under its deprecated name.
+    /// Whether the command was last sent under its deprecated name, such as `LOCK.QVOTE`.
     pub(super) is_alias: bool,
 }
 
@@ -50,7 +51,7 @@ pub(super) enum Expected<T> {
     /// `SUBSCRIBE`. If the ACL denies it, the connection works without notifications.
     Subscription(MonotonicMicros),
     Request(Unanswered<T>),
-    /// An overdue request, or `SUBSCRIBE`.
+    /// A command whose deadline has passed. Holds the request's tag (`None` for `SUBSCRIBE`) and that deadline.
     Late(Option<T>, MonotonicMicros),
 }
 
@@ -93,7 +94,7 @@ pub(super) struct Open<T> {
 }
 
 impl<T: Copy> Open<T> {
-    /// Queues the handshake, with the deadline `until`.
+    /// Wraps a connected socket, and queues the handshake commands. Their replies are due at `until`.
     pub(super) fn new(socket: Socket, login: &Login, until: MonotonicMicros) -> Self {
         Self {
             socket,
@@ -201,7 +202,7 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// Pops the command that the reply just read belongs to.
+    /// Removes and returns the oldest outstanding command. Call it for each reply that is read.
     pub(super) fn next_expected(&mut self) -> Option<Expected<T>> {
         let expected = self.expected.pop_front();
         self.through_last_vote = self.through_last_vote.saturating_sub(1);
@@ -243,7 +244,8 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// The deadline of the next reply, or time zero if the read budget ran out and data may be left.
+    /// When the link next needs a timer: at the deadline of the next reply, or at once (time zero) if the read budget
+    /// ran out and data may be left. The deadline of the login gets no timer.
     pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         if self.left == 0 {
             return Some(MonotonicMicros(0));
@@ -253,8 +255,8 @@ impl<T: Copy> Open<T> {
     }
 }
 
-/// The hard deadline for a connection step that is due at `due`. Rounds accept votes that are this late, so connecting
-/// must tolerate the same delay.
+/// When to abandon a TCP connect or login that should have completed at `due`. Rounds wait up to `LONGEST_WAIT` for a
+/// slow node's votes, so connecting must tolerate the same delay.
 pub(super) fn hard_deadline(due: MonotonicMicros) -> MonotonicMicros {
     MonotonicMicros(due.0.saturating_add(LONGEST_WAIT))
 }

@@ -1,13 +1,13 @@
-//! Keeps a node from voting twice when two entries of the list resolve to its address.
+//! Keeps a node from voting twice when two entries of `quorum.nodes` resolve to the same address.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
-/// Reserves an address until it is dropped.
+/// A link's reservation of a socket address. Dropping it frees the address for other links.
 pub(super) type Peer = Rc<SocketAddr>;
 
-/// The addresses that the links of one list are connected to.
+/// The socket addresses that one coordinator's links are connected or connecting to.
 #[derive(Default)]
 pub(super) struct Peers(RefCell<Vec<Weak<SocketAddr>>>);
 

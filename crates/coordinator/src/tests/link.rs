@@ -45,9 +45,9 @@ struct Play {
     host: Rc<Watched>,
     listener: TcpListener,
     now: MonotonicMicros,
-    /// The first report of each request.
+    /// The result in the first report (`Final` or `Overdue`) on each request, with the request's tag.
     replies: Vec<(u32, Sent)>,
-    /// The second report of each overdue request.
+    /// The follow-up report (`Late` or `Unsent`) on each overdue request.
     late: Vec<(u32, Report)>,
 }
 
@@ -86,7 +86,7 @@ impl Play {
         self.turn();
     }
 
-    /// A turn of the event loop.
+    /// Runs one iteration of the event loop, and collects the link's reports.
     fn turn(&mut self) {
         self.link.flush(self.now);
         self.link.ready(self.now);
@@ -117,7 +117,7 @@ impl Play {
         }
     }
 
-    /// The node's end of the connection that is being made.
+    /// Accepts the link's next connection, and returns the node's end of it.
     fn accept(&mut self) -> TcpStream {
         self.listener.set_nonblocking(true).expect("a mode");
         let (stream, _) = self.turn_until("connection", |play| play.listener.accept().ok());
@@ -155,7 +155,7 @@ impl Play {
         &self.replies
     }
 
-    /// Whether no request has been reported yet.
+    /// Runs one iteration of the event loop, and returns true if the link has still not reported on any request.
     fn is_silent(&mut self) -> bool {
         self.turn();
         self.replies.is_empty()
@@ -243,7 +243,8 @@ fn messages_of_the_channel_come_between_answers() {
     assert_eq!(play.link.take_messages(), [b"hi".to_vec()]);
 }
 
-/// Reading in parts lets the server serve its clients in between.
+/// A flood of messages from a node is read over several event loop iterations, so the server can serve its clients in
+/// between.
 #[test]
 fn what_a_node_sends_in_a_flood_is_read_in_parts() {
     const MESSAGE: &[u8] = b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$2\r\nhi\r\n";
@@ -387,7 +388,8 @@ fn a_node_that_stands_still_is_connected_to_again_some_time() {
     play.expect(&mut node, &ping(2));
 }
 
-/// After a normal close, TCP still delivers what was sent. That is wanted for releases, but not for votes.
+/// A stalled connection is reset if a `VOTE` is unanswered, and closed normally otherwise. After a normal close, TCP
+/// still delivers what was sent, which is wanted for releases but not for votes.
 #[test]
 fn a_stalled_connection_is_reset_only_if_a_vote_is_outstanding() {
     for (messages, expected) in [
@@ -509,7 +511,8 @@ fn what_is_watched_is_forgotten_before_it_is_closed() {
     assert!(host.0.borrow().is_empty());
 }
 
-/// A release without a token must not arrive after a later vote for the same owner.
+/// Requests stay in order when they are resent under the deprecated command names. Otherwise a release without a token
+/// could arrive after a later vote for the same owner, and end that new hold.
 #[test]
 fn requests_keep_their_order_when_a_node_needs_the_aliases() {
     let command = |text: &str| Cmd::new().arg(text.split(' ').collect::<Vec<_>>()).clone();

@@ -10,7 +10,8 @@ use quorum::attempt::Attempt;
 use quorum::round::Message;
 use redis::Value;
 
-/// A writer that was copied as a share would let readers in.
+/// A `RELOCK` restores a hold in that hold's own mode, even if another node reported a hold in the other mode.
+/// Restoring a writer's hold as a share would let readers in.
 #[test]
 fn a_copy_has_the_mode_of_its_own_hold_whatever_else_the_renewal_has_found() {
     let ttl = Ttl::from_millis(1_000).expect("a ttl");

@@ -24,7 +24,7 @@ enum Node {
     Behind(u64),
     /// Refuses after this delay, because another owner holds the lock.
     No(u64),
-    /// Agrees after this delay, but replies to `STATUS` at once.
+    /// Has a slow disk: agrees after this delay, but replies at once to `STATUS`, which writes nothing.
     Disk(u64),
     /// Completes the login at this time, and agrees at once from then on.
     Login(u64),
@@ -224,7 +224,7 @@ fn acquire() -> Task {
     }
 }
 
-/// An acquire that ends with its first round.
+/// An acquire with `BLOCK 1`, which is not retried if its first round takes a millisecond or more.
 fn one_round() -> Task {
     let timeout = Some(Timeout::Millis(1.try_into().expect("not 0")));
     Task::Acquire {
@@ -313,7 +313,8 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
     assert_eq!(play.ask(one_round()), ("no", 30));
 }
 
-/// The node that lacks the lock has nothing to store, and replies at once.
+/// When a lock is on only two of three nodes, requests wait for the slow one of the two. They do so although the node
+/// that lacks the lock, having nothing to store, refuses at once and completes a majority of replies.
 #[test]
 fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);
@@ -378,7 +379,8 @@ fn a_message_that_waited_for_a_login_goes_out_only_while_its_round_is_undecided(
     );
 }
 
-/// The client may have released its lock elsewhere, and acquired it again.
+/// A release that was held up by a slow login is not sent once its client has disconnected. The client may have
+/// released the lock through another coordinator and acquired it again.
 #[test]
 fn a_release_that_waited_for_a_login_does_not_go_out_after_its_client() {
     let mut play = Play::new([Yes(0), Login(700), Login(700)]);
@@ -416,14 +418,16 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
         play.nodes[random.usize(..3)] = kinds[random.usize(..kinds.len())];
         let task = [one_round(), renew(), RELEASE, Task::Info][random.usize(..4)];
         let (_, took) = play.ask(task);
-        // A round that ends at once leaves `one_round` time for a second.
+        // The extra 1 ms is for `one_round`: if its first round fails at once, it starts another when its `BLOCK 1`
+        // ends.
         assert!(took <= LONGEST + TIMEOUT + 1, "{task:?} took {took} ms");
     }
     play.pass(6_000);
     assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
 }
 
-/// The polls withdraw their votes from the slow first node, so their `UNVOTE`s time out too.
+/// A waiter times out with nil rather than `NOQUORUM` if the lock is free on only one slow node. Its retries send that
+/// node `UNVOTE` right behind `VOTE`, and the timeout of the `UNVOTE` must not count as a failed vote.
 #[test]
 fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
     for block in (400..1_500).step_by(50) {

@@ -1,4 +1,4 @@
-//! A node's memory of recently ended attempts.
+//! A node's memory of recently ended attempts, that is, acquire rounds that failed or whose lock was released.
 //!
 //! Messages on different connections can be reordered. A `VOTE` that arrives after its `UNVOTE` would leave an orphaned
 //! hold until the lease expires. So a node remembers ended attempts and refuses their votes.

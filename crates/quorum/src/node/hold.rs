@@ -1,4 +1,4 @@
-//! How a node handles `EXTEND`, `END` and `UNVOTE`.
+//! How a node handles `EXTEND` (renew a lease), `END` (release a hold) and `UNVOTE` (undo a vote).
 
 use super::queue::Waiter;
 use super::vote::{is_by, later};
@@ -15,9 +15,12 @@ use lock::time::MonotonicMillis;
 pub enum Extended {
     /// Renewed: the hold's token, its attempt, and the deadline for the caller to write (`None` for no expiry).
     Until(Token, Attempt, Option<Deadline>),
-    /// Another owner holds the lock exclusively, or this owner's hold has another token or is not a quorum's.
+    /// Another owner holds the lock exclusively, or this owner's hold has another token or was not acquired through a
+    /// quorum.
     NotYours,
-    /// The lock is free, or only other readers hold it. Carries the node's monotonic time, for `RELOCK`.
+    /// The owner's hold is missing on this node: the lock is free, or only other readers hold it. The value is the
+    /// node's monotonic time. The coordinator sends it back when it restores the hold with `RELOCK`, so that the node
+    /// can reject that message if it arrives too late.
     NoLock(MonotonicMillis),
 }
 
@@ -26,7 +29,7 @@ pub enum Extended {
 pub enum PartEnded {
     /// The hold with this token and attempt has ended, including its re-entries.
     By(Token, Attempt, Remainder),
-    /// Another owner holds the lock, or this owner's hold has another token or is not a quorum's.
+    /// Another owner holds the lock, or this owner's hold has another token or was not acquired through a quorum.
     NotYours,
     /// Nobody holds the lock.
     NoLock,
@@ -45,8 +48,8 @@ pub struct Holder<'a> {
 impl Memory {
     /// Undoes a vote. If the attempt held the lock, returns its token and the lock's remaining state.
     ///
-    /// `waiter` keeps its place unless its `keep_ms` is 0. If its own vote is undone, it already knows that the lock is
-    /// free, and is not notified.
+    /// If `waiter` has a `keep_ms` of 0, it leaves the queue. Otherwise it stays queued, or joins the queue if its hold
+    /// was just released. In that last case it already knows that the lock is free, and is not notified.
     pub(crate) fn unvote(
         &mut self,
         found: &Found<'_>,
@@ -73,7 +76,7 @@ impl Memory {
         ended
     }
 
-    /// The token of the owner's hold from this attempt, and the lock's state without that hold.
+    /// If `owner` holds the lock through `attempt`, returns the hold's token and what remains of the lock without it.
     fn part_of(
         state: &LockState<'_>,
         owner: Owner<'_>,
@@ -98,8 +101,9 @@ impl Memory {
 
     /// Decides a renewal.
     ///
-    /// Other readers leave room for the owner's share, so the coordinator has to learn that it is missing. The message
-    /// does not say whether the owner is a reader. If it is a writer, [`relock`](Self::relock) refuses it.
+    /// If only other readers hold the lock, the result is `NoLock`, so that the coordinator restores the owner's share
+    /// beside theirs. `EXTEND` does not name a mode, so a writer gets `NoLock` too, but [`relock`](Self::relock) then
+    /// refuses to restore its hold.
     pub(crate) fn extend(&mut self, found: &Found<'_>, holder: &Holder<'_>, ttl: Ttl) -> Extended {
         let is_missing = match found.state {
             LockState::Free => true,
@@ -121,7 +125,7 @@ impl Memory {
         }
     }
 
-    /// Decides a release.
+    /// Decides a release. If the hold matches `holder`, ends it and notifies the waiters whose turn it is.
     pub(crate) fn end(&mut self, found: &Found<'_>, holder: &Holder<'_>) -> PartEnded {
         let remainder = match found.state {
             LockState::Free => return PartEnded::NoLock,
@@ -140,7 +144,8 @@ impl Memory {
 }
 
 impl Holder<'_> {
-    /// The token, attempt and deadline of the hold, if it is a quorum's.
+    /// The token, attempt and deadline of the matching hold. `None` if there is none, or it was not acquired through a
+    /// quorum.
     fn part(&self, state: &LockState<'_>) -> Option<(Token, Attempt, Option<Deadline>)> {
         let request = match state {
             LockState::Free => None,

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 impl Node {
-    /// How many requests wait.
+    /// The number of queued requests on this node, over all locks.
     pub fn waiters(&self) -> usize {
         self.contention.waiters
     }
@@ -24,7 +24,7 @@ impl Node {
         extent.map_or(0, |extent| extent.len)
     }
 
-    /// The locks that are waited for, and by how many requests: the longest queue first, and then by key.
+    /// The key and queue length of each lock that has waiters, sorted by descending length and then by key.
     pub fn contended(&self) -> impl ExactSizeIterator<Item = (&Rc<[u8]>, usize)> {
         let longest = self.contention.longest.iter();
         longest.map(|(Reverse(len), key)| (key, *len))

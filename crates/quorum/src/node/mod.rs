@@ -10,8 +10,8 @@
 //! - If a clock change expires a key early, the lock stays reserved for the time that was promised (`promises.rs`).
 //! - Waiters are served in order (`queue.rs`).
 //!
-//! A re-entry keeps the attempt. Every message about the hold applies to all its re-entries, and undoing the vote ends
-//! them all.
+//! If the owner re-enters the lock, the hold keeps its original attempt. Every message about the hold applies to all
+//! its re-entries, and undoing the vote ends them all.
 
 mod contention;
 mod ended;
@@ -39,13 +39,13 @@ use queue::{Queue, Room};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// A lock at the moment when a message arrives.
+/// The state in which the node finds a lock when a coordinator's message arrives, and the current time.
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
     pub lock: Lock<'a>,
     /// The holders stored in the key.
     pub state: &'a LockState<'a>,
-    /// Whether the key also has single-server waiters.
+    /// Whether clients of the ordinary, single-server commands are waiting for this key.
     pub is_queued: bool,
     pub now: Now,
 }
@@ -69,8 +69,8 @@ impl Memory {
         self.notify(Room::of(found.state), expiry, now);
     }
 
-    /// Notifies the waiters whose turn it is, after a release or a timer. Assumes that the key is free, and checks only
-    /// the promises.
+    /// Notifies the waiters whose turn it is, after a release or a timer. The key is not read: only the in-memory
+    /// copies of the leases in `promises` determine whether the lock is still held.
     pub(crate) fn freed(&mut self, now: MonotonicMillis) {
         self.notify(Room::Everybody, None, now);
     }
@@ -81,18 +81,18 @@ impl Memory {
             .notify(room.max(promised), expiry.max(until), now);
     }
 
-    /// Drops the promises after the key was deleted, and notifies the next waiters.
+    /// Forgets the in-memory copies of the leases after the key was deleted, and notifies the next waiters.
     pub(crate) fn key_deleted(&mut self, now: MonotonicMillis) {
         self.promises = Promises::default();
         self.freed(now);
     }
 
-    /// Drains the places to notify.
+    /// Takes the list of waiters that have to be told that the lock is free.
     pub(crate) fn take_notifications(&mut self) -> Vec<Place> {
         self.queue.take_notifications()
     }
 
-    /// When the last promise expires.
+    /// When the last lease on this lock expires by the monotonic clock.
     #[cfg(test)]
     pub(crate) fn promised_until(&self) -> Option<MonotonicMillis> {
         self.promises.until()
@@ -111,9 +111,10 @@ impl Memory {
 #[derive(Debug, Default)]
 pub struct Node {
     ended: EndedAttempts,
-    /// A B-tree, because a hash table would stall the server when it grows, and not shrink when locks expire.
+    /// The state of each lock, by key. It is a B-tree because a hash table would stall the server while resizing, and
+    /// would not shrink when locks expire.
     locks: BTreeMap<Rc<[u8]>, Memory>,
-    /// Locks by the time at which their last promise expires.
+    /// The keys of `locks`, ordered by when their last lease expires by the monotonic clock. Used to reclaim memory.
     ends: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
     /// Locks by the time at which their queue has to be rechecked.
     due: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
@@ -130,7 +131,7 @@ pub struct Notification {
 
 /// Handlers for coordinators' messages.
 impl Node {
-    /// Decides a vote.
+    /// Handles `VOTE`: decides whether this node grants the lock. A `waiter` is queued if the lock is not available.
     pub fn vote(
         &mut self,
         found: &Found<'_>,
@@ -158,7 +159,8 @@ impl Node {
         })
     }
 
-    /// Grants a lock that a majority holds under `token`, unless that comes too late.
+    /// Handles `RELOCK`: restores on this node the hold that a majority has under `token`. Refuses if the attempt has
+    /// ended, `window` has passed, or the lock is not available here.
     pub fn relock(
         &mut self,
         found: &Found<'_>,
@@ -175,8 +177,8 @@ impl Node {
         })
     }
 
-    /// Undoes a vote, even one that has yet to arrive. If the attempt held the lock, returns its token and the lock's
-    /// remaining state.
+    /// Handles `UNVOTE`: releases the attempt's hold, and remembers to refuse its `VOTE` if that arrives later. If the
+    /// attempt held the lock, returns its token and the lock's remaining state.
     pub fn unvote(
         &mut self,
         found: &Found<'_>,
@@ -190,12 +192,12 @@ impl Node {
         })
     }
 
-    /// Decides a renewal.
+    /// Handles `EXTEND`: decides whether the holder's lease is renewed on this node.
     pub fn extend(&mut self, found: &Found<'_>, holder: &Holder<'_>, ttl: Ttl) -> Extended {
         self.change(found.lock.key, |memory| memory.extend(found, holder, ttl))
     }
 
-    /// Decides a release.
+    /// Handles `END`, a release. The released attempt is remembered, so that a late message cannot restore its hold.
     pub fn end(&mut self, found: &Found<'_>, holder: &Holder<'_>) -> PartEnded {
         let ended = self.change(found.lock.key, |memory| memory.end(found, holder));
         if let PartEnded::By(_, attempt, _) = ended {
@@ -226,7 +228,7 @@ impl Node {
         }
     }
 
-    /// Forgets all locks after a database flush. Waiters rejoin with their next poll.
+    /// Forgets all locks after a database flush. Waiters rejoin the queues when their coordinators next retry.
     pub fn flushed(&mut self) {
         self.locks = BTreeMap::new();
         self.ends = BTreeSet::new();
@@ -265,7 +267,8 @@ impl Node {
         self.notifications.drain(..count).collect()
     }
 
-    /// Drops the expired promises of up to `count` locks. Call it periodically. Returns true if more may be left.
+    /// Frees the in-memory copies of expired leases, for up to `count` locks. Call it periodically. Returns true if
+    /// more may be left.
     pub fn reclaim_memory(&mut self, now: Now, count: usize) -> bool {
         let now = now.monotonic.as_millis();
         for _ in 0..count {

@@ -9,7 +9,7 @@ use lock::lease::Ttl;
 use lock::time::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The promises about one lock.
+/// The attempts for which this node has reserved one lock, and until when by the monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Promises(Promised);
 
@@ -27,7 +27,7 @@ enum Promised {
 }
 
 impl Promises {
-    /// Whether a promise to another attempt prevents a grant to this one.
+    /// Whether the lock is still reserved for another attempt, in a mode that prevents a grant to `attempt`.
     pub(super) fn conflicts_with(
         &self,
         attempt: Attempt,
@@ -38,7 +38,7 @@ impl Promises {
             Promised::Nothing => false,
             Promised::Exclusive(holder, until) => *holder != attempt && *until >= now,
             Promised::Shared(..) if is_shared => false,
-            // Of the last two promises, at least one is to another attempt.
+            // Checking the two latest deadlines is enough, because at most one of them belongs to `attempt` itself.
             Promised::Shared(_, ends) => ends
                 .iter()
                 .rev()
@@ -104,7 +104,8 @@ impl Promises {
         }
     }
 
-    /// Which requests the promises still admit, and when they will all have expired.
+    /// Returns which requests the unexpired promises allow (all, only readers, or none), and the time at which all
+    /// promises will have expired.
     pub(super) fn room(&self, now: MonotonicMillis) -> (Room, Option<MonotonicMillis>) {
         let Some(until) = self.until().filter(|until| *until >= now) else {
             return (Room::Everybody, None);

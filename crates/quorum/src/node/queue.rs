@@ -23,11 +23,11 @@ use std::rc::Rc;
 pub struct Place {
     /// The first token that the request proposed, which is its arrival time. Unique within a coordinator.
     pub since: Token,
-    /// The suffix after [`CHANNEL`] of the coordinator's own Pub/Sub channel.
+    /// Identifies the waiter's coordinator, whose Pub/Sub channel is [`CHANNEL`] followed by these bytes.
     pub channel: Rc<[u8]>,
 }
 
-/// The prefix of all coordinators' channels. A node sends its notifications to no others.
+/// The prefix of every coordinator's Pub/Sub channel. A node publishes notifications only on channels with this prefix.
 pub const CHANNEL: &str = "lock.quorum:";
 
 /// A request that waits if the lock is not free.
@@ -38,7 +38,7 @@ pub struct Waiter {
     pub keep_ms: u64,
 }
 
-/// A request in a queue, for operators.
+/// A queued request, as monitoring commands show it.
 #[derive(Clone, Copy, Debug)]
 pub struct Queued<'a> {
     pub owner: Owner<'a>,
@@ -55,7 +55,7 @@ pub(super) struct Extent {
     pub(super) since: Token,
 }
 
-/// A waiter that sends no vote is dropped after this multiple of its `keep_ms`.
+/// A waiter is dropped if its coordinator does not repeat the `VOTE` within this multiple of its `keep_ms`.
 const IDLE_TIMEOUT_FACTOR: u64 = 10;
 
 /// A queue entry.
@@ -80,7 +80,7 @@ impl Waiting {
         MonotonicMillis(from.0.saturating_add(ms))
     }
 
-    /// When this waiter times out anywhere in the queue, unless it refreshes its place.
+    /// When this waiter is dropped regardless of its position in the queue, unless its coordinator repeats the `VOTE`.
     fn remembered_until(&self) -> MonotonicMillis {
         let ms = self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR);
         MonotonicMillis(self.asked.0.saturating_add(ms)).max(self.until())
@@ -111,11 +111,11 @@ pub(super) struct Queue {
     places: BTreeMap<Place, Waiting>,
     /// The places of exclusive waiters.
     writers: BTreeSet<Place>,
-    /// All places, by [`Waiting::remembered_until`].
+    /// All places, ordered by the time at which they expire ([`Waiting::remembered_until`]).
     ends: BTreeSet<(MonotonicMillis, Place)>,
     /// When the lock expires unless it is renewed.
     free_at: Option<MonotonicMillis>,
-    /// The places to notify.
+    /// The waiters that still have to be sent a notification that the lock is free.
     notifications: Vec<Place>,
 }
 
@@ -130,7 +130,8 @@ impl Queue {
         first.is_some_and(|first| place.is_none_or(|place| first < place))
     }
 
-    /// Adds a waiter or refreshes its place. With `knows`, it counts as already notified that the lock is free.
+    /// Adds a waiter or refreshes its place. If `knows` is true, the waiter already knows that the lock is free, and is
+    /// recorded as notified.
     pub(super) fn join(
         &mut self,
         waiter: &Waiter,
@@ -169,7 +170,8 @@ impl Queue {
         }
     }
 
-    /// Notifies the waiters whose turn it is, once each. `end` is the expiry of the lock, if it is held.
+    /// Drops timed-out waiters, and notifies those whose turn it is unless they were notified before. `end` is the
+    /// expiry of the lock, if it is held.
     pub(super) fn notify(
         &mut self,
         room: Room,
@@ -202,8 +204,9 @@ impl Queue {
         }
     }
 
-    /// Drops timed-out waiters from the front. Their coordinator is presumed dead, so its other waiters go too, unless
-    /// they were refreshed later. Otherwise each would block the queue for another timeout.
+    /// Drops timed-out waiters from the front of the queue. The coordinator of such a waiter is presumed dead, so its
+    /// other waiters are dropped too, unless they were refreshed more recently. Otherwise each of them would block the
+    /// queue for another timeout.
     fn drop_silent(&mut self, now: MonotonicMillis) {
         while let Some((place, waiting)) = self.places.first_key_value()
             && waiting.until() < now
@@ -218,7 +221,7 @@ impl Queue {
         }
     }
 
-    /// Drops timed-out waiters from the rest of the queue.
+    /// Drops the waiters that have not been refreshed for too long, wherever they are in the queue.
     fn drop_forgotten(&mut self, now: MonotonicMillis) {
         while self.ends.first().is_some_and(|(end, _)| *end < now)
             && let Some((_, place)) = self.ends.pop_first()
@@ -235,7 +238,7 @@ impl Queue {
         Some(self.free_at.map_or(dropped, |free_at| dropped.min(free_at)))
     }
 
-    /// `None` if nobody waits.
+    /// The length of the queue and the arrival time of its first waiter. `None` if the queue is empty.
     pub(super) fn extent(&self) -> Option<Extent> {
         let (first, _) = self.places.first_key_value()?;
         Some(Extent {
@@ -253,7 +256,7 @@ impl Queue {
         })
     }
 
-    /// Drains the places to notify.
+    /// Takes the list of waiters that have to be told that the lock is free.
     pub(super) fn take_notifications(&mut self) -> Vec<Place> {
         std::mem::take(&mut self.notifications)
     }

@@ -1,4 +1,4 @@
-//! How a node handles `VOTE`, `SETTLE` and `RELOCK`.
+//! How a node handles `VOTE` (grant a lock), `SETTLE` (change a hold's token) and `RELOCK` (restore a missing hold).
 
 use super::queue::Waiter;
 use super::{Found, Memory};
@@ -30,7 +30,7 @@ impl<'a> Ballot<'a> {
         }
     }
 
-    /// The equivalent single-server request.
+    /// Converts these arguments into an ordinary single-server acquire, with the attempt as its request id.
     pub fn asked(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner,
@@ -70,13 +70,14 @@ impl<'a> Ballot<'a> {
         }
     }
 
-    /// The deadline of `held` if its lease restarts now. `None` means no expiry.
+    /// The deadline of `held` if its lease restarts now. It is never earlier than the current one. `None` means no
+    /// expiry.
     fn again(&self, held: &Held, now: UnixMicros) -> Option<Deadline> {
         later(held.deadline, self.ttl, self.is_shared, now)
     }
 }
 
-/// A hold of an attempt.
+/// The hold that an attempt (one acquire round) already has on this node.
 struct Held {
     token: Token,
     deadline: Option<Deadline>,
@@ -88,7 +89,7 @@ pub(super) fn is_by(request: Option<RequestId<'_>>, attempt: Attempt) -> bool {
     request.and_then(Attempt::of_request) == Some(attempt)
 }
 
-/// The later one of a deadline and the end of a lease that begins now. `None` means never.
+/// Returns `deadline` or the end of a lease of `ttl` from now, whichever is later. `None` means no expiry.
 pub(super) fn later(
     deadline: Option<Deadline>,
     ttl: Ttl,
@@ -108,13 +109,13 @@ pub enum Voted {
     Kept(Token, Option<Deadline>),
     /// The attempt's hold gets this new token. The caller must apply the `Write`.
     Settled(Token, Write),
-    /// Somebody else holds the lock or is before this client in the queue, or the hold is gone.
+    /// Nothing is granted: somebody else holds the lock or is ahead in the queue, or the message came too late.
     Refused,
-    /// No token is left to mint.
+    /// The fencing tokens have reached their maximum, so no higher one can be granted.
     NoTokenLeft,
 }
 
-/// The period in which a node accepts a `RELOCK`.
+/// The period in which a node accepts a `RELOCK`, the message that restores a hold which the node reported missing.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     /// When the node reported the lock as missing, by its own monotonic clock.
@@ -220,7 +221,8 @@ impl Memory {
         Voted::Settled(to, write)
     }
 
-    /// Grants a lock that a majority holds under `token`, if it can be granted and the window is open.
+    /// Handles `RELOCK`: restores on this node the hold that a majority has under `token`. Refuses if `window` has
+    /// passed or the lock is not available here.
     pub(crate) fn relock(
         &mut self,
         found: &Found<'_>,
@@ -238,14 +240,15 @@ impl Memory {
         Voted::Granted(token, grant_under(token, &ballot.asked(), now.wall))
     }
 
-    /// Promises the lock to a ballot for its `ttl` from now.
+    /// Reserves the lock for the ballot's attempt for its `ttl` by the monotonic clock, in case the wall clock jumps.
     fn promise(&mut self, found: &Found<'_>, ballot: &Ballot<'_>) {
         let now = found.now.monotonic.as_millis();
         self.promises
             .make(ballot.attempt, ballot.is_shared, ballot.ttl, now);
     }
 
-    /// Whether the lock can be granted, ignoring the quorum's queue.
+    /// Whether the current holders, promises and single-server waiters allow a grant. Waiters in `self.queue` are not
+    /// considered.
     fn has_room(&self, found: &Found<'_>, ballot: &Ballot<'_>) -> bool {
         let now = found.now.monotonic.as_millis();
         !found.is_queued

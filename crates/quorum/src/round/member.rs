@@ -1,4 +1,4 @@
-//! One node in a round.
+//! What a round knows about one node, and the follow-up message that this node needs.
 
 use super::message::{Message, NodeReply, Step};
 use crate::attempt::Attempt;
@@ -9,7 +9,7 @@ use lock::fence::Token;
 pub(crate) enum Member {
     /// The node has not replied to the first message.
     Asked,
-    /// The node granted a different token, and has been sent `SETTLE`.
+    /// The node granted a different token than the round chose, and has been sent `SETTLE` to change it.
     Settling,
     /// The node's latest reply.
     Replied(NodeReply),
@@ -45,16 +45,16 @@ impl Member {
         }
     }
 
-    /// The `UNVOTE` for this node after a majority has released `attempt`. `None` if the node released it too, or has
-    /// yet to reply.
+    /// Returns the `UNVOTE` that removes this node's hold after a majority has released `attempt`. Returns `None` if
+    /// the node has released that attempt too, or has not replied yet.
     pub(super) fn after_release(&self, node: usize, attempt: Attempt) -> Option<Step> {
         let is_left = matches!(self, Self::Replied(_)) && self.released() != Some(attempt);
         let message = Message::Unvote { attempt };
         is_left.then_some(Step::Send { node, message })
     }
 
-    /// The `SETTLE` or `RELOCK` that aligns this node with the majority's hold, which is valid for `validity`
-    /// milliseconds.
+    /// Returns the message, if any, that gives this node the same hold as the majority: `SETTLE` corrects its token,
+    /// and `RELOCK` restores a missing hold. The majority's hold is valid for another `validity` milliseconds.
     pub(super) fn repair(
         &self,
         node: usize,

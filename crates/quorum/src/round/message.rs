@@ -12,9 +12,9 @@ pub enum Request {
     /// Acquire the lock, with this token or a higher one.
     Acquire {
         ttl: Ttl,
-        /// The coordinator's current time, as a token.
+        /// The proposed fencing token, which is the coordinator's current time in microseconds.
         token: Token,
-        /// Unique for each round, including retries.
+        /// The id of this round. Each retry of the request gets a new one.
         attempt: Attempt,
     },
     /// Renew the lease for `ttl` from now. If `token` is given, the hold must have it.
@@ -68,7 +68,7 @@ pub enum Message {
         from: Token,
         to: Token,
     },
-    /// The attempt has failed or was released: end its hold.
+    /// Release the hold that this attempt (acquire round) created, because the round failed or the lock was released.
     Unvote { attempt: Attempt },
     /// Restart the lease.
     Renew { token: Option<Token> },
@@ -90,7 +90,8 @@ pub enum Message {
 pub enum NodeReply {
     /// The attempt holds the lock on this node, with this token.
     Granted(Token),
-    /// Another owner holds the lock or is ahead in the queue, or the hold to settle is gone.
+    /// The node did not grant the lock. For example, another owner holds it or is ahead in the queue, or the hold that
+    /// a `SETTLE` refers to is gone.
     Refused,
     /// The hold with this token and attempt was renewed.
     Renewed { token: Token, attempt: Attempt },
@@ -100,7 +101,7 @@ pub enum NodeReply {
     NotYours,
     /// The lock is free on this node. A renewal also gets this reply if only other readers hold it.
     NoLock {
-        /// The time of the node's own monotonic clock.
+        /// The node's monotonic time. A [`Message::Relock`] sends it back, so that the node can reject a late one.
         at: MonotonicMillis,
     },
     /// An error. The node has certainly done nothing.
@@ -128,7 +129,7 @@ pub struct Counts {
     pub refused: usize,
     /// Nodes that gave [`NodeReply::Failed`].
     pub failed: usize,
-    /// Nodes that gave [`NodeReply::Unknown`], or had not replied when the validity ran out.
+    /// Nodes that timed out ([`NodeReply::Unknown`]), or had not replied by the round's deadline.
     pub unknown: usize,
     /// Nodes whose replies are still outstanding.
     pub unheard: usize,
@@ -171,12 +172,12 @@ pub enum Outcome {
     Renewed { token: Token, validity: u64 },
     /// A majority ended the hold.
     Released,
-    /// No majority has such a hold, and somebody else was found to hold the lock.
+    /// The client does not hold the lock on a majority, and at least one node reported a different hold.
     NotYours,
-    /// No majority has such a hold.
+    /// The client does not hold the lock on a majority, and no node replied [`NodeReply::NotYours`].
     NoLock,
-    /// Too many nodes failed or timed out to establish a majority. The validity from an earlier grant or renewal is not
-    /// shortened.
+    /// Too many nodes failed or timed out, or the `ttl` ran out before a majority agreed. After a failed renewal, the
+    /// client can still rely on its lock for as long as an earlier reply said.
     NoQuorum(Counts),
 }
 

@@ -36,16 +36,16 @@
 //!
 //! # Why tokens rise
 //!
-//! The client gets a grant only once a majority stores the same token, the highest that a majority granted. The next
-//! majority shares a node with this one, and that node grants a higher token.
+//! The coordinator picks the highest token among the first majority of grants, and replies to the client only once a
+//! majority stores that token. The next majority shares a node with this one, and that node grants a higher token.
 //!
 //! A late message must not restore a token after another owner has had the lock, or a renewal could find a majority for
 //! it. A late `Vote` can get the old token only on nodes outside the later owner's majority, which are too few. A late
 //! `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is refused by the node's
 //! own clock.
 //!
-//! A node that lost its data has forgotten its tokens. Tokens still rise, provided that none was further ahead of the
-//! clocks than the node waited.
+//! A node that lost its data has forgotten its tokens. Tokens still rise, provided that no forgotten token was ahead of
+//! the clocks by more than the time for which the node refused to vote.
 
 mod member;
 mod message;
@@ -67,7 +67,7 @@ use validity::longest_validity;
 pub(crate) enum Stage {
     /// The round is undecided.
     Open,
-    /// A majority has granted the lock, and has to store this token.
+    /// A majority has granted the lock, but with different tokens. The round waits until a majority stores this token.
     Settling(Token),
     /// The client was told that it has the lock, under this token and attempt.
     Held(Token, Attempt),
@@ -77,14 +77,14 @@ pub(crate) enum Stage {
     Over,
 }
 
-/// How much the outstanding replies of a round matter.
+/// What depends on the outstanding replies of a round. It determines how long the round waits for slow nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stake {
-    /// No granted lock depends on them.
+    /// No granted lock depends on the outstanding replies.
     Nothing,
-    /// They decide the client's reply, but cannot cost a holder its lock.
+    /// The outstanding replies decide what the client is told, but a holder cannot lose its lock for lack of them.
     Reply,
-    /// They decide whether a holder keeps its lock.
+    /// The outstanding replies decide whether a holder keeps its lock.
     Lease,
 }
 
@@ -93,17 +93,18 @@ pub enum Stake {
 pub struct Round {
     pub(crate) request: Request,
     pub(crate) nodes: Nodes,
-    /// A time no later than the sending of the first message.
+    /// When the round began. No message was sent before this time.
     pub(crate) start: MonotonicMicros,
     /// The state of each node, by index.
     pub(crate) members: Vec<Member>,
     pub(crate) stage: Stage,
-    /// See [`Round::withdraw`].
+    /// Whether [`Round::withdraw`] has undone some votes early, so that this round must not grant the lock.
     is_withdrawn: bool,
 }
 
 impl Round {
-    /// Begins a round; nothing may be sent before `now`.
+    /// Creates a round, and returns the steps that send its first message to every node. They must not be sent before
+    /// `now`, because the lock's validity is counted from that time.
     pub fn new(request: Request, nodes: Nodes, now: MonotonicMicros) -> (Self, Vec<Step>) {
         let round = Self {
             request,
@@ -119,7 +120,8 @@ impl Round {
 
     /// Records a node's reply, or its timeout as [`NodeReply::Unknown`].
     ///
-    /// Only the first reply to a message counts. Replies to follow-up messages that need none are ignored.
+    /// Only the first reply to a message counts. Replies to messages that the round does not wait for, such as a repair
+    /// after the outcome, are ignored.
     pub fn replied(&mut self, node: usize, reply: NodeReply, now: MonotonicMicros) -> Vec<Step> {
         let Some(member) = self.members.get_mut(node) else {
             return Vec::new();
@@ -145,7 +147,8 @@ impl Round {
         }
     }
 
-    /// Ends a round whose validity is used up. To be called at [`Round::deadline`].
+    /// Fails an undecided round if it has taken so long that no time would be left of the lease. Call it at
+    /// [`Round::deadline`].
     pub fn time_passed(&mut self, now: MonotonicMicros) -> Vec<Step> {
         match self.stage {
             Stage::Open | Stage::Settling(_) => self.advance(now),
@@ -166,8 +169,8 @@ impl Round {
         }
     }
 
-    /// Undoes a new acquire's votes on `nodes` without waiting for the replies. The round then only discovers where the
-    /// lock is free: it fails even if a majority grants the lock.
+    /// Returns steps that send `UNVOTE` to `nodes` right behind this acquire's `VOTE`, without waiting for replies. The
+    /// round then only discovers where the lock is free: it fails even if a majority grants the lock.
     pub fn withdraw(&mut self, nodes: NodeSet) -> Vec<Step> {
         let (Request::Acquire { attempt, .. }, Stage::Open) = (self.request, self.stage) else {
             return Vec::new();
@@ -210,7 +213,7 @@ impl Round {
         matches!(self.stage, Stage::Open | Stage::Settling(_))
     }
 
-    /// How much the outstanding replies matter.
+    /// What depends on the outstanding replies: a holder's lease, only the client's reply, or nothing.
     pub fn stake(&self) -> Stake {
         match (self.stage, self.request) {
             (Stage::Open, Request::Renew { .. }) => Stake::Lease,
@@ -219,7 +222,8 @@ impl Round {
         }
     }
 
-    /// When to call [`Round::time_passed`]; `None`: never again.
+    /// When to call [`Round::time_passed`]. Returns `None` if the round is decided, or is a release, which has no
+    /// `ttl`.
     pub fn deadline(&self) -> Option<MonotonicMicros> {
         if !self.is_undecided() {
             return None;
@@ -228,7 +232,8 @@ impl Round {
         Some(MonotonicMicros(self.start.0.saturating_add(longest)))
     }
 
-    /// Whether no further reply can produce a step. [`Round::client_gone`] still can, until the grant is delivered.
+    /// Whether the round is finished, so that further replies produce no steps. [`Round::client_gone`] may still
+    /// produce steps, to undo a grant that was not delivered.
     #[cfg(test)]
     pub fn is_done(&self) -> bool {
         match self.stage {
@@ -256,7 +261,8 @@ impl Round {
         }
     }
 
-    /// Decides an acquire. `valid` is the remaining validity, in milliseconds.
+    /// Advances an acquire: grants the lock, fails, or sends `SETTLE` to make the nodes agree on one token. `valid` is
+    /// how many more milliseconds the client could rely on the lock, or `None` if that time has run out.
     fn acquire(&mut self, attempt: Attempt, valid: Option<u64>) -> Vec<Step> {
         let majority = self.nodes.majority();
         let Some(validity) = valid else {
@@ -349,7 +355,8 @@ impl Round {
         steps
     }
 
-    /// Decides a release.
+    /// Decides a release. If a majority has ended the same hold, replies to the client and sends `UNVOTE` to the nodes
+    /// that replied differently.
     fn release(&mut self) -> Vec<Step> {
         let (agreed, attempt) = most_frequent(&self.members.iter().filter_map(Member::released));
         let (Some(attempt), true) = (attempt, agreed >= self.nodes.majority()) else {
@@ -375,8 +382,8 @@ impl Round {
         vec![Step::Reply(outcome)]
     }
 
-    /// Repairs a node that replied after the outcome, but only within the validity. Later, another owner may have had
-    /// the lock.
+    /// Returns the step, if any, that gives the majority's hold to a node that replied after the outcome. Nothing is
+    /// sent once the lock's validity has run out, because another owner may have had the lock since.
     fn repair_late(
         &self,
         node: usize,
@@ -412,7 +419,7 @@ impl Round {
         self.members.iter().filter(|member| is(member)).count()
     }
 
-    /// One message to every node.
+    /// Returns the steps that send `message` to every node.
     fn to_all(&self, message: Message) -> Vec<Step> {
         (0..self.nodes.count())
             .map(|node| Step::Send { node, message })

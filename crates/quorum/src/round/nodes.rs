@@ -1,4 +1,4 @@
-//! How many nodes a quorum has, and how many of them are a majority.
+//! The size of a quorum and of its majority, and a set type for node indexes.
 
 /// The maximum size of a quorum. Every request goes to all nodes, so more would only slow it down.
 pub const MAX_NODES: usize = 15;
@@ -8,7 +8,7 @@ pub const MAX_NODES: usize = 15;
 pub struct Nodes(usize);
 
 impl Nodes {
-    /// `None` when there are too few or too many.
+    /// Returns `None` if `count` is 0 or exceeds [`MAX_NODES`].
     pub fn new(count: usize) -> Option<Self> {
         (1..=MAX_NODES).contains(&count).then_some(Self(count))
     }

@@ -17,13 +17,14 @@ use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use std::collections::VecDeque;
 
-/// Times are in milliseconds, and pass in ticks.
+/// The step by which simulated time advances. All these times are in milliseconds.
 const TICK: u32 = 10;
 const TIMEOUT: u32 = 100;
 const TTL: u32 = 3_000;
 const DELAYS: [u32; 8] = [0, 0, 30, 150, 250, 500, 900, 3_500];
 
-/// The number of attempts that a test node's bit set can distinguish.
+/// The number of acquire rounds per history. A test node records ended attempts in a 64-bit set, so it cannot
+/// distinguish more.
 const ATTEMPTS: u64 = 63;
 const CLIENTS: usize = 2;
 
@@ -49,7 +50,7 @@ struct Client {
     links: Vec<(VecDeque<Mail>, [u32; 2])>,
     /// The time of the client's next request. `None` while it waits for a reply.
     next: Option<u32>,
-    /// The client's token and the end of its validity.
+    /// While the client holds the lock, its token and the time until which it may rely on the lock.
     hold: Option<(Token, u32)>,
 }
 
@@ -81,7 +82,7 @@ impl World {
             hold: None,
         };
         let mut nodes = vec![Node::default(); count];
-        // This node's tokens are ahead of all clocks, which forces `SETTLE`s.
+        // This node grants higher tokens than the coordinators propose, so they have to align the nodes with `SETTLE`.
         nodes[0].highest = 1 << 30;
         Self {
             now: 0,
@@ -95,7 +96,8 @@ impl World {
         }
     }
 
-    /// Returns the number of grants that depended on overdue replies, or the violated invariant.
+    /// Runs the history. Returns the number of grants and renewals that depended on overdue replies, or the violated
+    /// invariant.
     fn run(mut self) -> Result<usize, &'static str> {
         while self.attempts < ATTEMPTS {
             self.now += TICK;

@@ -15,27 +15,27 @@ use std::hash::{Hash, Hasher};
 /// An injected bug that disables one rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// A client relies on the lock for the whole lease.
+    /// A client relies on the lock for the whole `ttl`, without deducting the round's duration and the clock drift.
     IgnoresValidity,
-    /// Coordinators do not settle on a token.
+    /// Coordinators skip `SETTLE`, so the client may get a token that only a minority has stored.
     SettlesNothing,
     /// `Settle` grants a free lock, and replaces any token.
     SettlesAnything,
-    /// `Relock` is never too late.
+    /// A node accepts a `Relock`, which restores a missing hold, however late it arrives.
     RelocksAtAnyTime,
     /// Restarting a lease can shorten it.
     Shortens,
     /// A node grants locks to attempts that have ended.
     ForgetsEnds,
-    /// A release sends no follow-up `UNVOTE`s.
+    /// After a majority has released a lock, the coordinator does not send `UNVOTE` to the remaining nodes.
     ReleasesOnce,
-    /// A node's highest token ignores the tokens that a coordinator told it to store.
+    /// A node updates its highest token only for `VOTE`, and not for the tokens that `SETTLE` or `RELOCK` store.
     SeesOnlyOwn,
-    /// A node ignores its promises, and trusts the key's expiry.
+    /// A node relies on the key's expiry alone, and ignores its copy of the lease on the monotonic clock.
     TrustsClock,
 }
 
-/// The client that a message is about.
+/// The client on whose behalf a message is sent, and the arguments of its request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sender<'a> {
     pub(super) owner: u8,
@@ -112,7 +112,7 @@ impl Node {
         self.key != Key::None
     }
 
-    /// When all leases are over by both clocks.
+    /// When the last lease ends: the later of the key's deadline and the node's copy of it on the monotonic clock.
     pub(super) fn until(&self) -> Option<u32> {
         let promised = self.memory.promised_until();
         let promised = promised.map(|until| u32::try_from(until.0).expect("soon"));
@@ -125,7 +125,7 @@ impl Node {
         self.memory.key_deleted(MonotonicMillis(now.into()));
     }
 
-    /// Sets the wall clock forward, so that the key expires.
+    /// Simulates a forward jump of the wall clock: the key expires, but the node's in-memory state stays.
     pub(super) fn jump(&mut self) {
         self.key = Key::None;
     }
@@ -282,7 +282,7 @@ fn settled(ballot: &Ballot<'_>, token: Token, until: u32) -> Voted {
     Voted::Settled(token, Write::Record(put))
 }
 
-/// The lock in this state, with no single-server waiters.
+/// Builds the node's input for a lock in `state` that has no single-server waiters.
 fn found<'a>(state: &'a lock::rules::LockState<'a>, now: u32) -> Found<'a> {
     Found {
         lock: LOCK,

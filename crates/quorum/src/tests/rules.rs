@@ -107,7 +107,7 @@ fn acquired(value: u64, validity: u64) -> Outcome {
     Outcome::Acquired { token, validity }
 }
 
-/// The vote of the first node is undone already, so it must not count.
+/// After `withdraw` has undone the vote on node 0, the round must not grant the lock, whatever the nodes reply.
 #[test]
 fn a_withdrawn_round_grants_nothing() {
     for others in [
@@ -160,7 +160,7 @@ fn a_majority_of_one_token_has_the_lock() {
     assert!(round.is_done());
 }
 
-/// Neither half of the nodes nor a majority of the responding ones is a quorum (redlock-py PR#6).
+/// Grants from two of four nodes do not acquire the lock, even if the other two never reply (redlock-py PR#6).
 #[test]
 fn half_of_the_nodes_is_no_majority() {
     let mut round = begin(acquire(), 4);
@@ -191,7 +191,7 @@ fn the_highest_token_is_written_back_before_the_client_is_told() {
     assert_eq!(all_answer(&mut round, &[granted(5), granted(9)]), []);
     let steps = round.replied(2, granted(7), at(1));
     assert_eq!(steps, [settle(0, 5, 9), settle(2, 7, 9)]);
-    // A node that replies later gets a `SETTLE` too, even if its token is higher.
+    // A node that replies after token 9 was chosen is told to store 9 too, even though its own token is higher.
     assert_eq!(round.replied(3, granted(11), at(2)), [settle(3, 11, 9)]);
     assert_eq!(round.replied(3, granted(9), at(3)), []);
     let steps = round.replied(2, granted(9), at(4));
@@ -244,7 +244,7 @@ fn a_late_node_is_told_only_while_the_majority_surely_has_the_lock() {
     assert!(round.is_done());
 }
 
-/// A majority that arrives after the validity must not grant the lock (node-redlock#369).
+/// The lock is not granted if the majority replies so late that no time is left of the lease (node-redlock#369).
 #[test]
 fn a_slow_majority_uses_up_the_validity() {
     let mut round = begin(acquire(), 3);
@@ -304,7 +304,8 @@ fn a_round_fails_as_soon_as_it_is_clear_why() {
         (&[no, no, granted(5), no], Some(Outcome::NotAcquired)),
         (&[bad, lost, no, bad], None),
         (&[bad, lost, lost], None),
-        // Three nodes cannot grant the lock. The others decide whether a majority replies.
+        // After the first three replies, a grant is impossible. The round goes on until it knows whether a majority has
+        // granted or refused (`NotAcquired`) or not (`NoQuorum`).
         (
             &[no, bad, lost, granted(5), granted(5)],
             Some(Outcome::NotAcquired),
@@ -349,7 +350,8 @@ fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
         ..Counts::default()
     };
     assert_eq!(outcome(&[bad, granted(5), lost]), Outcome::NoQuorum(counts));
-    // Two of four nodes are enough to prevent a majority, but they are not a majority that replied.
+    // Two refusals from four nodes rule out a grant. The outcome is still `NoQuorum`, because `NotAcquired` needs valid
+    // replies from three nodes.
     let counts = Counts {
         refused: 2,
         failed: 1,
@@ -423,7 +425,7 @@ fn a_renewal_counts_those_that_agree_on_the_hold() {
             steps[0],
             Step::Reply(Outcome::Renewed { token: told, .. }) if told == token(5)
         ));
-        // A hold of another attempt is not touched.
+        // Node 1 has its token corrected only if its hold belongs to the same attempt as the majority's.
         let settles = if second == other {
             vec![]
         } else {
@@ -489,7 +491,7 @@ fn a_renewal_says_why_it_failed() {
             "{replies:?}"
         );
     }
-    // A third reply can change the outcome.
+    // After one `NoLock` and one timeout, the round waits, because the third reply decides the outcome.
     let mut round = begin(renew(), 3);
     assert_eq!(all_answer(&mut round, &[NO_LOCK, lost]), []);
     assert_eq!(
@@ -552,7 +554,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     let mut round = begin(Request::Release { token: None }, 3);
     let replies = [RELEASED, RELEASED, RELEASED];
     assert_eq!(all_answer(&mut round, &replies), [released]);
-    // A minority may have ended another hold of the same owner.
+    // Releases of different attempts do not add up to a majority. No `UNVOTE` is sent, because either node may have
+    // ended another hold of the same owner.
     let mut round = begin(Request::Release { token: None }, 3);
     let other = NodeReply::Released(Attempt(2));
     let told = Step::Reply(Outcome::NoLock);
@@ -560,8 +563,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     assert!(round.is_done());
 }
 
-/// Tries every reply that three and four nodes can give, in every order. The decision does not depend on the order,
-/// only the number of nodes that were heard does.
+/// Tries every combination of replies from three and four nodes, in every order. The order may change how early the
+/// round is decided, but not the decision.
 #[test]
 fn every_order_of_all_answers() {
     let replies = [
@@ -769,8 +772,8 @@ impl Network {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
-    /// Whatever the nodes do and in whichever order they reply, the client is told once, it only has the lock if a
-    /// majority stores its token, and a failed attempt leaves nothing behind.
+    /// For any behaviour of the nodes and any order of replies, the client gets exactly one outcome. It gets the lock
+    /// only if a majority stores its token, and a failed attempt leaves no hold on any node.
     #[test]
     fn an_acquire_is_all_or_nothing(
         plans in prop::collection::vec(plan(), 1..=MAX_NODES),
@@ -805,7 +808,8 @@ proptest! {
         }
     }
 
-    /// A client can disconnect at any moment. It leaves nothing behind, and nobody is told anything after that.
+    /// Whenever a client disconnects during an acquire, no reachable node keeps its hold, and the round produces no
+    /// further outcome.
     #[test]
     fn a_client_that_goes_leaves_nothing(
         plans in prop::collection::vec(plan(), 1..=7),
@@ -887,7 +891,8 @@ proptest! {
             }
         } else {
             prop_assert_eq!(steps.len(), 1);
-            // A late reply does not mean that nobody holds the lock.
+            // If a majority renewed the lock but replied too late, the outcome must be `NoQuorum` rather than a lost
+            // lock.
             prop_assert!(best <= count / 2 || matches!(outcome, Outcome::NoQuorum(_)));
             if matches!(outcome, Outcome::NotYours) {
                 prop_assert!(replies.contains(&NodeReply::NotYours));

@@ -38,35 +38,35 @@ enum Op {
     Release(bool),
 }
 
-/// The bounds of a search, and the rules that are left out.
+/// The configuration of a search: the clients' scripts, the failures to explore, and an optional injected bug.
 #[allow(
     clippy::struct_excessive_bools,
     reason = "each is a misfortune of its own"
 )]
 #[derive(Clone, Copy)]
 struct Setup {
-    /// What each client does, in this order. It can begin at any time.
+    /// The operations of each client, in order. The search tries every possible start time for each.
     scripts: [&'static [Op]; 2],
     /// Whether each client asks for a share.
     shares: [bool; 2],
-    /// The nodes that each client's rounds count as configured.
+    /// For each client, the indexes of the nodes that its coordinator is configured with.
     reach: [&'static [usize]; 2],
     /// How far the clock of each client's coordinator is behind.
     behind: [u64; 2],
     /// The highest token of each node at the start. Time begins at [`EPOCH`].
     highest: &'static [u64],
-    /// The last tick.
+    /// The tick at which time stops advancing.
     horizon: u32,
     /// How many ticks pass at once.
     step: u32,
-    /// The maximum number of messages in flight across a tick. Lost messages count, unless they can no longer have an
-    /// effect.
+    /// The maximum number of messages that may still be in flight when time advances. A lost message counts as in
+    /// flight for as long as its delivery could have an effect.
     late: usize,
     /// The maximum number of duplicated messages.
     repeats: u8,
-    /// How often a node loses its state.
+    /// The maximum number of times that a node loses its data, over all nodes.
     losses: u8,
-    /// How often the wall clock of a node is set forward by more than any lease.
+    /// The maximum number of times that a node's wall clock jumps forward far enough to expire its key.
     jumps: u8,
     /// The ticks for which a node refuses to vote after losing its state.
     delay: u32,
@@ -78,16 +78,16 @@ struct Setup {
     prompt: bool,
     /// Whether the search looks for holds that stay behind after the last message.
     tidy: bool,
-    /// The rule that is left out.
+    /// The bug to inject, if any. It disables one rule of the protocol.
     fault: Option<Fault>,
 }
 
-/// The token of the first tick.
+/// The wall time at tick 0, which a coordinator with a correct clock proposes as its token.
 const EPOCH: u64 = 10;
 
 const ALL: &[usize] = &[0, 1, 2];
 
-/// Three nodes without any history, clocks that agree, and almost no faults.
+/// The default setup: three fresh nodes and clocks that agree. At most one message is delayed across a tick.
 const PLAIN: Setup = Setup {
     scripts: [&[], &[]],
     shares: [false; 2],
@@ -148,12 +148,12 @@ struct World {
     now: u32,
     nodes: Vec<Node>,
     clients: [Client; 2],
-    /// The client that was last told of the newest hold, and the token of that hold.
+    /// The client and token of the most recent successful acquire or renewal, to check that tokens rise.
     last: Option<(usize, Token)>,
     repeats: u8,
     losses: u8,
     jumps: u8,
-    /// Whether all nodes are alike.
+    /// Whether both clients use all nodes, so that states which differ only in the order of the nodes are equivalent.
     is_symmetric: bool,
     trail: Option<Rc<Trail>>,
 }
@@ -300,7 +300,7 @@ impl World {
         MonotonicMicros(u64::from(self.millis()) * 1_000)
     }
 
-    /// All events that can happen now.
+    /// Calls `may` with each event that can happen in this state.
     fn for_each_event<E>(
         &self,
         setup: &Setup,
@@ -474,7 +474,8 @@ impl World {
         Ok(())
     }
 
-    /// A node that has waited long enough votes again.
+    /// Lets a node that lost its data vote again if its delay has passed. It takes the current time as its highest
+    /// token.
     fn restart(&mut self, node: usize) {
         let (now, millis) = (self.now, self.millis());
         let node = &mut self.nodes[node];
@@ -524,7 +525,7 @@ impl World {
             ttl: ttl * TICK,
             round,
             links: vec![Link::default(); nodes.count()],
-            // Nobody waits for the end of a release.
+            // A client does not wait for the reply to a release before its next operation.
             told: matches!(request, Request::Release { .. }),
         }));
         self.execute_steps(setup, client, number, steps)
@@ -661,7 +662,7 @@ impl World {
         Ok(())
     }
 
-    /// Fails if a hold remains after all clients have finished and all messages have arrived.
+    /// With `setup.tidy`, fails if a hold remains after all clients have finished and all messages have arrived.
     fn is_tidy(&self, setup: &Setup) -> Result<(), &'static str> {
         let is_over = |(state, script): (&Client, &[Op])| {
             // A client that is granted nothing has nothing to release.
@@ -682,7 +683,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether all clients have finished their scripts, so that this state needs no further exploring.
+    /// Whether the search can stop at this state, because all clients have finished their scripts. Always false with
+    /// `setup.tidy`, which needs the remaining messages to be delivered.
     fn is_settled(&self, setup: &Setup) -> bool {
         if setup.tidy {
             return false;
@@ -714,12 +716,13 @@ impl World {
         };
         let holds = || {
             let node = &self.nodes[link];
-            // A promise can outlive the key, and still needs undoing.
+            // Even if the key is gone, the node may still reserve the lock in memory, and a message can end that
+            // reservation.
             node.hold().map_or(node.until().is_some(), |hold| {
                 usize::from(hold.owner) == client
             })
         };
-        // This pruning is valid only if link indexes equal node indexes.
+        // `holds` uses `link` as a node index, which is correct only in a symmetric setup.
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
@@ -807,7 +810,7 @@ impl World {
         let Some(link) = running.links.get(index) else {
             return;
         };
-        // A round that is over ignores its nodes.
+        // Leave the replies of a finished round out of the hash, since they can no longer have an effect.
         if !running.round.is_done() {
             match running.round.members[index] {
                 Member::Asked => hash.put(1),
@@ -918,7 +921,8 @@ const RELEASES: &[Op] = &[Op::Acquire(3), Op::Release(true)];
 /// The environment variable that increases [`Setup::late`] in the searches that must pass.
 const MORE_LATE: &str = "REDIS_LOCK_SEARCH_LATE";
 
-/// Two clients, a node that is ahead of all clocks, and a coordinator whose clock is behind.
+/// Two clients acquire once each. One node's highest token is ahead of all clocks, and the second client's coordinator
+/// has a clock that is behind.
 const BASE: Setup = Setup {
     scripts: [ONCE, ONCE],
     highest: &[EPOCH + 3, 0, 0],
@@ -1104,7 +1108,8 @@ fn a_node_that_lost_its_state_waits_before_it_votes() {
     fails(Setup { delay: 0, ..right }, TWO_HOLDERS);
 }
 
-/// Somebody sets the clock of one node at any moment.
+/// A forward jump of one node's wall clock, at any moment, never leads to two holders. It does if nodes rely on key
+/// expiry alone.
 #[test]
 fn a_clock_that_is_set_lets_nobody_in() {
     let right = Setup {
@@ -1123,7 +1128,8 @@ fn a_clock_that_is_set_lets_nobody_in() {
     });
 }
 
-/// The delay after a restart only helps if clocks differ by less than the delay.
+/// Shows a known limit: tokens can fall if a node loses its data while its highest token is ahead of the clocks by more
+/// than the time for which it then refuses to vote.
 #[test]
 fn a_token_further_ahead_than_the_delay_is_forgotten_with_the_state() {
     fails(
@@ -1136,7 +1142,8 @@ fn a_token_further_ahead_than_the_delay_is_forgotten_with_the_state() {
     );
 }
 
-/// Every message arrives before time passes.
+/// A setup that checks for leftover holds. Both clients acquire and release, and time stands still, so no lease
+/// expires.
 const TIDY: Setup = Setup {
     scripts: [RELEASES, RELEASES],
     horizon: 0,

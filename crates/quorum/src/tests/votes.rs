@@ -1,4 +1,5 @@
-//! Checks nodes against a model of the table in `round/mod.rs`.
+//! Tests of how a node handles each message: a property test against a model of the table in `round/mod.rs`, and unit
+//! tests for special cases.
 
 use super::key::Key;
 use crate::attempt::Attempt;
@@ -27,7 +28,7 @@ struct ModelHold {
     until: i64,
 }
 
-/// A promise to an attempt, by the monotonic clock.
+/// The model's reservation of the lock for one attempt. `until` is a time on the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 struct ModelPromise {
     is_shared: bool,
@@ -63,7 +64,7 @@ impl Model {
         hold.filter(|hold| token.is_none_or(|token| token == hold.token))
     }
 
-    /// The hold of an attempt in the mode that is asked for.
+    /// The hold that matches the owner, attempt and mode of `step`, if any.
     fn of_attempt(&self, step: &Step) -> Option<ModelHold> {
         self.own(step.owner, None)
             .filter(|hold| (hold.is_shared, hold.attempt) == (step.is_shared, step.attempt))
@@ -149,7 +150,8 @@ fn step() -> impl Strategy<Value = Step> {
         )
 }
 
-/// Executes a message on a key. Returns the token in the node's reply, or 0 for a refusal.
+/// Executes a message on the real node logic, and applies the result to `key`. Returns the token in the reply, or 0 for
+/// a refusal. A successful renewal or release returns `token * 100 + attempt`.
 fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now) -> u64 {
     let name = [step.owner];
     let owner = Owner::new(&name).expect("in range");
@@ -229,7 +231,7 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
     }
 }
 
-/// A lock for which nobody waits.
+/// Builds the node's input for a lock in `state` that has no single-server waiters.
 fn found<'a>(state: &'a LockState<'a>, now: Now) -> Found<'a> {
     Found {
         lock: LOCK,
@@ -445,7 +447,8 @@ fn a_lease_without_an_end_gets_none() {
     assert_eq!(extended, Extended::Until(token(5), Attempt(7), None));
 }
 
-/// The lock was granted for 10 ms, and its key is gone after 3.
+/// A node refuses other attempts for the whole lease of 10 ms, even though the key has vanished after 3 ms, as it would
+/// if the wall clock jumped forward.
 #[test]
 fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     let (mut node, mut fence) = (Node::default(), Fence::default());
@@ -464,7 +467,7 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     }
     let voted = node.vote(&later(11), &other, token(6), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
-    // Somebody deletes the lock.
+    // An explicit delete, unlike an early expiry, frees the lock at once.
     node.key_deleted(LOCK, NOW);
     assert!(node.is_idle());
     let voted = node.vote(&later(12), &first, token(7), None, &mut fence);

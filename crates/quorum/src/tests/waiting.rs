@@ -28,25 +28,28 @@ use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// The lease and the waiters' `keep_ms`, in milliseconds. A place lasts ten times `KEEP`, and so outlasts a lease.
+/// The lease, in milliseconds.
 const TTL: u32 = 1_000;
+/// The waiters' `keep_ms`. A node keeps an idle waiter queued for ten times as long, which exceeds `TTL`.
 const KEEP: u64 = 300;
 
-/// More attempts than any client needs. A client that uses them all makes no progress.
+/// The limit on a client's rounds. A client that needs more is reported as stuck in a retry loop.
 const ATTEMPTS: u64 = 8;
 
 #[derive(Clone, Copy)]
 struct Setup {
     nodes: usize,
-    /// Whether each client shares the lock.
+    /// One entry per client: true for a reader, false for a writer.
     clients: &'static [bool],
-    /// How many clients may die. `leaves` is how many may give up.
+    /// How many clients may die.
     deaths: u8,
+    /// How many clients may give up waiting.
     leaves: u8,
-    /// Whether the clients are non-blocking. `down` is the number of nodes that are down.
+    /// Whether the clients are non-blocking.
     are_tries: bool,
+    /// The number of nodes that are down.
     down: usize,
-    /// The rule that is left out.
+    /// The bug to inject, if any. It disables one rule of the protocol.
     fault: Option<Fault>,
 }
 
@@ -79,7 +82,7 @@ enum Back {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Idle,
-    /// This round is in progress.
+    /// The client's round with this index is in progress.
     Asking(usize),
     Pausing,
     Holding(Token),
@@ -120,7 +123,7 @@ enum Event {
     Arrive(usize, usize),
     Return(usize, usize),
     Release(usize),
-    /// The pause in a tie is over.
+    /// A non-blocking client retries after pausing because of split votes.
     Retry(usize),
     Die(usize),
     GiveUp(usize),
@@ -438,7 +441,8 @@ impl World {
         if is_alone { Ok(()) } else { Err("two holders") }
     }
 
-    /// The place of a client, as a node knows it.
+    /// Builds the queue entry that client `number` sends to `node`. With `Fault::Disorder`, its position differs by
+    /// node.
     fn waiter(&self, setup: &Setup, number: usize, node: usize, keep_ms: u64) -> Waiter {
         let mut waiter = Waiter::clone(&self.clients[number].waiter);
         waiter.keep_ms = keep_ms;
@@ -600,7 +604,7 @@ impl World {
             client.to[index].hash(&mut digest);
             client.from[index].hash(&mut digest);
             for round in &client.rounds {
-                // A round that is over ignores its nodes.
+                // Leave the replies of a finished round out of the hash, since they can no longer have an effect.
                 if !round.is_done() {
                     round.members[index].hash(&mut digest);
                 }

@@ -1,6 +1,7 @@
-//! Holders keep their locks: a simulation of whole coordinators and nodes, with readers, writers and waiters.
+//! Tests that holders keep their locks and waiters are served, in a simulation of whole coordinators and nodes.
 //!
-//! While a majority replies in time and restarts keep to the runbook, no lock that is renewed may be lost.
+//! A lock that is being renewed must never be lost, provided that a majority replies in time and that nodes are
+//! restarted one at a time, with the pauses that the runbook prescribes.
 //!
 //! * `outage.rs`: free locks are granted after a node returns.
 //! * `server.rs`: a node with its event loop and its disk.
@@ -14,7 +15,7 @@ mod world;
 
 use world::{Client, LOST, Verdict, World};
 
-/// Times are in milliseconds.
+/// The lease in the rolling restart tests, in milliseconds.
 const TTL: u64 = 6_000;
 const SEEDS: u64 = 12;
 
@@ -25,7 +26,8 @@ fn seeds() -> u64 {
     std::env::var(MORE_SEEDS).map_or(SEEDS, |seeds| seeds.parse().expect("a number"))
 }
 
-/// Restarts each node in turn. Meanwhile locks change hands, so the node comes back with old holds and without new ones.
+/// Restarts each node in turn, and fails if a holder loses its lock. Locks change hands while a node is down, so it
+/// comes back with stale holds and lacks the new ones.
 fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
     let mut random = fastrand::Rng::with_seed(seed);
     let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
@@ -49,7 +51,7 @@ fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
                 world.join(Client::writer(key));
             }
         }
-        // A lock that is not on all other nodes expires in this time.
+        // Keep the node down for a whole lease, so that any lock that cannot be renewed without it expires.
         world.pass(TTL)?;
         world.start(node);
         world.pass(2 * TTL)?;
@@ -73,7 +75,7 @@ fn shares_have_to_be_copied_to_a_node_with_other_readers() {
 const SHARDS: usize = 100;
 const STANDBYS: usize = 6 * SHARDS;
 
-/// A holder for each shard, and standbys that wait for it.
+/// Adds `SHARDS` locks, each with one holder and six standby clients that wait for it.
 fn add_shards(world: &mut World) -> Verdict {
     for shard in 0..SHARDS + STANDBYS {
         world.join(Client::writer(&format!("shard{}", shard % SHARDS)));
@@ -100,7 +102,7 @@ fn a_crowd_of_waiters_on_a_slow_majority_costs_no_lock_and_is_served() -> Verdic
 
     world.servers[1].sync = 0;
     world.servers[2].sync = 0;
-    // The longest pause is four times the longest round.
+    // Wait until every waiter has retried. The longest pause between retries is four times `LONGEST_WAIT`, or 7.6 s.
     world.pass(8_000)?;
     assert_eq!(world.waiters(), [STANDBYS - 1; 3]);
     Ok(())
@@ -159,7 +161,8 @@ fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Ver
     Ok(())
 }
 
-/// The first waiter polls with withdrawn votes, since one node lacks the lock.
+/// A waiter gets a released lock promptly even if all notifications are lost. One node lacks the lock, so the waiter's
+/// periodic retries undo their votes early and cannot win. A full round must follow once they find it free.
 #[test]
 fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
@@ -176,7 +179,8 @@ fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Ve
     Ok(())
 }
 
-/// The near node's notification arrives long before the others, so a poll starts in between.
+/// With one near and two distant nodes, a waiter needs only one round to get a released lock. The near node's
+/// notification arrives long before the others, and the retry that starts in between must be able to take the lock.
 #[test]
 fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
@@ -187,13 +191,14 @@ fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
         world.pass(1_000)?;
     }
     for _ in 0..8 {
-        // Release just after a poll, since one in flight would delay the hand-over.
+        // Wait until the waiter's periodic retry has reached the distant nodes. A retry in flight during the release
+        // would delay the hand-over.
         let votes = world.servers[1].votes;
         while world.servers[1].votes == votes {
             world.pass(20)?;
         }
         world.release("leader");
-        // The longest pause after a notification, plus one round.
+        // Allow for the longest pause after a notification (150 ms), one round (400 ms) and a margin.
         world.pass(150 + 400 + 50)?;
         assert_eq!(world.holders(), 1);
         world.join(Client::writer("leader"));

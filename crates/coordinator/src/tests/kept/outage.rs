@@ -1,13 +1,15 @@
-//! A node that returns from an outage blocks no released lock, even if another node crashes next.
+//! Tests that coordinators resend the releases that a node missed during an outage. After the node returns, those locks
+//! must be available even if another node crashes next.
 
 use super::world::{Client, Verdict, World};
 
-/// Longer than any history here, so that no stale hold expires.
+/// The lease in milliseconds. It is longer than any test here runs, so stale holds never go away by expiring.
 const TTL: u64 = 60_000;
 const BLOCKED: &str = "a free lock was not granted";
 
-/// The limits in `docs/quorum-operations.md`.
+/// How many missed messages a coordinator keeps per node, as stated in `docs/quorum-operations.md`.
 const CAPACITY: usize = 2_000;
+/// How many missed messages a coordinator resends to a node at a time.
 const MAX_IN_FLIGHT: usize = 32;
 
 fn keys(prefix: &str, count: usize) -> Vec<String> {
@@ -31,7 +33,7 @@ fn release(world: &mut World, keys: &[String]) -> Verdict {
     world.pass(500)
 }
 
-/// Node 0 is down, and has missed the releases of `keys`.
+/// Builds a three-node simulation in which node 0 is down and has missed the releases of `keys`.
 fn with_missed_releases(keys: &[String]) -> Result<World, &'static str> {
     let mut world = World::new(3, TTL, 0);
     acquire(&mut world, keys)?;
@@ -48,7 +50,10 @@ fn acquire_after_next_crash(world: &mut World, keys: &[String]) -> Verdict {
     acquire(world, keys)
 }
 
-/// Locks change hands while node 0 is down or frozen. After its return, as many other nodes crash as may.
+/// Checks that locks released while node 0 was down or frozen can be acquired after it returns. Before that acquire,
+/// other nodes crash until only a bare majority is left, so the vote of node 0 is needed.
+///
+/// If `keeps_backlogs` is false, the coordinators restart and forget which releases node 0 missed.
 fn return_and_crash(seed: u64, keeps_backlogs: bool) -> Verdict {
     let mut random = fastrand::Rng::with_seed(seed);
     let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
@@ -161,7 +166,8 @@ fn a_backlog_keeps_no_huge_key() -> Verdict {
     Ok(())
 }
 
-/// The release gives up on the slow node, and sends it one `UNVOTE`.
+/// An `UNVOTE` whose reply is merely late is not resent. Each release times out on the distant node 0, which must then
+/// get exactly one `UNVOTE` for it.
 #[test]
 fn a_late_reply_causes_no_resend() -> Verdict {
     let keys = keys("order", 8);
@@ -195,7 +201,8 @@ fn only_a_temporary_error_causes_a_resend() -> Verdict {
     Ok(())
 }
 
-/// Only node 1 can name the attempt, so the release sends no `UNVOTE`.
+/// The lock is on nodes 0 and 1, and node 0 misses the release. Only node 1 confirms it, which is too few for an
+/// `UNVOTE`. So the release itself has to be resent to node 0, and that happens only if it has a token.
 #[test]
 fn a_lock_on_a_bare_majority_is_released_on_the_returning_node_only_by_its_token() -> Verdict {
     for (sends_tokens, expected) in [(true, Ok(())), (false, Err(BLOCKED))] {
@@ -212,7 +219,8 @@ fn a_lock_on_a_bare_majority_is_released_on_the_returning_node_only_by_its_token
     Ok(())
 }
 
-/// The client will retry, and must not be told that its lock was lost.
+/// If a majority missed a release, the coordinator does not resend it, and the lock stays held. The client will retry
+/// the release, and must not be told that its lock was lost.
 #[test]
 fn a_release_that_a_majority_missed_is_not_resent() -> Verdict {
     let keys = keys("order", 1);

@@ -31,10 +31,12 @@ pub(super) enum Output {
 
 #[derive(Default)]
 pub(super) struct Server {
-    /// The duration of an fsync, in milliseconds. `distance` is the network delay.
+    /// The duration of an fsync, in milliseconds.
     pub(super) sync: u64,
+    /// The network delay before a command reaches this server, in milliseconds.
     pub(super) distance: u64,
-    /// Injects a bug: a renewal gets 0 instead of "missing" if only other readers hold the lock.
+    /// Injects a bug: if only other readers hold the lock, a renewal gets "not yours" instead of "missing", so the
+    /// coordinator does not restore the share.
     pub(super) hides_missing_shares: bool,
     pub(super) is_down: bool,
     pub(super) is_frozen: bool,
@@ -185,7 +187,7 @@ impl Server {
                 write(node.relock(&found, &ballot(), token(5), Window { at, within }, fence))
             }
             "UNVOTE" => {
-                // An `UNVOTE` without an attempt only leaves a queue.
+                // Do not count an `UNVOTE` without an attempt, which only removes a waiter from the queue.
                 self.unvotes += usize::from(attempt != Attempt::NONE);
                 let ended = node.unvote(&found, owner, attempt, waiter.as_ref());
                 if let Some((_, remainder)) = &ended {
@@ -222,7 +224,7 @@ impl Server {
     }
 }
 
-/// Reads `keep:since:id`.
+/// Parses the argument of the `PLACE` option, `keep_ms:since:channel`.
 fn waiter_of(place: &str) -> Waiter {
     let parts: Vec<&str> = place.split(':').collect();
     let number = |index: usize| parts[index].parse().expect("a number");

@@ -1,5 +1,5 @@
-//! Clients that behave as the packages do, two coordinators, and their connections to the nodes. Times are in
-//! milliseconds.
+//! A simulation of clients that behave like the client packages, two coordinators, and their connections to the nodes.
+//! Times are in milliseconds.
 
 use super::server::{Command, Output, Server};
 use crate::coordinator::{Coordinator, Finished, Job, LogLine, Number, Tag, Task};
@@ -23,11 +23,11 @@ const COORDINATORS: usize = 2;
 pub(super) type Verdict = Result<(), &'static str>;
 pub(super) const LOST: &str = "a renewed lock was lost";
 
-/// Waits for a lock, and renews it after each third of its lease until it is told to release it.
+/// A simulated client. It waits for a lock, and renews it after each third of the lease until the test releases it.
 pub(super) struct Client {
     key: String,
     is_shared: bool,
-    /// The client's token and the end of its validity.
+    /// While the client holds the lock, its token and the time until which it may rely on the lock.
     hold: Option<(Token, u64)>,
 }
 
@@ -48,7 +48,7 @@ impl Client {
     }
 }
 
-/// The messages to a node that it has not replied to, with the times at which they were sent.
+/// A simulated connection to a node. It holds the unanswered messages, each with the time at which it was sent.
 #[derive(Default)]
 struct Link {
     overdue: VecDeque<(Tag, u64)>,
@@ -90,7 +90,8 @@ fn new_coordinator(
 
 pub(super) struct World {
     pub(super) servers: Vec<Server>,
-    /// After a change, call [`reconfigure_coordinators`](Self::reconfigure_coordinators).
+    /// The value of `quorum.node-timeout`. After changing it, call
+    /// [`reconfigure_coordinators`](Self::reconfigure_coordinators).
     pub(super) node_timeout: u64,
     pub(super) loses_notifications: bool,
     pub(super) releases_with_token: bool,
@@ -184,7 +185,8 @@ impl World {
         self.disconnect(node);
     }
 
-    /// Resumes a frozen node whose connections were closed. It still executes the first `count` commands of each.
+    /// Resumes a frozen node whose connections were closed meanwhile. It still executes the first `count` commands that
+    /// were buffered on each connection, but the replies are lost.
     pub(super) fn thaw_after_disconnect(&mut self, node: usize, count: usize) {
         let now = self.clocks();
         let server = &mut self.servers[node];
@@ -265,7 +267,8 @@ impl World {
 
     fn ask(&mut self, client: usize, task: Task) {
         let Client { key, is_shared, .. } = &self.clients[client];
-        // Simulated nodes identify an owner by its first byte. The length matches the packages' owner names.
+        // Give each client of a key an owner name with a different first byte, which is how simulated nodes tell owners
+        // apart. Pad it to the length of the names that the client packages generate.
         let rank = self.clients[..client]
             .iter()
             .filter(|other| other.key == *key);
