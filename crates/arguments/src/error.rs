@@ -3,7 +3,8 @@
 /// An invalid argument. The `Display` text is the error reply, and starts with the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Sent as the server's standard arity error instead of this text.
+    /// The command has too few or too many arguments. The client gets the server's standard arity error instead of the
+    /// text below.
     #[error("ERR wrong number of arguments")]
     WrongArity,
     #[error("ERR {0} is not an integer or out of range{unit}", unit = unit_of(.0))]
@@ -38,7 +39,8 @@ pub enum Error {
     RepeatedKey(Printable),
 }
 
-/// Returns a hint about the unit for errors in durations, since many Redis commands take seconds.
+/// Returns the hint "give it in milliseconds" if `argument` names a duration, and an empty string otherwise. The hint
+/// helps because many Redis commands take seconds.
 fn unit_of(argument: &str) -> &'static str {
     match argument {
         "ttl" | "timeout" | "QUEUE" => "; give it in milliseconds",
@@ -51,7 +53,7 @@ fn unit_of(argument: &str) -> &'static str {
 pub struct Printable(String);
 
 impl Printable {
-    /// Keeps the first 64 bytes.
+    /// Escapes the first 64 bytes, and discards the rest.
     pub fn new(bytes: &[u8]) -> Self {
         let start = bytes.get(..64).unwrap_or(bytes);
         Self(start.escape_ascii().to_string())

@@ -65,7 +65,8 @@ fn integer(bytes: &[u8]) -> Option<i64> {
     if bytes != b"0" && !matches!(digits.first(), Some(b'1'..=b'9')) {
         return None;
     }
-    // Nineteen digits cannot overflow 64 bits, which saves two checks for each digit of a token.
+    // A number of up to 19 digits fits in a `u64`, so the loop below needs no overflow checks. That speeds up the
+    // parsing of tokens, which are long.
     if digits.len() > 19 {
         return None;
     }
@@ -163,7 +164,8 @@ pub struct Options<'a> {
     pub place: Option<Place<'a>>,
 }
 
-/// A position in a quorum lock's queue, written as `keep:since:id`.
+/// A position in a quorum lock's queue, written as `keep:since:id`: how long to keep the position, when the request
+/// began to wait, and the waiter's id.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     pub keep_ms: u64,

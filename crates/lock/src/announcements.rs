@@ -18,14 +18,15 @@ use std::rc::Rc;
 /// publish only the request id.
 pub(crate) const CHANNEL_SUFFIX: &[u8] = b"+grant";
 
-/// A grant is announced only if its TTL is at most this multiple of the `QUEUE` keep time.
+/// A grant is delivered by Pub/Sub message only if the requested TTL is at most this many times the keep time (the
+/// argument of `QUEUE`). Otherwise the client must retry its request to get the grant.
 ///
-/// A message must grant the whole TTL, since a client whose work blocks its event loop cannot renew in time. The cap
-/// limits how long a lock stays unused after being granted to a waiter whose host has died.
+/// A message must grant the whole TTL, since a client whose work blocks its event loop cannot renew in time. If the
+/// waiter's host has died, the lock stays unused for that whole TTL, and this constant bounds the loss.
 pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
 
-/// The delay before the timer retries held messages. Without a delay it would fire in the same event loop iteration,
-/// before the AOF is written.
+/// How long the timer waits, in microseconds, before it tries to publish messages that were held back for the AOF.
+/// Without a delay it would fire in the same event loop iteration, before the AOF is written.
 const RETRY_US: u64 = 20;
 
 type Message = SmallVec<[u8; 64]>;
@@ -44,7 +45,8 @@ impl Announcements {
         self.held.is_empty()
     }
 
-    /// Records that all grants so far will be in the AOF before the timer next fires.
+    /// Marks all held messages as safe to publish. The caller guarantees that their grants will be in the AOF before
+    /// the timer next fires.
     pub fn mark_stored(&mut self) {
         self.stored = self.held.len();
     }

@@ -29,7 +29,8 @@ use std::collections::{HashSet, VecDeque};
 /// The maximum number of keys and waits that one search visits.
 pub(super) const MAX_STEPS: usize = 500;
 
-/// The maximum number of shared locks that `may_be_waited_for` reads to avoid a full search.
+/// The maximum number of shared locks that the pre-check `may_be_waited_for` reads. If more would have to be read, the
+/// full deadlock search runs instead.
 const MAX_SHARED_CHECKED: usize = 2;
 
 /// The maximum number of edges listed in a `DEADLOCK` error.
@@ -94,14 +95,17 @@ pub(super) fn cycle<C: Client>(
     search.run(keys)
 }
 
-/// Describes an owner that would wait for itself.
+/// Formats the text of the `DEADLOCK` error for an owner that would wait for a lock that it holds itself.
 pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
     let owner = printable(owner.bytes());
     format!("{owner} waits for {} held by {owner}", printable(lock))
 }
 
-/// A cheap pre-check. Returns false if the requester holds no contended lock, and so cannot close a cycle. With many
-/// shared locks the check would cost more than the search, so it returns true.
+/// Whether another request may be waiting for a lock that the new waiter's owner holds. If not, no cycle is possible,
+/// and the search can be skipped.
+///
+/// Returns true without checking if more than `MAX_SHARED_CHECKED` shared locks would have to be read, since that would
+/// cost more than the search.
 fn may_be_waited_for<C: Client>(
     table: &WaitTable<C>,
     keys: &mut impl Keyspace,
@@ -190,7 +194,8 @@ impl<C: Client> Search<'_, C> {
                 }
                 let known = self.table.take_sharers(&wait.lock, shares.highest);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
-                // If the step budget ran out, the cached list may still name holders that have released. Ignore it.
+                // If the search ran out of steps, `sharers` was only partly refreshed, and may list owners that have
+                // released the lock. Following those could report a false deadlock.
                 let owners = if self.left > 0 {
                     sharers.owners.clone()
                 } else {
@@ -203,8 +208,11 @@ impl<C: Client> Search<'_, C> {
         }
     }
 
-    /// Refreshes the cached list of a shared lock's holders that are themselves waiting. Scans whichever is shorter:
-    /// all holders, or the cached list plus the requests that have arrived since.
+    /// Finds the holders of a shared lock that are themselves waiting for some lock. `known` is the cached result of
+    /// the previous search.
+    ///
+    /// Scans whichever is shorter: the list of all holders, or `known` plus the waiters that have arrived since it was
+    /// cached.
     fn waiting_sharers(
         &mut self,
         lock: &LockName,

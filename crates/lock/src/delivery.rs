@@ -29,7 +29,8 @@ pub struct Grant {
     pub token: Token,
     pub(super) locks: Locks,
     pub(super) request: Option<RequestIdBuf>,
-    /// For a `QUEUE` request: its keep time in milliseconds, and its queue position.
+    /// Set only for a `QUEUE` request: how many milliseconds its place in the queue is kept between retries, and the
+    /// position that it had.
     pub(super) place: Option<(u64, Rank)>,
     pub(super) receipt: Receipt,
 }
@@ -52,7 +53,8 @@ impl Receipt {
         Self(Rc::new(Cell::new(true)))
     }
 
-    /// Whether no client received the grant, and no other reply is pending.
+    /// Whether the grant can no longer reach any client: none has received it, and no other pending reply shares this
+    /// receipt.
     fn is_void(&self) -> bool {
         Rc::strong_count(&self.0) == 1 && !self.0.get()
     }
@@ -68,11 +70,13 @@ pub(super) struct Undelivered {
     pub(super) place: Option<(u64, Rank)>,
 }
 
-/// Tracks grants whose replies are pending. The server sends these before its event loop next sleeps.
+/// Tracks grants whose replies have not been sent yet. The server sends those replies before its event loop next
+/// sleeps.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     count: usize,
-    /// Requests whose retry received the grant while replies were pending.
+    /// The token and request id of each grant that was returned to a retry while `count` was above 0. These grants
+    /// count as delivered, even if the original reply is never sent.
     repeated: Vec<(Token, RequestIdBuf)>,
 }
 

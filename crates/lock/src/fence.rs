@@ -4,9 +4,9 @@
 //! That needs one integer per server, and no key that outlives its lock. Because they follow the clock, tokens keep
 //! rising across restarts, failovers and lost writes.
 //!
-//! A [quorum node](Fence::mint_from) also tracks the highest token per lock. With only a server-wide value, traffic on
-//! other locks would overtake the proposals of a coordinator whose clock is slightly behind, and nodes would rarely
-//! agree on the first try.
+//! A [quorum node](Fence::mint_from) also tracks the highest token per lock. A coordinator proposes one token to all
+//! nodes, and each node raises it if it is too low. With only a server-wide value, traffic on other locks would make
+//! most proposals from a slightly slow clock too low, and the nodes would rarely agree on the first try.
 //!
 //! A token can still fall if one server frees a lock, and another whose clock is behind grants it before that clock has
 //! caught up. See `docs/contributing/design/locks.md`.
@@ -22,7 +22,7 @@ use std::hash::BuildHasher;
 pub struct Token(u64);
 
 impl Token {
-    /// 2^53 - 1: `JavaScript` and `Lua` read every integer up to here exactly.
+    /// The largest token, 2^53 - 1. `JavaScript` and `Lua` represent every integer up to this value exactly.
     pub const MAX: u64 = (1 << 53) - 1;
 
     pub const MIN: Self = Self(1);
@@ -59,9 +59,9 @@ const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
     highest: u64,
-    /// The highest token that a coordinator chose.
+    /// The highest token with which this server, as a quorum node, has granted a lock to a coordinator.
     highest_voted: u64,
-    /// Created on first use, so only quorum nodes have it.
+    /// The highest token of each lock. It is created on first use, and only quorum nodes use it.
     by_lock: Option<ByLock>,
 }
 
@@ -102,16 +102,17 @@ impl Fence {
         self.highest
     }
 
-    /// Returns a token above all that were minted or seen. `None` if the range is exhausted, which happens in the year
-    /// 2255.
+    /// Returns a new token: the current time, or `highest + 1` if that is greater. Returns `None` if the token would
+    /// exceed [`Token::MAX`], which the clock reaches in the year 2255.
     pub fn mint(&mut self, now: UnixMicros) -> Option<Token> {
         let token = Token::new(now.0.max(self.highest.saturating_add(1)))?;
         self.highest = token.0;
         Some(token)
     }
 
-    /// Mints a token for a quorum vote: `proposed`, or this lock's highest token plus one if that is higher. `None` if
-    /// the range is exhausted.
+    /// Returns the token with which this quorum node grants `lock` to a coordinator. That is the coordinator's
+    /// `proposed` token, or the lock's highest token plus one if that is greater. Returns `None` if it would exceed
+    /// [`Token::MAX`].
     pub fn mint_from(&mut self, lock: Lock<'_>, proposed: Token, now: UnixMicros) -> Option<Token> {
         let above = self.by_lock().highest(lock).saturating_add(1);
         let token = Token::new(proposed.0.max(above))?;
@@ -128,12 +129,14 @@ impl Fence {
         }
     }
 
-    /// The highest token of a vote since the start, or 0.
+    /// The highest token of a vote (this quorum node's grant to a coordinator) since the server started, or 0 if there
+    /// was none.
     pub fn highest_voted(&self) -> u64 {
         self.highest_voted
     }
 
-    /// Makes all later votes use tokens above `highest`, the bound that was saved before a restart.
+    /// Makes all later grants to quorum coordinators use tokens above `highest`, which is the upper bound on tokens
+    /// that this node saved before it restarted.
     pub fn vote_above(&mut self, highest: u64) {
         if highest > 0 {
             let by_lock = self.by_lock();
@@ -148,8 +151,8 @@ impl Fence {
         })
     }
 
-    /// Records any grant's token, so that later votes for the lock get a higher one. Does nothing unless this server is
-    /// a quorum node.
+    /// Records the token of a grant of `lock`, so that later grants of that lock to a quorum coordinator get a higher
+    /// one. Does nothing unless this server is a quorum node.
     #[inline]
     pub fn granted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if let Some(by_lock) = &mut self.by_lock {
@@ -157,8 +160,8 @@ impl Fence {
         }
     }
 
-    /// Raises every lock's highest token to at least `now`. A node needs this if it may have forgotten its tokens,
-    /// since a coordinator's clock can be behind its own.
+    /// Makes all later tokens exceed `now`. A quorum node calls this if it may have forgotten its earlier tokens.
+    /// Otherwise it could accept a lower token from a coordinator whose clock is behind.
     pub fn begin(&mut self, now: UnixMicros) {
         self.highest = self.highest.max(now.0);
         if let Some(by_lock) = &mut self.by_lock {
@@ -223,7 +226,8 @@ mod tests {
         assert_eq!(propose(&mut fence, 3), Some(token(9)));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(2)));
-        // A local grant's token exceeds all earlier votes, and later votes for that lock exceed it in turn.
+        // A token for a local grant (`mint`) exceeds all earlier quorum tokens (`mint_from`). Later quorum tokens for
+        // the same lock exceed the local one in turn.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
         fence.granted(OTHER, token(10), UnixMicros(5));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));

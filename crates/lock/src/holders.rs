@@ -12,12 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The cached holder of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Holder {
-    /// The lock is free, or its holder is not a valid owner and so cannot be waiting.
+    /// The lock is free, or other software wrote it with a value that is not a valid owner name. Either way, no waiter
+    /// can be its holder.
     #[default]
     Unknown,
     /// An exclusive holder and its token, which is `None` if other software wrote the lock.
     One(OwnerBuf, Option<Token>),
-    /// Any number of sharing owners.
+    /// The lock is held in shared mode. Its individual holders are not cached.
     Shared,
 }
 
@@ -59,8 +60,8 @@ impl Holder {
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
     exclusive: BTreeMap<OwnerBuf, usize>,
-    /// The shared locks that have an exclusive waiter. Shared waiters depend on no particular holder, so they are not
-    /// tracked.
+    /// The locks that are held in shared mode and that an exclusive request waits for. Locks with only shared waiters
+    /// are left out, since such a waiter does not depend on any particular holder.
     shared: BTreeSet<LockName>,
 }
 

@@ -24,7 +24,8 @@ pub enum LockEvent {
     HandedOver,
     /// The lease expired while the lock had waiters.
     Expired,
-    /// A hold that the watchdog renews was found to be gone.
+    /// The watchdog stopped renewing a lease, because the owner no longer holds the lock or the server kept refusing
+    /// the renewal.
     Lost,
     /// The watchdog stopped renewing because `lock.watchdog-max-hold` was reached.
     Unwatched,

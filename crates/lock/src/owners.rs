@@ -6,7 +6,7 @@ use super::record::OwnerBuf;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// Has one entry for each waiter and each lock that it waits for.
+/// An index of waiters, sorted by owner. A waiter has one entry for each lock that it waits for.
 #[derive(Debug, Default)]
 pub(super) struct Owners(BTreeSet<(OwnerBuf, LockName, Ticket)>);
 

@@ -10,12 +10,13 @@ use super::lease::Ttl;
 use super::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
-/// A longer gap between heartbeats counts as a stall, as caused by a paused process, a live migration or memory
-/// pressure. Sentinels need longer than this to replace a primary.
+/// If two heartbeats are more than this many microseconds apart, the server has stalled. Causes include a paused
+/// process, a live migration and memory pressure. Shorter gaps are harmless, since Sentinels need longer to replace a
+/// primary.
 pub(crate) const STALL_US: u64 = 2_000_000;
 
-/// How long grants are paused after a stall. Servers check their replicas once a second, but can be slow just after a
-/// migration.
+/// How long grants are paused after a stall, so that the server can notice if its replicas have left. It checks them
+/// once a second, but can be slow just after a live migration of its virtual machine.
 const STALL_RECOVERY_MS: u64 = 5_000;
 
 /// Why a primary that lost contact with its replicas must not grant locks.
@@ -32,13 +33,15 @@ pub enum Doubt {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
     until: Option<MonotonicMillis>,
-    /// The length of a quiet time whose countdown has not started yet, or 0.
+    /// The length of a pause on grants whose countdown is waiting for [`resume`](Self::resume), or 0 if there is no
+    /// such pause.
     suspended_ms: u64,
     /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
     worked_at: Option<UnixMicros>,
     /// When the pause after the last stall ends.
     recovering_until: Option<MonotonicMillis>,
-    /// Blocks grants until it is set to `None`, even after [`end`](Self::end).
+    /// Set while another primary may have replaced this one. It blocks grants until it is cleared, and
+    /// [`end`](Self::end) does not clear it.
     pub doubt: Option<Doubt>,
 }
 
@@ -82,33 +85,35 @@ impl Quiet {
             .is_some_and(|worked_at| now.wall.0.saturating_sub(worked_at.0) > STALL_US)
     }
 
-    /// Starts a quiet time for leases of up to `ms` milliseconds, of which `passed_ms` have already
-    /// passed.
+    /// Pauses grants until a lease of `ms` milliseconds that began `passed_ms` ago must have expired, allowing for
+    /// clock drift.
     pub fn begin(&mut self, ms: u64, passed_ms: u64, now: MonotonicMillis) {
         let left = with_drift(ms).saturating_sub(passed_ms);
         self.until = Some(MonotonicMillis(now.0.saturating_add(left)));
         self.suspended_ms = 0;
     }
 
-    /// Starts a quiet time whose countdown waits for [`resume`](Self::resume). Until this server has enough replicas,
-    /// the old primary may still have them and keep granting.
+    /// Pauses grants for leases of up to `ms` milliseconds, but does not start the countdown until
+    /// [`resume`](Self::resume) is called. Until this server has enough replicas, the old primary may still have them
+    /// and keep granting.
     pub fn begin_suspended(&mut self, ms: u64) {
         self.until = None;
         self.suspended_ms = with_drift(ms);
     }
 
-    /// Whether the countdown has yet to start.
+    /// Whether grants are paused with a countdown that [`resume`](Self::resume) has yet to start.
     pub fn is_suspended(self) -> bool {
         self.suspended_ms > 0
     }
 
-    /// Starts the countdown of a suspended quiet time.
+    /// Starts the countdown of the pause that [`begin_suspended`](Self::begin_suspended) began.
     pub fn resume(&mut self, now: MonotonicMillis) {
         let end = now.0.saturating_add(mem::take(&mut self.suspended_ms));
         self.until = self.until.max(Some(MonotonicMillis(end)));
     }
 
-    /// The remaining quiet time in milliseconds, or 0 if the server may grant. At least 1 while there is a [`Doubt`].
+    /// For how many more milliseconds grants are paused, or 0 if the server may grant. The result is at least 1 while
+    /// `self.doubt` is set.
     pub fn left(self, now: Now) -> u64 {
         let of_doubt = match self.doubt {
             None => 0,
@@ -134,17 +139,18 @@ impl Quiet {
         }
     }
 
-    /// When to call [`end`](Self::end). `None` if there is no quiet time, or it is open-ended.
+    /// When the pause on grants runs out, at which point the caller should call [`end`](Self::end). `None` if there is
+    /// no pause, or if its end depends on the replicas.
     pub fn until(self) -> Option<MonotonicMillis> {
         self.until.filter(|_| !self.is_open_ended())
     }
 
-    /// Whether the quiet time's end depends on the replicas, and not only on time.
+    /// Whether grants are paused until a time that still depends on the replicas, so that no timer can be set for it.
     pub fn is_open_ended(self) -> bool {
         self.is_suspended() || self.doubt.is_some()
     }
 
-    /// Ends the quiet time. Returns whether one had been started.
+    /// Ends the pause on grants, but leaves `self.doubt` unchanged. Returns whether a pause had been started.
     pub fn end(&mut self) -> bool {
         let was_suspended = mem::take(&mut self.suspended_ms) > 0;
         self.until.take().is_some() || was_suspended
@@ -158,8 +164,8 @@ pub(crate) fn with_drift(ms: u64) -> u64 {
 
 /// The `lock.max-ttl` setting.
 ///
-/// After it is lowered, existing leases can still be as long as the old value. That value is remembered until they
-/// expire, since a quiet time must outlast them.
+/// After the setting is lowered, existing leases can still be as long as the old value. That value is remembered until
+/// they expire, since a pause on grants (the quiet time) must outlast them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MaxTtl {
     /// The current limit, or 0 for no limit.
@@ -169,12 +175,13 @@ pub struct MaxTtl {
 }
 
 impl MaxTtl {
-    /// The limit in milliseconds, or 0 for no limit.
+    /// The value of `lock.max-ttl` in milliseconds, or 0 for no limit.
     pub fn millis(self) -> u64 {
         self.ms
     }
 
-    /// Changes the setting.
+    /// Changes `lock.max-ttl` to `ms`. A higher previous value is remembered until the leases granted under it have
+    /// expired.
     pub fn set(&mut self, ms: u64, now: MonotonicMillis) {
         if ms < self.ms {
             let end = MonotonicMillis(now.0.saturating_add(self.ms));
@@ -184,12 +191,12 @@ impl MaxTtl {
         self.ms = ms;
     }
 
-    /// Whether `ttl` is within the limit.
+    /// Whether `lock.max-ttl` allows `ttl`.
     pub fn allows(self, ttl: Ttl) -> bool {
         self.ms == 0 || ttl.millis() <= self.ms
     }
 
-    /// Caps `ttl` at the limit.
+    /// Caps `ttl` at `lock.max-ttl`.
     pub fn clamp(self, ttl: Ttl) -> Ttl {
         if self.allows(ttl) {
             ttl
@@ -223,7 +230,8 @@ mod tests {
         }
     }
 
-    /// Stalls are detected by the wall clock, since the monotonic clock can stop while a virtual machine is paused.
+    /// After a stall, grants are paused for `STALL_RECOVERY_MS`. The stall must be detected by the wall clock alone,
+    /// since the monotonic clock can stop while a virtual machine is paused.
     #[test]
     fn a_server_that_stood_still_grants_nothing_until_it_has_looked_around() {
         let mut quiet = Quiet::default();
@@ -238,7 +246,7 @@ mod tests {
             quiet.heartbeat(true, now(12_001 + ms, ms));
         }
         assert_eq!(quiet.left(later), 0);
-        // A stall does not shorten a longer quiet time.
+        // A stall does not shorten a longer pause on grants that is already running.
         quiet.begin(100_000, 0, MonotonicMillis(2_000));
         quiet.heartbeat(true, now(20_000, 2_000));
         assert_eq!(quiet.left(now(20_000, 2_000)), 101_002);

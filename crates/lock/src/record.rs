@@ -28,10 +28,12 @@ pub const MAX_REQUEST_LEN: usize = 64;
 /// The maximum hold count of a re-entered lock.
 pub const MAX_HOLDS: u64 = u32::MAX as u64;
 
-/// Any number with this many digits fits in a `u64`. Valid records have only shorter numbers.
+/// The maximum number of digits that the parser reads for one number, so that it cannot overflow a `u64`. All numbers
+/// in valid records are shorter.
 const MAX_DIGITS: usize = 19;
 
-/// A record, or a member of a shared lock's set, as bytes. An owner of up to 100 bytes needs no allocation.
+/// The bytes of a record, or of a member of a shared lock's sorted set. Up to 128 bytes are stored without allocating,
+/// which covers an owner of 100 bytes if there is no request id.
 pub type Encoded = SmallVec<[u8; 128]>;
 
 /// The name of a lock's holder: 1..=[`MAX_OWNER_LEN`] arbitrary bytes.

@@ -17,18 +17,21 @@ pub enum Refusal {
     OwnerWaits,
     #[error("ENDED this request is over: its lock was released, or it gave up its place")]
     Ended,
-    /// The server is in a quiet time: the lock looks available, but its grant may have been lost.
+    /// Grants are paused for this many more milliseconds (the quiet time). The lock looks available, but it may have a
+    /// holder that this server does not know of.
     #[error(
         "QUIET {0} ms left: new locks are paused after a restart, failover, stall or loss of replicas; see LOCK.DOCTOR"
     )]
     Quiet(u64),
-    /// Uses the same code as the server does while replicas are missing, so clients treat both alike.
+    /// Another primary may have replaced this one. The error code is the one that the server itself uses while replicas
+    /// are missing, so that clients treat both cases alike.
     #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
     Unconfirmed,
-    /// Client packages read the limit from this text.
+    /// The requested TTL exceeds `lock.max-ttl`. The client packages parse that limit from the error text, so keep its
+    /// format.
     #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]
     TtlOverMax(u64),
-    /// The same text as the server's own error.
+    /// The server has reached `maxmemory`. The text is the same as that of the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
     #[error("ERR too many WATCHDOG leases ({0} reached)")]
@@ -47,7 +50,8 @@ pub enum Refusal {
     /// Like `Moved`, but the slot is still migrating.
     #[error("ASK {0}")]
     Ask(String),
-    /// Cluster clients retry on this code.
+    /// The slot of a multi-key request is migrating, and only some of the keys may have moved. Cluster clients retry on
+    /// `TRYAGAIN`.
     #[error("TRYAGAIN some of these locks are moving to another server")]
     TryAgain,
     #[error("UNBLOCKED this server is a replica now, retry on the new primary")]

@@ -10,7 +10,7 @@ const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 pub struct Stats {
     /// Locks granted without waiting.
     pub grants: u64,
-    /// Holds added to a lock that the owner held.
+    /// Re-entries: acquires that added a hold to a lock that their owner already held.
     pub reentries: u64,
     /// Retries that got the original request's reply.
     pub repetitions: u64,
@@ -24,13 +24,14 @@ pub struct Stats {
     pub renewals: u64,
     /// Renewals answered with 0 or -1.
     pub stale_renewals: u64,
-    /// Failed renewals and releases whose token the owner had not released, which means that it lost the lock.
+    /// Renewals and releases that failed although they named a token that the owner had not released. Each means that
+    /// an owner lost its lock.
     pub lost_leases: u64,
     /// Locks passed from a holder to a waiter, for whatever reason.
     pub handovers: u64,
     /// Leases that expired while somebody waited.
     pub expiries: u64,
-    /// Waits that timed out.
+    /// Waits that timed out, including `QUEUE` requests that were not retried in time.
     pub timeouts: u64,
     /// Requests refused because they would have closed a cycle of waits.
     pub deadlocks: u64,
@@ -44,11 +45,11 @@ pub struct Stats {
     pub guarded: u64,
     /// `LOCK.GUARD` calls refused with `NOTHELD`.
     pub stale_guards: u64,
-    /// Locks granted here to coordinators of a quorum.
+    /// Locks that this server, as a quorum node, granted to coordinators.
     pub votes: u64,
-    /// Coordinators' vote requests that this node refused.
+    /// Lock requests from coordinators that this server, as a quorum node, refused.
     pub refused_votes: u64,
-    /// Watched holds that were lost.
+    /// `WATCHDOG` leases that the watchdog found gone, or could not renew in time.
     pub lost: u64,
     /// Locks that the server evicted to free memory.
     pub evicted: u64,

@@ -1,9 +1,10 @@
 //! Grants to `QUEUE` waiters that their clients have not yet claimed by retrying.
 //!
-//! Such a grant has a provisional lease: the remaining keep time, capped at `lock.max-ttl`. The first claim replaces it
-//! with the requested TTL. That may shorten the lease, which is safe only while no client relies on it. So a renewal, a
-//! re-entry or a release removes the entry. An [announced](crate::announcements) lease has the requested TTL from the
-//! start, and a claim never shortens it.
+//! The client must retry within its keep time, which is the argument of `QUEUE`. Until then the grant has a provisional
+//! lease: the remaining keep time, capped at `lock.max-ttl`. The first retry replaces it with the requested TTL. That
+//! may shorten the lease, which is safe only while no client relies on it. So a renewal, a re-entry or a release
+//! removes the grant from this table. A grant that is [sent by Pub/Sub](crate::announcements) has the requested TTL
+//! from the start, and a retry never shortens it.
 //!
 //! A capped lease can expire before a polling client retries. The waiter's [`Rank`] is then kept here until the keep
 //! time ends, so that the retry resumes its queue position.
@@ -25,18 +26,21 @@ pub struct Rank {
     pub(crate) since: MonotonicMillis,
 }
 
-/// A hash of a lock, an owner and a request id. A collision could change the order of a queue, but grants nothing.
+/// Identifies a `QUEUE` request by a hash of its lock, owner and request id. A collision could change the order of a
+/// queue, but cannot give a lock two holders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PlaceId(u64);
 
-/// One unclaimed grant.
+/// A grant to a `QUEUE` waiter whose client has not yet retried to collect it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Provisional {
-    /// The provisional deadline, or `None` if the grant was announced with its full lease.
+    /// The deadline of the provisional lease, which the client's retry replaces. `None` if a Pub/Sub message promised
+    /// the client its full TTL.
     pub(crate) lease: Option<Deadline>,
-    /// When the keep time ends.
+    /// The time by which the client must retry. The entry expires then.
     pub(crate) until: MonotonicMillis,
-    /// The queue position to resume. Set only if the lease ends before the keep time does.
+    /// The request and its former queue position. Set only if the lease ends before `until`, so that a retry which
+    /// arrives in between gets that position back.
     pub(crate) capped: Option<(PlaceId, Rank)>,
 }
 
@@ -84,8 +88,8 @@ impl Unclaimed {
         Some(grant)
     }
 
-    /// Claims a grant. Returns true if `lease`, its current deadline, is still the provisional one and so may be
-    /// shortened.
+    /// Removes a grant's entry because its client has retried. Returns whether the retry may shorten the lease. It may
+    /// if the entry has not expired, and the lock's current deadline `lease` is still the provisional one.
     pub(crate) fn claim(
         &mut self,
         token: Token,
@@ -96,7 +100,8 @@ impl Unclaimed {
             .is_some_and(|grant| now < grant.until && lease.is_some() && grant.lease == lease)
     }
 
-    /// Takes the saved queue position of a request, unless its keep time has expired.
+    /// Takes the saved queue position of a request. Returns `None` if there is none, or if the client has retried too
+    /// late.
     pub(crate) fn take_rank(
         &mut self,
         lock: Lock<'_>,
@@ -112,7 +117,7 @@ impl Unclaimed {
         grant.capped.map(|(_, rank)| rank)
     }
 
-    /// Removes up to `count` entries whose keep time is over.
+    /// Removes up to `count` entries whose clients did not retry in time.
     pub(crate) fn expire(&mut self, now: MonotonicMillis, count: usize) {
         for _ in 0..count {
             match self.ends.first() {

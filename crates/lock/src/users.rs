@@ -8,11 +8,11 @@ use std::rc::Rc;
 #[derive(Debug)]
 pub struct User {
     name: Box<[u8]>,
-    /// The number of queue entries.
+    /// The number of queue entries that this user's requests occupy. A multi-key request has one for each lock.
     pub(super) places: Cell<usize>,
     /// Leases that the watchdog renews.
     pub(super) watches: Cell<usize>,
-    /// The combined renewal rate of the user's watches, per 1,000 seconds.
+    /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together.
     pub(super) renewals: Cell<u64>,
 }
 

@@ -2,7 +2,8 @@
 
 use super::time::{MonotonicMicros, UnixMicros};
 
-/// The next deadline on each clock. They are absolute, so a change can be detected without reading a clock.
+/// When the timer must next fire, as one deadline for each clock. The deadlines are absolute times, so comparing two
+/// values shows whether to reset the timer, without reading a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
     /// Something is due at once.

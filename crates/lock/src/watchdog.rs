@@ -27,7 +27,7 @@ pub struct ClientId(pub u64);
 /// The key of a watch: a lock, the watched grant, and the connection that asked for it.
 type WatchKey = (LockName, Token, ClientId);
 
-/// A watched hold.
+/// A hold whose lease the watchdog renews for one connection.
 #[derive(Clone, Debug)]
 pub struct Watch {
     pub owner: OwnerBuf,
@@ -35,7 +35,7 @@ pub struct Watch {
     /// cannot be watched.
     pub token: Token,
     pub ttl: Ttl,
-    /// When renewals end.
+    /// When the watch reaches `lock.watchdog-max-hold`, and renewals stop.
     pub until: MonotonicMillis,
     user: Rc<User>,
     /// When the next renewal is due.
@@ -58,7 +58,8 @@ impl Watch {
         }
     }
 
-    /// Whether the renewal is so late that the delay may have let the lease expire.
+    /// Whether the lease may have expired because this renewal is late: either an earlier attempt was refused, or it
+    /// has been due for two thirds of the TTL.
     pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
         self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
@@ -91,7 +92,8 @@ fn period_ms(ttl: Ttl) -> u64 {
     (ttl.millis() / 3).max(1)
 }
 
-/// A watch's renewal rate per 1,000 seconds. A rate per second would be too coarse for long leases.
+/// How many times per 1,000 seconds the watchdog renews a lease with this TTL. An integer rate per second would be too
+/// coarse for long leases.
 fn renewals(ttl: Ttl) -> u64 {
     1_000_000_u64.div_ceil(period_ms(ttl))
 }
@@ -112,7 +114,7 @@ pub enum Due {
     Renewal,
     /// The watch was removed because it reached `lock.watchdog-max-hold`.
     End,
-    /// The watch was removed because its connection has closed.
+    /// The watch was removed because its connection closed or the server was demoted.
     Gone,
 }
 
@@ -138,7 +140,8 @@ pub struct WatchTable {
     watches: BTreeMap<WatchKey, Watch>,
     due: BTreeSet<(MonotonicMillis, WatchKey)>,
     clients: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
-    /// Watches of closed connections that have not been removed yet.
+    /// Watches that have stopped because their connection closed or the server was demoted. `forget_gone` removes them
+    /// in batches.
     gone: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
     /// Connections that are yet to be closed because this server became a replica.
     abandoned: Vec<ClientId>,
@@ -167,7 +170,8 @@ impl WatchTable {
             .map(|((lock, _, client), watch)| (&*lock.key, *client, watch))
     }
 
-    /// Checks the limits before a connection watches `locks`. Locks that it already watches are not counted twice.
+    /// Fails if watching `locks` would take the connection or its user over the [`WatchLimits`]. Locks that the
+    /// connection already watches are not counted twice.
     pub fn check_room(
         &self,
         client: ClientId,
@@ -190,7 +194,7 @@ impl WatchTable {
         )
     }
 
-    /// Checks the limits before a connection adds `more` watches.
+    /// Fails if adding `more` watches with this TTL would violate the [`WatchLimits`].
     pub fn check_limits(
         &self,
         client: ClientId,
@@ -311,7 +315,8 @@ impl WatchTable {
         }
     }
 
-    /// Stops renewing for a closed connection, and removes up to `steps` leftover watches.
+    /// Stops renewing the leases of a closed connection. Removes up to `steps` stopped watches now, and leaves the rest
+    /// to [`forget_gone`](Self::forget_gone).
     pub fn client_gone(&mut self, client: ClientId, steps: usize) {
         self.gone.extend(self.clients.remove_entry(&client));
         self.forget_gone(steps);
@@ -322,7 +327,7 @@ impl WatchTable {
         !self.gone.is_empty() || !self.abandoned.is_empty()
     }
 
-    /// Removes up to `steps` watches of closed connections.
+    /// Removes up to `steps` watches that have stopped because their connection closed or the server was demoted.
     pub fn forget_gone(&mut self, mut steps: usize) {
         while steps > 0
             && let Some((client, holds)) = self.gone.last_mut()
@@ -337,7 +342,7 @@ impl WatchTable {
         }
     }
 
-    /// Stops all renewals, and schedules the closing of their connections.
+    /// Stops all renewals after a demotion to replica, and schedules every connection that has a watch to be closed.
     pub fn abandon_all(&mut self) {
         self.abandoned.extend(self.clients.keys());
         self.gone.extend(self.clients.drain());

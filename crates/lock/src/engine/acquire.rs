@@ -48,7 +48,8 @@ impl<C: Client> Engine<C> {
             (Wait::Keep { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, monotonic),
             _ => None,
         };
-        // Skip the queue lookup for an exclusively held lock, since no new holder can overtake the waiters.
+        // The queue is checked only to keep this request from overtaking waiters. An exclusively held lock cannot get a
+        // new holder anyway, so skip the lookup in that case.
         let is_exclusive = matches!(state, LockState::Exclusive(_));
         let is_queued = !is_exclusive && self.waits.has_ahead(lock, rank);
         let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
@@ -81,8 +82,8 @@ impl<C: Client> Engine<C> {
                 self.fence.granted(lock, token, now.wall);
                 keys.grant(lock, owner, asked.request, token, &write);
                 keys.notify(lock, LockEvent::Acquired);
-                // This request resumed an earlier queue position, so waiters may be behind it. Update their queue's
-                // cached holder.
+                // If `rank` is set, the request got back its earlier queue position, so other waiters may still be
+                // queued behind it. Schedule a recheck, so that their queue records the new holder.
                 if let Some(name) = rank.and_then(|_| self.waits.name(lock)) {
                     self.waits.schedule_recheck(name);
                 }
@@ -123,8 +124,11 @@ impl<C: Client> Engine<C> {
         Ok(Outcome::Granted(token))
     }
 
-    /// Runs the checks that do not depend on the lock's state. In a quiet time, only a re-entry with `TOKEN` can extend
-    /// a lease, so other requests may queue even if the replicas have not confirmed this primary.
+    /// Runs the checks that do not depend on the lock's state: the TTL must be within `lock.max-ttl`, and the replicas
+    /// must have confirmed that they still follow this primary.
+    ///
+    /// While grants are paused (the quiet time), the second check applies only to a re-entry with `TOKEN`. No other
+    /// request can extend a lease then, so it is safe to let them queue.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {
@@ -146,7 +150,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Applies the out-of-memory policy: a request may only collect its grant, or refresh or leave its queue position.
+    /// Adjusts `decision` for a server that is out of memory. A retry may still get its earlier grant, and a `QUEUE`
+    /// request may keep waiting or withdraw. Any other request fails with `OOM`.
     fn without_memory(
         &self,
         lock: Lock<'_>,
@@ -156,8 +161,8 @@ impl<C: Client> Engine<C> {
         let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
             (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
-            // Reply "busy" only if the lock really is. A free lock must give `OOM`, or every host would silently skip
-            // its job.
+            // A `QUEUE 0` request that was never queued gets "busy" only if the lock really is busy. For a free lock it
+            // must get `OOM`, or every client would assume that another one is doing the job, and silently skip it.
             (Acquired::Busy, Wait::GiveUp) => Ok(Acquired::Busy),
             (_, Wait::GiveUp) if has_place => Ok(Acquired::Busy),
             (decision, Wait::Keep { .. }) if has_place => Ok(decision),

@@ -23,13 +23,13 @@ struct GrantedPlace<'a> {
     owner: Owner<'a>,
     request: RequestId<'a>,
     rank: Rank,
-    /// The remaining keep time.
+    /// How many more milliseconds the client has to retry before its `QUEUE` request expires.
     keep_ms: u64,
 }
 
 impl<C: Client> Engine<C> {
-    /// Completes a grant that is already stored: remembers it for retries, starts its watchdog, and replies to its
-    /// blocked client. `receipt` is called only if there is such a client.
+    /// Completes a grant that is already stored. Remembers it for retries if the request has an id, starts the watchdog
+    /// if that was requested, and replies if the client is blocked. `receipt` is called only for a blocked client.
     pub(super) fn deliver(
         &mut self,
         granted: Granted<C>,
@@ -74,7 +74,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Notifies a `QUEUE` waiter of its grant over Pub/Sub. Does nothing if its client is blocked, and so gets a reply.
+    /// Notifies a `QUEUE` waiter of its grant over Pub/Sub, if it gave a channel, and prepares for its retry. Does
+    /// nothing if the waiter's client is blocked, because that client gets an ordinary reply.
     pub(super) fn publish_grant(
         &mut self,
         keys: &mut impl Keyspace,
@@ -107,8 +108,11 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Records an [unclaimed](crate::unclaimed) grant that lasts for `ttl`. `lease` is the provisional deadline, which
-    /// the client's retry may shorten, or `None` if the lease must not be shortened.
+    /// Records a grant that its `QUEUE` client has [yet to claim](crate::unclaimed) by retrying. `ttl` is the granted
+    /// TTL. `lease` is the provisional deadline, which the retry may shorten, or `None` if the lease must not be
+    /// shortened.
+    ///
+    /// Records nothing if the retry will have neither a lease to shorten nor a queue position to resume.
     fn await_claim(
         &mut self,
         place: &GrantedPlace<'_>,
@@ -133,10 +137,12 @@ impl<C: Client> Engine<C> {
         self.unclaimed.insert(token, grant, now);
     }
 
-    /// Undoes grants whose client disconnected before the reply, for the lock `of` or for all locks.
+    /// Undoes grants whose client disconnected before the reply, until the step budget `self.steps` runs out. Handles
+    /// only the lock `of`, or all locks if `of` is `None`.
     ///
-    /// A `QUEUE` request may still be retried, so its hold stays, with a lease of its keep time. If that owner has
-    /// other holds of the lock, it relies on their lease, which is left unchanged.
+    /// A grant to a `QUEUE` request is not released, since the client may reconnect and retry. Instead, its lease is
+    /// set to the keep time (the argument of `QUEUE`). If the owner has other holds of the lock, it relies on their
+    /// lease, which is then left unchanged.
     pub(super) fn return_undelivered(
         &mut self,
         keys: &mut impl Keyspace,
@@ -186,7 +192,8 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Rejects a waiter. A blocked client gets the error. A `QUEUE` client is notified, and gets the error when it retries.
+/// Rejects a waiter. A blocked client gets the error as its reply. Any other client is prompted over Pub/Sub to retry,
+/// and so learns of the error, unless its user has lost its ACL permissions.
 pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
     // Nothing is published for a user that has lost its rights.
     if refusal != Refusal::NotPermitted {
@@ -197,7 +204,8 @@ pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, ref
     }
 }
 
-/// Publishes a `QUEUE` waiter's request id to prompt a retry, unless its client is blocked.
+/// Prompts a `QUEUE` waiter's client to retry, by publishing the request id on its `NOTIFY` channel. Does nothing if
+/// there is no channel, or if the client is blocked.
 pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
     if let Some(kept) = waiter.wait_state.unattended()
         && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)

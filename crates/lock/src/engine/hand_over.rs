@@ -11,7 +11,8 @@ use crate::rules::{LockState, Write};
 use crate::time::Now;
 use smallvec::SmallVec;
 
-/// The result of an offer, which decides whether to continue down the queue.
+/// What happened when a lock was offered to its first waiter. It tells the caller whether to offer the lock to the next
+/// waiter too.
 enum Next {
     /// No waiter was granted the lock.
     Nobody,
@@ -43,7 +44,8 @@ impl<C: Client> Engine<C> {
                 }
                 Err(refusal) => Some(Err(refusal)),
             };
-            // A key that is gone may have moved to another server.
+            // `offer` is `None` if the lock looks free. Before granting it, check that its key has not moved to another
+            // cluster node.
             let offer = offer.unwrap_or_else(|| {
                 if let Some(elsewhere) = keys.redirection(lock) {
                     return Err(elsewhere);
@@ -86,10 +88,12 @@ impl<C: Client> Engine<C> {
         keys.delete(lock);
     }
 
-    /// Whether the first waiter may be offered the lock now, within the current slice of work. Removes leading waiters
-    /// that have expired or fail `check_waiter`.
+    /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
+    /// queue if they have expired or fail `check_waiter`.
     ///
-    /// Returns false in a quiet time. No recheck is needed then, since all queues are rechecked when it ends.
+    /// Returns false if the first waiter's client has yet to reconnect, or if the step budget has run out, in which
+    /// case a recheck is scheduled. Also returns false while grants are paused (the quiet time). That needs no recheck,
+    /// since all queues are rechecked when the quiet time ends.
     fn has_permitted_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
         if self.quiet.left(now) > 0 {
             return false;
@@ -120,7 +124,8 @@ impl<C: Client> Engine<C> {
         false
     }
 
-    /// Rechecks the limits and ACL permissions, which may have changed while the request waited.
+    /// Checks a waiter against `lock.max-ttl`, the ACL and the `WATCHDOG` limits, all of which may have changed while
+    /// it waited.
     pub(super) fn check_waiter(
         &self,
         keys: &mut impl Keyspace,
@@ -129,8 +134,9 @@ impl<C: Client> Engine<C> {
     ) -> Result<(), Refusal> {
         self.check_ttl(waiter.ttl)?;
         let user = waiter.user.name();
-        // The server keeps serving the open connections of a disabled user. A `QUEUE` request can outlive its
-        // connection, so it needs this extra check.
+        // The server keeps serving the open connections of a disabled ACL user, so a blocked client may still get the
+        // lock. A `QUEUE` request can outlive its connection, so if no client is blocked on it, its user must also be
+        // enabled.
         let is_disabled = waiter.wait_state.unattended().is_some() && !keys.is_enabled(user);
         if waiter.has_acl_user && (is_disabled || !keys.permits(user, lock)) {
             return Err(Refusal::NotPermitted);
@@ -187,8 +193,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Whether all locks of a multi-key waiter are free, given that `known` is. Fails if a key has the wrong type, has
-    /// moved, or is denied by the ACL.
+    /// Whether all locks of a multi-key waiter are free. Skips the lock `known`, which the caller has already found
+    /// free. Fails if a key has the wrong type, has moved, or is denied by the ACL.
     fn are_free(
         &mut self,
         keys: &mut impl Keyspace,
@@ -230,7 +236,8 @@ impl<C: Client> Engine<C> {
     /// Stores the grant, and replies to or notifies the new holder.
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
-        // `has_permitted_head` has already charged one step for the first request and the first lock.
+        // Deduct one step from the work budget for each lock and each granted request. The first lock and the first
+        // request are covered by the step that `has_permitted_head` deducted.
         let more = hand_over.locks.len() + hand_over.granted.len() - 2;
         self.steps = self.steps.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();
@@ -249,8 +256,9 @@ impl<C: Client> Engine<C> {
                 keys.notify(lock, LockEvent::HandedOver);
             }
         }
-        // Only a single request is recorded as unclaimed. If several of the owner's requests were granted together, a
-        // retry of one must not shorten the lease that the others rely on.
+        // `publish_grant` may allow the client's retry to shorten the lease, so use it only for a single request on a
+        // single lock. If several of the owner's requests were granted together, a retry of one must not shorten the
+        // lease that the others rely on.
         if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks) {
             self.publish_grant(keys, only, passed, token, now);
         } else {
@@ -272,7 +280,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Refuses a request for locks whose waiters may just have been redirected to another server.
+    /// Fails with a cluster redirection if any of `locks` now belongs to another node. Checks only if waiters have been
+    /// redirected since the timer last ran.
     ///
     /// While a slot migrates, the server accepts a command if its keys still exist here. A key can then vanish before
     /// the command runs, by expiry or earlier in the transaction. Its waiters acquire the lock on the other server, so
@@ -292,7 +301,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Rejects the waiters of a lock. If the slice runs out, a recheck handles the rest.
+    /// Rejects all waiters of a lock with `refusal`. If the step budget runs out first, the timer rechecks the lock and
+    /// handles the remaining waiters.
     fn refuse_all(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
         self.has_redirected |= matches!(
             refusal,
@@ -302,7 +312,7 @@ impl<C: Client> Engine<C> {
             && let Some(waiter) = self.waits.take_head(name)
         {
             self.steps = self.steps.saturating_sub(waiter.places);
-            // The other keys of a multi-key request may not have moved yet.
+            // A multi-key request gets `TRYAGAIN` instead of `ASK`, because its other keys may not have moved yet.
             let refusal = match refusal {
                 Refusal::Ask(_) if waiter.places > 1 => Refusal::TryAgain,
                 refusal => refusal.clone(),

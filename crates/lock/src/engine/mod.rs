@@ -51,7 +51,7 @@ pub struct Engine<C: Client> {
     pub fence: Fence,
     /// All waiting requests, with a queue for each contended lock.
     pub waits: WaitTable<C>,
-    /// `QUEUE` waiters left over from a demotion to replica. The timer notifies and removes them in slices.
+    /// `QUEUE` waiters left over from a demotion to replica. The timer notifies and removes them in small batches.
     retired: Vec<WaitTable<C>>,
     /// `WATCHDOG` leases, which the server renews while their connection is open.
     pub watches: WatchTable,
@@ -59,9 +59,10 @@ pub struct Engine<C: Client> {
     pub limits: Limits,
     /// The step budget of a deadlock search. Only tests lower it.
     pub(crate) max_search_steps: usize,
-    /// The limit on leases, which determines how long a quiet time must last.
+    /// The `lock.max-ttl` setting. It also determines how long grants are paused after a restart or failover.
     pub max_ttl: MaxTtl,
-    /// Blocks new grants after a restart or failover. Holders can still renew and release.
+    /// The [quiet time](crate::quiet), which pauses new grants while this server may not know every held lock, as after
+    /// a restart or failover.
     pub quiet: Quiet,
     /// The counters for `INFO lock`.
     pub stats: Stats,
@@ -74,8 +75,9 @@ pub struct Engine<C: Client> {
     /// Grant messages for `QUEUE` waiters, held back until the AOF is written. Otherwise a crash could lose a grant that
     /// its client already relies on.
     pub announcements: Announcements,
-    /// Grants to `QUEUE` waiters that have not retried yet. The retry uses the entry to replace its provisional lease, or
-    /// to resume its queue position if that lease has expired.
+    /// Grants to `QUEUE` waiters whose clients have not yet retried to collect them. Until then, such a grant can have
+    /// a provisional lease. The retry uses this table to switch to the requested TTL, or to get its queue position back
+    /// if the lease has already expired.
     unclaimed: Unclaimed,
     /// Grants to blocked clients whose replies the server has not sent yet. If a client disconnects first, and no retry
     /// has received the grant, it moves to `undelivered`.
@@ -83,10 +85,10 @@ pub struct Engine<C: Client> {
     /// Grants that reached no client. The timer or the next command on the lock undoes them, so that the lock does not
     /// stay unused for a whole lease.
     undelivered: Vec<Undelivered>,
-    /// The remaining step budget of the current slice.
+    /// How many more steps of work the current batch may do. Each batch starts with [`SLICE`] steps.
     steps: usize,
-    /// Whether waiters were redirected since the timer last ran, and so possibly by the current transaction. See
-    /// `check_still_here`.
+    /// Whether any waiter was redirected to another cluster node since the timer last ran. The current transaction may
+    /// have caused that, so `check_still_here` must then verify that requested locks are still on this node.
     has_redirected: bool,
 }
 
@@ -123,9 +125,11 @@ impl<C: Client> Engine<C> {
         self.catch_up_in_slice(keys, lock, now);
     }
 
-    /// Like [`catch_up`](Self::catch_up), but within the current step budget.
+    /// Like [`catch_up`](Self::catch_up), but uses what is left of the work budget `self.steps` instead of resetting
+    /// it.
     fn catch_up_in_slice(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
-        // Handle only this lock, since a command in a cluster cannot access other slots. The timer handles the rest.
+        // Undo the undelivered grants of this lock only, since a command in a cluster cannot access other slots. The
+        // timer handles those of other locks.
         if !self.undelivered.is_empty() {
             self.return_undelivered(keys, Some(lock), now);
         }
@@ -147,7 +151,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Fails while this primary may have been replaced, since a new primary could be waiting for our leases to expire.
+    /// Fails with `NOREPLICAS` while the replicas have yet to confirm that they still follow this primary. No lease may
+    /// be extended then, since a new primary could be waiting for this server's leases to expire.
     fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
         if self.quiet.is_unconfirmed(now) {
             Err(Refusal::Unconfirmed)
@@ -199,7 +204,7 @@ fn check_types(
     Ok(())
 }
 
-/// Reports the highest token in `state` to the fence, so that later grants get higher tokens.
+/// Reports the highest token in `state` to the token generator `fence`, so that later grants get higher tokens.
 pub fn observe(fence: &mut Fence, state: &LockState<'_>, now: Now) {
     if let Some(token) = state.highest_token() {
         fence.observe(token, now.wall);

@@ -9,8 +9,8 @@ use crate::rules::Acquire;
 use crate::time::{MonotonicMillis, Now};
 
 impl<C: Client> Engine<C> {
-    /// Attaches an orphaned waiter to the connection that retried it. Schedules a recheck, since the lock may have
-    /// become free meanwhile.
+    /// If this request retries a `QUEUE` waiter whose connection has closed, attaches that waiter to the caller's
+    /// connection. Also schedules a recheck then, since the lock may have become free meanwhile.
     #[cold]
     pub(super) fn adopt(
         &mut self,
@@ -30,7 +30,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Notifies or drops the orphaned waiters that are due, one slice at a time.
+    /// Handles one batch of `QUEUE` waiters whose connection has closed. Each is first prompted to retry, and is
+    /// dropped later if no retry arrives.
     pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {
             match self.waits.orphans.step(now.monotonic.as_millis()) {

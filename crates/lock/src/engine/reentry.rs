@@ -1,9 +1,11 @@
 //! Requests from an owner that already holds the lock: re-entries, and retries of a granted request.
 //!
-//! In a quiet time the stored record may be stale, since a failover can lose its release and the next grant. So these
-//! requests are held back like new grants, unless they prove their hold with `TOKEN`. A stale record expires before the
-//! quiet time ends. If the record still exists then, the requests skip the queue, because the other waiters are waiting
-//! for this owner.
+//! While grants are paused after a failover (the quiet time), the stored record may be stale: the old primary may have
+//! released the lock and granted it to another owner, without replicating either write. So re-entries and retries are
+//! held back like new grants, unless they prove their hold with `TOKEN`.
+//!
+//! A stale record expires before the quiet time ends. If the record still exists then, the held-back requests skip the
+//! queue, because the other waiters are waiting for this owner.
 
 use super::Engine;
 use super::deliver::{notify, refuse};
@@ -19,7 +21,7 @@ use crate::rules::{self, Acquire, Acquired, Put};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
-    /// Stores a re-entry and emits its event.
+    /// Stores a re-entry, and emits its keyspace notification.
     pub(super) fn reenter(
         &mut self,
         keys: &mut impl Keyspace,
@@ -35,8 +37,11 @@ impl<C: Client> Engine<C> {
         self.lease_changed(keys, lock, Some(token), put.deadline, now);
     }
 
-    /// Restarts the lease for a retry of a granted request. The `current` deadline moves earlier only when a `QUEUE`
-    /// request first claims its provisional lease.
+    /// Handles a retry of a request that was already granted, by restarting the lease with the requested TTL. `current`
+    /// is the stored deadline.
+    ///
+    /// The lease is never shortened, except when a `QUEUE` request first collects a grant that has a [provisional
+    /// lease](crate::unclaimed).
     pub(super) fn repeat(
         &mut self,
         keys: &mut impl Keyspace,
@@ -65,7 +70,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes a waiter that the quiet time held back, after a retry of the same request was granted directly.
+    /// Removes the queue entry of a request whose retry has just been granted. This applies only to a holder's request
+    /// that was queued because grants were paused (the quiet time).
     pub(super) fn leave_held_back(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.held_back.is_empty()
             && let Some(ticket) = self.place_of(lock, asked)
@@ -77,7 +83,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Processes a slice of the requests that a quiet time held back. Returns false if the server refuses writes.
+    /// Processes one batch of the re-entries and retries that were queued while grants were paused (the quiet time).
+    /// Does nothing until that pause is over. Returns false if the server refuses writes.
     pub(super) fn resume_held_back(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         while self.steps > 0
             && let Some(&ticket) = self.waits.held_back.first()
@@ -95,7 +102,8 @@ impl<C: Client> Engine<C> {
         true
     }
 
-    /// Decides one held-back request. If its owner no longer holds the lock, it stays queued as an ordinary waiter.
+    /// Grants or refuses one re-entry or retry that was queued while grants were paused. If its owner no longer holds
+    /// the lock, the request stays queued as an ordinary waiter.
     fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
         let (lock, monotonic) = (name.as_lock(), now.monotonic.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {
@@ -120,7 +128,8 @@ impl<C: Client> Engine<C> {
         let Some(waiter) = self.waits.leave(ticket) else {
             return;
         };
-        // Only prompt a retry. If we added a hold now and the client never came back, nobody would release it.
+        // If no client is blocked on the request, only prompt it to retry. If we added a hold now and the client never
+        // came back, nobody would release that hold.
         if waiter.wait_state.unattended().is_some() {
             return notify(keys, &waiter);
         }

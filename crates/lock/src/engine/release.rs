@@ -64,7 +64,8 @@ impl<C: Client> Engine<C> {
         let done = match decision {
             Released::Ended(ended, remainder) => {
                 self.stats.releases += 1;
-                // Remember the release only if a retry could be recognised, by its token or request id.
+                // Remember the release only if a later retry could be matched to it: either this release names a token,
+                // or the acquire may have had a request id.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, monotonic);
@@ -82,7 +83,8 @@ impl<C: Client> Engine<C> {
                 Done::Yes
             }
             missed => {
-                // A retry of a successful release with the same token succeeds again.
+                // The owner does not hold the lock. Report success anyway if this request repeats an earlier,
+                // successful release of the same token.
                 let is_done = token
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
@@ -106,7 +108,8 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Counts a failed release or renewal as a lost lease, if it names a token that its owner has not released itself.
+    /// Called after a failed release or renewal. Increments `lost_leases` if the request named a token, unless the
+    /// owner is known to have released that token itself.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));

@@ -56,8 +56,8 @@ pub enum Wait<'a> {
     No,
     /// `BLOCK`: block the client until the lock is granted or the timeout expires.
     Block(Timeout),
-    /// `QUEUE`: keep a place in the queue while the client retries. With `poll` (`BLOCK`), also block the client for
-    /// that long.
+    /// `QUEUE`: keep the request in the queue for as long as the client retries it within every `keep_ms`. If `BLOCK`
+    /// was given too, `poll` is its timeout, and the client is also blocked for up to that long.
     Keep {
         keep_ms: u64,
         channel: Option<&'a [u8]>,

@@ -1,4 +1,5 @@
-//! Timer work: timeouts, expired leases, and lock keys that other commands changed.
+//! Timer work: timeouts, hand-overs after a lease expired or a key changed, watchdog renewals and deferred clean-up.
+//! Also resumes grants when a [quiet time](crate::quiet) ends.
 
 use super::{Engine, SLICE};
 use crate::delivery::Answer;
@@ -44,7 +45,7 @@ impl<C: Client> Engine<C> {
         next.is_some_and(|at| at <= now.monotonic.as_millis())
     }
 
-    /// Ends a slice of the waits that have timed out.
+    /// Ends one batch of the waits that have timed out, and replies to their blocked clients.
     pub fn time_out(&mut self, now: Now) {
         let mut steps = SLICE;
         while steps > 0
@@ -65,22 +66,25 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Ends the quiet time, and schedules a recheck of all queues.
+    /// Ends the pause on grants (the quiet time). If there was one, schedules a recheck of all queues, so that their
+    /// waiters get the free locks.
     pub fn end_quiet(&mut self) {
         if self.quiet.end() {
             self.waits.mark_all();
         }
     }
 
-    /// Pauses grants while this primary may have been replaced. `None` resumes them.
+    /// Sets or clears the reason to suspect that another primary has replaced this one. Grants are paused while it is
+    /// set, so clearing it schedules a recheck of all queues.
     pub fn set_doubt(&mut self, doubt: Option<Doubt>) {
         if mem::replace(&mut self.quiet.doubt, doubt).is_some() && doubt.is_none() {
             self.waits.mark_all();
         }
     }
 
-    /// Runs one slice of each kind of timer work, including hand-overs and watchdog renewals. Returns false if the
-    /// server refuses writes, in which case the caller should retry soon.
+    /// Runs one batch of each kind of timer work, including hand-overs and watchdog renewals. Timeouts are left to
+    /// [`time_out`](Self::time_out). Returns false if hand-overs must wait because the server refuses writes, in which
+    /// case the caller should retry soon.
     pub fn run_timers(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.has_redirected = false;
         if self.quiet.until().is_some() && self.quiet.left(now) == 0 {

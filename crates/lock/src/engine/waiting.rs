@@ -20,7 +20,8 @@ use crate::users::User;
 use std::rc::Rc;
 use std::{iter, mem};
 
-/// The number of expired unclaimed grants removed in one batch, chosen to take at most a millisecond.
+/// The maximum number of expired entries that one clean-up removes from `Engine::unclaimed`, chosen to take at most a
+/// millisecond.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
 /// A snapshot of a lock's state, taken when a request arrives.
@@ -41,7 +42,8 @@ impl Found {
     }
 }
 
-/// Picks the lock under which a wait is logged: the first held one, or else the first. `None` if `locks` is empty.
+/// Picks the lock and holder that the slow log reports for a wait. That is the first of `locks` that has a known
+/// holder, or the first lock if none has. Returns `None` if `locks` is empty.
 fn obstacle(locks: &[LockName], found: &[(Lock<'_>, Found)]) -> Option<Obstacle> {
     let mut all = locks
         .iter()
@@ -56,9 +58,10 @@ fn obstacle(locks: &[LockName], found: &[(Lock<'_>, Found)]) -> Option<Obstacle>
 /// How a request enters the queue.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Arrival {
-    /// The earlier queue position to resume, after an [unclaimed grant](crate::unclaimed) expired.
+    /// The queue position that the request had before. Set if it was granted the lock, but the lease expired before the
+    /// client [retried to collect it](crate::unclaimed).
     pub(super) rank: Option<Rank>,
-    /// Whether the owner already holds the lock, so that the request waits only for the quiet time to end.
+    /// Whether this is a re-entry or retry by the holder, queued only because grants are paused (the quiet time).
     pub(super) is_held_back: bool,
 }
 
@@ -113,7 +116,8 @@ impl<C: Client> Engine<C> {
         };
         let user = caller.with_user(|name| self.users.named(name));
         let client_id = caller.client_id();
-        // A request that resumes its earlier position passed these checks when it first arrived.
+        // Check for deadlocks and full queues. A request that returns to its earlier queue position skips both checks,
+        // since it passed them when it first arrived.
         if arrival.rank.is_none() {
             if !arrival.is_held_back {
                 let new_waiter = NewWaiter {
@@ -167,7 +171,8 @@ impl<C: Client> Engine<C> {
         Ok(outcome)
     }
 
-    /// Refuses a request that would wait for its own owner, directly or through a cycle.
+    /// Fails with `DEADLOCK` if the request would wait for a lock that its owner already holds, or would close a cycle
+    /// of owners that wait for each other.
     fn check_deadlock(
         &mut self,
         keys: &mut impl Keyspace,
@@ -315,7 +320,8 @@ impl<C: Client> Engine<C> {
         !self.undelivered.is_empty()
     }
 
-    /// Handles a demotion to replica: rejects all waiters and stops all watchdog renewals.
+    /// Handles a demotion to replica: rejects the blocked waiters, leaves the other waiters for the timer to reject,
+    /// and stops all watchdog renewals.
     pub fn demote(&mut self) {
         self.quiet = Quiet::default();
         self.undelivered.clear();
@@ -332,7 +338,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes a slice of the `QUEUE` waiters left over from a demotion, and notifies their clients.
+    /// Removes one batch of the `QUEUE` waiters left over from a demotion to replica, and notifies their clients.
     pub(super) fn drop_retired(&mut self, keys: &mut impl Keyspace) {
         if let Some(table) = self.retired.last_mut() {
             for waiter in iter::from_fn(|| table.take_any()).take(SLICE) {

@@ -11,15 +11,17 @@ use std::iter;
 
 const WRITES_REFUSED: &str = "the server refuses writes";
 
-/// How long after a stall the watchdog waits for the replicas to confirm this primary. Healthy replicas need two cron
-/// ticks.
+/// After the server has stalled, how long the watchdog waits for the replicas to confirm that they still follow this
+/// primary. Healthy replicas need two ticks of the server's cron for that.
 const CONFIRMATION_MS: u64 = 500;
 
-/// The retry interval while waiting for the replicas. Also the minimum lease that must remain after that wait.
+/// How often the watchdog retries a renewal during the wait of `CONFIRMATION_MS`. It waits only if at least this much
+/// of the lease would be left afterwards.
 const RETRY_MS: u64 = 100;
 
 impl<C: Client> Engine<C> {
-    /// Renews the watched leases that are due. A lost lock is never reacquired; its watch ends.
+    /// Renews one batch of the `WATCHDOG` leases that are due, after cleaning up from closed connections and demotions.
+    /// If an owner no longer holds its lock, the watch ends, and the lock is not reacquired.
     pub(super) fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
         for client in iter::from_fn(|| self.watches.take_abandoned()).take(SLICE) {
             keys.disconnect(client, "this server is a replica now");
@@ -41,7 +43,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Renews one lease, or finds that it is lost.
+    /// Renews one watched lease. Ends the watch if the owner no longer holds the lock, or if the server refuses writes
+    /// and there is no time left to retry.
     fn renew_one(&mut self, keys: &mut impl Keyspace, name: &LockName, watch: &Watch, now: Now) {
         let lock = name.as_lock();
         let owner = watch.owner.as_owner();
@@ -89,8 +92,9 @@ impl<C: Client> Engine<C> {
     /// Returns the delay in milliseconds before retrying a refused renewal, or `None` if the holder must be
     /// disconnected now.
     ///
-    /// The last third of the TTL is reserved for the holder to stop its work. The exception is a stall that has already
-    /// used part of that third, where a short wait can still save the lock.
+    /// Retries normally stop when a third of the TTL is left, so that the holder has time to stop its work. If the
+    /// server has just woken from a stall with less than that left, retries continue briefly, since the lock can still
+    /// be saved once the replicas respond.
     fn next_attempt(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
         if left_ms > watch.ttl.millis() / 3 {
             return Some(left_ms / 3);
@@ -154,8 +158,9 @@ mod tests {
     }
     use Fate::{ClosedAt, RenewedAt};
 
-    /// Simulates a watched lease that starts at time 0. The primary runs at the milliseconds in `runs`, and its
-    /// replicas confirm it at `confirmed_at`.
+    /// Simulates a watched lease that starts at time 0, and returns when it was first renewed or its connection was
+    /// closed. The primary runs only at the times in `runs`, in milliseconds. At `confirmed_at`, its replicas confirm
+    /// that they still follow it.
     fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
         let at = |ms| Now {
             wall: UnixMicros(ms * 1_000),
@@ -170,7 +175,7 @@ mod tests {
         (engine.watches).watch(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
         engine.quiet.heartbeat(true, at(0));
         runs.into_iter().find_map(|ms| {
-            // The module's timer can fire before the server's cron.
+            // Renew before the heartbeat, because on a real server the module's timer can fire before the cron.
             engine.renew_watched(&mut keys, at(ms));
             engine.quiet.heartbeat(true, at(ms));
             engine.set_doubt((ms < confirmed_at).then_some(Doubt::Unconfirmed));
@@ -203,7 +208,8 @@ mod tests {
         assert_eq!(fate(0..TTL, u64::MAX), Some(ClosedAt(4_222)));
     }
 
-    /// The second gap in `runs` is too short to count as a stall.
+    /// The holder is disconnected if its lease expires while the watchdog waits to retry a renewal. Here the lease
+    /// expires while the server pauses from 5,090 to 6,100 ms, which is too short to be detected as a stall.
     #[test]
     fn a_holder_is_told_of_a_lease_that_expired_during_the_wait() {
         let runs = (5_000..5_090).chain(6_100..2 * TTL);

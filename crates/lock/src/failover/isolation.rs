@@ -12,8 +12,8 @@ use crate::quiet::{Doubt, STALL_US, with_drift};
 use crate::time::{MonotonicMillis, Now};
 use std::mem;
 
-/// How often the primary samples its replication offset. An acknowledgement is fresh if it is past the older of the
-/// last two samples.
+/// How often a primary that may have been replaced samples its own replication offset. A replica's acknowledgement
+/// counts as recent only if its offset is higher than the older of the last two samples.
 const MARK_EVERY_MS: u64 = 1_000;
 
 /// A primary's view of its replication state.
@@ -27,12 +27,13 @@ pub struct Replication {
     pub needed: usize,
     /// Whether the server itself considers `min-replicas-to-write` met.
     pub has_majority: bool,
-    /// In a cluster, configuration epochs keep replicas from returning to an old primary.
+    /// Whether the server is a cluster node. If so, returning replicas are trusted, because configuration epochs keep
+    /// them from returning to a primary that was replaced.
     pub is_in_cluster: bool,
 }
 
 impl Replication {
-    /// Whether enough replicas are connected, responsive or not, for their acknowledgements to form a majority.
+    /// Whether enough replicas are connected to meet `min-replicas-to-write`, counting even those that do not respond.
     pub fn has_enough_connections(&self) -> bool {
         self.acknowledged.len() >= self.needed
     }
@@ -50,21 +51,23 @@ impl Replication {
 pub struct Isolation {
     state: State,
     has_had_two_replicas: bool,
-    /// Whether there may be servers that never connected to this primary. Set at start and promotion, and cleared by
-    /// `LOCK.QUIET END` or an accepted proof.
+    /// Whether the deployment may have servers that never connected to this primary. Set at start and at promotion.
+    /// Cleared by `LOCK.QUIET END`, or when the old primary's failover [`Proof`](super::Proof) is accepted.
     may_have_unseen_servers: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
-    /// The server has had no majority in its current role, or lost it without any risk of being replaced.
+    /// The server has not yet met `min-replicas-to-write` as a primary, or it lost its replicas in a situation where no
+    /// other server can have replaced it.
     #[default]
     Unconnected,
     Connected(Contact),
     Isolated(Break),
 }
 
-/// A moment at which the primary had its majority.
+/// A moment at which the primary met `min-replicas-to-write`, and the replication position that enough replicas had
+/// acknowledged by then.
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     at: Now,
@@ -78,19 +81,22 @@ struct Break {
     is_in_cluster: bool,
     /// How many replicas have connected that may have followed another primary.
     strangers: usize,
-    /// Whether a trusted replica has reconnected since the last `review`.
+    /// Whether a replica that cannot have followed another primary has reconnected since the last call of `review`.
     has_just_returned: bool,
     /// Two recent offsets of the primary, the older one first.
     marks: [u64; 2],
     marked_at: Now,
-    /// When any other primary's leases will have expired: one quiet time after this primary regained its majority.
+    /// When all leases that another primary could have granted will have expired. That is `quiet_ms` after enough
+    /// replicas returned to this primary.
     safe_at: Option<MonotonicMillis>,
 }
 
 impl Isolation {
-    /// Returns why this primary must not grant locks, if there is a reason. Call it several times a second, and
-    /// whenever a replica connects or disconnects. While it returns a doubt, the caller must keep writing to the
-    /// replicas and report [their sync requests](Self::asked_to_sync).
+    /// Updates the state from `seen`. Returns a [`Doubt`] if this primary may have been replaced, and so must not grant
+    /// locks.
+    ///
+    /// Call it several times a second, and whenever a replica connects or disconnects. While it returns `Some`, the
+    /// caller must keep writing to the replicas and report [their sync requests](Self::asked_to_sync).
     pub fn review(
         &mut self,
         seen: &Replication,
@@ -128,7 +134,8 @@ impl Isolation {
     }
 
     fn may_be_replaced(&self, contact: Contact, seen: &Replication, now: Now) -> bool {
-        // With only two servers, a promoted replica would have no replica of its own, and so could not write.
+        // With only two servers, this primary cannot be replaced unnoticed: the promoted replica would have no replica
+        // of its own, so `min-replicas-to-write` would keep it from writing.
         let is_one_of_two = seen.needed == 1
             && !(self.has_had_two_replicas && Rule::ThirdServer.applies())
             && !(self.may_have_unseen_servers && Rule::UnseenServer.applies());
@@ -156,12 +163,14 @@ impl Isolation {
         self.may_have_unseen_servers = true;
     }
 
-    /// Records that an operator or a proof ended the quiet time, which rules out unseen servers.
+    /// Stops assuming that there may be servers that never connected to this primary. Call it when an operator runs
+    /// `LOCK.QUIET END`, or when the old primary's failover [`Proof`](super::Proof) is accepted.
     pub fn vouched_for(&mut self) {
         self.may_have_unseen_servers = false;
     }
 
-    /// Clears any doubt, because the server is no longer a primary that needs replicas, or on an operator's command.
+    /// Drops any suspicion that this primary was replaced. Call it when the server stops being a primary that needs
+    /// replicas, or when an operator tells it to resume granting.
     pub fn reset(&mut self) {
         self.state = State::Unconnected;
     }
@@ -189,9 +198,12 @@ impl Break {
         }
     }
 
-    /// Whether a returning replica cannot have followed another primary. If it had, it would carry that primary's
-    /// replication id, unless it restarted from a snapshot. An old snapshot shows in its low offset. The time limit
-    /// covers a snapshot taken just before contact was lost.
+    /// Whether it is certain that a replica which reconnects at position `from` has not followed another primary
+    /// meanwhile.
+    ///
+    /// A replica that did would report the other primary's replication id, unless it has since restarted from a
+    /// snapshot. The offset check detects an old snapshot. A snapshot taken just before contact was lost passes that
+    /// check, so the replica must also return within `quiet_ms`, before another primary can start granting.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())
@@ -199,7 +211,8 @@ impl Break {
             && (elapsed_ms(at, now) < self.quiet_ms || !Rule::ShortBreak.applies())
     }
 
-    /// Returns the current doubt, or `None` once the primary may grant again.
+    /// Checks whether enough trusted replicas have returned. Returns the reason why grants must stay paused, or `None`
+    /// once the primary may grant again.
     fn review(&mut self, seen: &Replication, now: Now) -> Option<Doubt> {
         let has_stalled = is_stall(self.marked_at, now);
         if has_stalled || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
@@ -210,8 +223,8 @@ impl Break {
         if (has_stalled || !seen.has_majority) && Rule::WholeQuietTime.applies() {
             self.safe_at = None;
         }
-        // If only one replica is needed, a trusted replica's sync request is proof enough. That saves waiting for an
-        // acknowledgement.
+        // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
+        // request is enough to resume granting. That saves waiting for an acknowledgement.
         let is_back =
             mem::take(&mut self.has_just_returned) && seen.needed == 1 && self.strangers == 0;
         let are_enough = self.are_following(seen.needed.saturating_add(self.strangers), seen);

@@ -1,9 +1,11 @@
 //! Decides whether a primary knows every lock that is held, and so may grant locks.
 //!
-//! A primary that lost contact with its replicas may have been replaced; [`Isolation`] detects that. After a planned
-//! failover, a [`Proof`] from the old primary ends the new primary's quiet time. The reasoning is that a primary
-//! outside a quiet time knows every lock. If its successor has its whole replication history, and no third server can
-//! have granted in between, the successor knows them too. See `docs/contributing/design/failover.md`.
+//! A primary that lost contact with its replicas may have been replaced; [`Isolation`] detects that.
+//!
+//! A newly promoted primary pauses grants (the quiet time), in case it is missing locks. After a planned failover, a
+//! [`Proof`] from the old primary ends that pause early. The reasoning is that a primary outside a quiet time knows
+//! every lock. If its successor has its whole replication history, and no third server can have granted in between, the
+//! successor knows them too. See `docs/contributing/design/failover.md`.
 
 mod isolation;
 #[cfg(test)]
@@ -21,17 +23,19 @@ use crate::quiet::Quiet;
 use crate::time::Now;
 use rule::Rule;
 
-/// The limit on a proof's age plus the clock offset between the old and the new primary. An inherited lease can expire
-/// this much too early.
+/// The maximum difference between the timestamp in the old primary's [`Proof`] and the new primary's clock. The
+/// difference includes both the proof's age and the offset between the clocks. A lease from the old primary can expire
+/// this much too early on the new one.
 const MAX_CLOCK_OFFSET_MS: u64 = 500;
 
-/// The state of a server's last role change. It is never persisted, because an old file could be loaded again later.
+/// What a server remembers of its last promotion or demotion, in order to issue or verify a [`Proof`]. It is never
+/// persisted, because a server could later load an outdated file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Failover {
     pub isolation: Isolation,
     /// Whether this server has been in sync with a primary since it started.
     has_synced: bool,
-    /// When this primary last had its majority.
+    /// When this primary last had enough replicas to meet `min-replicas-to-write`.
     majority_at: Option<Now>,
     demotion: Option<Result<Demotion, Rejection>>,
     promotion: Option<Promotion>,
@@ -50,7 +54,7 @@ struct Demotion {
 struct Promotion {
     at: Now,
     max_gap_ms: u64,
-    /// The time from the promotion until the server first had its majority.
+    /// The time from the promotion until the server first met `min-replicas-to-write`, or `None` if it has not yet.
     gap_ms: Option<u64>,
 }
 
@@ -59,37 +63,41 @@ struct Promotion {
 pub struct OldPrimary {
     pub end: Position,
     pub highest_token: u64,
-    /// Whether it was in a quiet time. A [doubt](crate::quiet::Doubt) does not count, since a primary loses its
-    /// replicas in every failover.
+    /// Whether the server had paused grants because it might be missing locks (the quiet time). A pause that is only
+    /// due to [losing its replicas](crate::quiet::Doubt) does not count, since that happens in every failover.
     pub is_quiet: bool,
     pub has_max_ttl: bool,
-    /// Whether it was demoted inside `MULTI`. The writes of that transaction are not yet included in the offset.
+    /// Whether the server was demoted inside `MULTI`. If so, the offset in `end` does not include the writes of that
+    /// transaction.
     pub is_in_transaction: bool,
 }
 
-/// The promoted primary that verifies a proof.
+/// The replication state of a newly promoted primary, against which the old primary's [`Proof`] is verified.
 #[derive(Clone, Copy, Debug)]
 pub struct NewPrimary {
     pub id: ReplicationId,
-    /// Its position in the old primary's replication stream when it was promoted.
+    /// The position that this server had reached in the old primary's replication stream when it was promoted.
     pub inherited: Position,
 }
 
-/// The settings that determine how soon a third primary could grant. They are assumed equal on all servers.
+/// The settings that determine how soon another server could grant locks if it were promoted. They are assumed to be
+/// the same on all servers.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub quiet_ms: u64,
-    /// How long a primary keeps counting a replica that has left.
+    /// How long a replica that has stopped responding still counts towards `min-replicas-to-write`.
     pub lag_ms: u64,
     pub needed_replicas: u64,
 }
 
 impl Timing {
-    /// The longest safe gap between the old primary losing its majority and the new primary gaining one.
+    /// How long a failover may take before a third server could have been promoted and granted locks. It is measured
+    /// from when the old primary last met `min-replicas-to-write` until the new primary first does.
     ///
-    /// If more than one replica is needed, the other servers can form a majority under a third primary. Its quiet time
-    /// can start `lag_ms` before the old primary notices, and it can keep granting for `lag_ms` after its replicas have
-    /// joined the new primary.
+    /// The limit is normally `quiet_ms`, for which any promoted server pauses grants. If more than one replica is
+    /// needed, the remaining servers are enough to support a third primary, and `lag_ms` is subtracted twice. That
+    /// primary's pause can start `lag_ms` before the old primary notices, and it can keep granting for `lag_ms` after
+    /// its replicas have joined the new primary.
     fn max_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && Rule::LagMargin.applies() {
             self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))
@@ -100,7 +108,8 @@ impl Timing {
 }
 
 impl Failover {
-    /// Records that this primary has enough replicas to write. Call it several times a second while that is true.
+    /// Records that this primary has enough replicas to write. Call it several times a second while that is true. Does
+    /// nothing if the replica count may be stale, as after a stall.
     pub fn saw_majority(&mut self, quiet: Quiet, now: Now) {
         let may_be_stale = quiet.is_recovering_from_stall(now) || self.isolation.is_in_doubt();
         if may_be_stale && Rule::FreshMajority.applies() {
@@ -140,7 +149,8 @@ impl Failover {
         }
     }
 
-    /// Records the replication id that this replica now follows.
+    /// Reports the replication id that this replica now follows. The first new id after a demotion is recorded as this
+    /// server's successor.
     pub fn follows(&mut self, id: ReplicationId, now: Now) {
         if let Some(Ok(demotion)) = &mut self.demotion
             && id != demotion.end.id
@@ -150,7 +160,7 @@ impl Failover {
         }
     }
 
-    /// The proof for this server's successor.
+    /// Builds the [`Proof`] with which this demoted primary's successor can verify that it has every lock.
     pub fn proof(&self, now: Now) -> Result<Proof, Rejection> {
         let demotion = self.demotion.ok_or(Rejection::NotDemoted)??;
         let (successor, since) = demotion.successor.ok_or(Rejection::NotFollowing)?;
@@ -163,7 +173,8 @@ impl Failover {
         })
     }
 
-    /// Verifies a proof. On success the quiet time may end, and later tokens exceed the old primary's.
+    /// Verifies the old primary's `proof` that this server has every lock. On success, the caller may resume granting
+    /// at once, and `fence` has been raised so that later tokens exceed the old primary's.
     pub fn accept(
         &mut self,
         proof: &Proof,
@@ -179,7 +190,8 @@ impl Failover {
         Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
 
         Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
-        // The old and the new primary's gaps overlap, so their sum bounds the total without comparing their clocks.
+        // Bound the time for which neither primary had enough replicas. Each server measured its own part of that time.
+        // The two parts overlap, so their sum is an upper bound that needs no comparison of clocks.
         let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
         let max_ms = promotion.max_gap_ms;
         Rule::ShortGap.require(gap_ms < max_ms, Rejection::TooSlow { gap_ms, max_ms })?;
@@ -203,8 +215,9 @@ impl Failover {
     }
 }
 
-/// Whether a primary that restarts with a complete AOF knows every lock. It does not if it needs replicas outside a
-/// cluster: one of them may have been promoted while it was down.
+/// Whether a primary that restarts with a complete AOF can assume that it knows every lock. This is false for a primary
+/// that has `min-replicas-to-write` set and is not in a cluster, because one of its replicas may have been promoted
+/// while it was down.
 pub fn trusts_own_file(needed_replicas: u64, is_in_cluster: bool) -> bool {
     needed_replicas == 0 || is_in_cluster || !Rule::RestartedPrimary.applies()
 }

@@ -1,4 +1,5 @@
-//! The failover proof and its text format. Servers of different releases exchange it during an upgrade.
+//! The [`Proof`] that lets a new primary grant locks right after a planned failover, and its text format. The format
+//! must stay stable, since servers of different releases exchange it during an upgrade.
 
 use crate::time::UnixMicros;
 use std::fmt;
@@ -10,7 +11,7 @@ const FORMAT: &str = "p1";
 pub struct ReplicationId([u8; 40]);
 
 impl ReplicationId {
-    /// The id that a server reports when it has no such history.
+    /// The all-zero id, which a server reports when it has no previous replication history.
     pub const NONE: Self = Self([b'0'; 40]);
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -35,10 +36,11 @@ pub struct Proof {
     /// The old primary's replication position at its demotion.
     pub(super) end: Position,
     pub(super) successor: ReplicationId,
-    /// The time from the old primary's last majority until it followed the successor.
+    /// The time from when the old primary last met `min-replicas-to-write` until it began to replicate from its
+    /// successor.
     pub(super) gap_ms: u64,
     pub(super) highest_token: u64,
-    /// When the proof was handed out.
+    /// The old primary's wall time when it issued the proof.
     pub(super) time: UnixMicros,
 }
 

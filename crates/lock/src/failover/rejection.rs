@@ -1,6 +1,7 @@
-//! Why a server has no proof, or does not accept one.
+//! The reasons why an old primary cannot issue a failover [`Proof`](super::Proof), or a new primary rejects one.
 
-/// Why a proof is unavailable or invalid. The error reply is the [code](Self::code) followed by the `Display` text.
+/// Why a failover [`Proof`](super::Proof) is unavailable or invalid. The error reply is the [code](Self::code) followed
+/// by the `Display` text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error(
@@ -36,7 +37,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// The error code, which says whether a fresh proof may succeed.
+    /// The code of the error reply: `TRYAGAIN` if another attempt may succeed, and `NOPROOF` otherwise.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotFollowing | Self::NoMajority | Self::Clocks(_) => "TRYAGAIN",

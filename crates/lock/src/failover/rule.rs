@@ -38,7 +38,7 @@ thread_local! {
 }
 
 impl Rule {
-    /// Always true outside of unit tests.
+    /// Whether this rule is enforced. Only the model tests ever disable a rule.
     pub(super) fn applies(self) -> bool {
         #[cfg(test)]
         let removed = REMOVED.get();

@@ -25,7 +25,8 @@ use std::rc::Rc;
 
 const LOCKS: u8 = 3;
 const OWNERS: [&str; 5] = ["a", "b", "c", "d", "e"];
-/// The longest TTL that a generated request has. Some `QUEUE` keep times are longer.
+/// The longest TTL of a generated request, which also serves as `lock.max-ttl`. Some generated `QUEUE` durations are
+/// longer, so that capping a lease is tested too.
 const MAX_TTL: u64 = 39;
 const LIMITS: Limits = Limits {
     total: 9,
@@ -91,7 +92,7 @@ pub enum Op {
     SetClock(i16),
     /// Whole databases are emptied.
     Flush,
-    /// Starts a quiet time of this many milliseconds, as after a promotion.
+    /// Pauses grants for leases of up to this many milliseconds, as a server does after a promotion (the quiet time).
     Quiet(u16),
 }
 
@@ -401,9 +402,9 @@ struct ModelWaiter {
     until: Option<u64>,
     /// For `QUEUE` with `BLOCK`: when the client is unblocked.
     poll: Option<u64>,
-    /// The queue position, which is the number of the waiter's first request.
+    /// The queue position. It is the `id` with which the request first joined the queue, and retries do not change it.
     rank: u32,
-    /// Whether this is a re-entry or a retry that arrived in a quiet time.
+    /// Whether this is a re-entry or retry by the holder, queued only because grants are paused (the quiet time).
     is_held_back: bool,
 }
 
@@ -431,21 +432,21 @@ type RequestKey = (u8, &'static str, u8);
 #[derive(Clone, Default)]
 struct Model {
     holders: BTreeMap<u8, Vec<ModelHolder>>,
-    /// In order of arrival.
+    /// The waiters of all locks, in order of arrival.
     waiters: Vec<ModelWaiter>,
     told: Vec<Delivered>,
     grants: u32,
-    /// The grant number of each request with an id.
+    /// For each request with a `REQID`, the sequence number of its grant or withdrawal.
     requests: BTreeMap<RequestKey, u32>,
     /// The `(lock, grant)` pairs that were released or withdrawn. A retry of these gets `ENDED`.
     ended: BTreeSet<(u8, u32)>,
-    /// The deadline for claiming each grant to a `QUEUE` waiter.
+    /// For each grant to a `QUEUE` waiter, by grant number: the time by which the client must retry to collect it.
     unclaimed: BTreeMap<u32, u64>,
     /// The grant number and queue position of `QUEUE` waiters whose lease was capped at `MAX_TTL`.
     ranks: BTreeMap<RequestKey, (u32, u32)>,
     wall: i64,
     monotonic: u64,
-    /// The end of the quiet time.
+    /// The monotonic time until which grants are paused (the quiet time).
     quiet_until: u64,
 }
 
@@ -485,8 +486,10 @@ impl Model {
         }
     }
 
-    /// Applies the request as a retry or re-entry of its owner's hold, and returns whether it was one. With
-    /// `knows_all`, any earlier request id marks a retry, not just the id stored in the lock.
+    /// Grants the request if it is a retry or a re-entry by an owner that holds the lock, and returns whether it did.
+    ///
+    /// A retry is recognised by the request id stored in the lock. If `knows_all` is set, the ids of the hold's earlier
+    /// requests are recognised too.
     fn try_again(&mut self, params: &Params, ttl: i64, knows_all: bool) -> bool {
         let [lock] = params.locks.as_slice() else {
             return false;
@@ -592,8 +595,8 @@ impl Model {
         self.clone().try_again(params, params.ttl, true)
     }
 
-    /// Grants the requests that a quiet time held back. A `QUEUE` waiter without a blocked client is only prompted to
-    /// retry.
+    /// Once grants are no longer paused, grants the re-entries and retries that were queued during the pause. A `QUEUE`
+    /// waiter without a blocked client is only prompted to retry.
     fn resume(&mut self) {
         while !self.is_quiet()
             && let Some(place) = self.waiters.iter().position(|waiter| waiter.is_held_back)
@@ -652,7 +655,8 @@ impl Model {
         })
     }
 
-    /// Whether waiting would deadlock. With `gives_up`, detects only an owner that would wait for its own lock.
+    /// Whether waiting would deadlock. `gives_up` models a search that ran out of steps, which detects only an owner
+    /// that would wait for its own lock.
     fn is_deadlock(&self, params: &Params, gives_up: bool) -> bool {
         let holds = |lock: &u8| {
             self.of(*lock)
@@ -804,7 +808,8 @@ impl Model {
         }
     }
 
-    /// Milliseconds until the next expiry, timeout or end of a quiet time.
+    /// Milliseconds until the next event that affects a waiter: a lease expires, a wait times out, or a pause on grants
+    /// ends.
     fn next_event(&self) -> Option<u64> {
         let quiet_left = self.quiet_until.saturating_sub(self.monotonic);
         let leases = (0..LOCKS)
@@ -845,8 +850,8 @@ impl Pair {
             Op::Ask(params) => {
                 self.wanted.insert(id, params.locks.clone());
                 let reply = self.server.ask(id, &params, now);
-                // A search with a small budget may miss a cycle, but the model must confirm every cycle that it
-                // reports.
+                // With a lowered step limit, the engine may miss a deadlock. But the model must confirm every deadlock
+                // that the engine does report.
                 let is_short = self.server.engine.max_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
                 prop_assert_eq!(reply, self.model.ask(id, params, gives_up));
@@ -1010,7 +1015,8 @@ impl Pair {
             let queue: Vec<u64> = queue.map(|waiter| waiter.client_id.0).collect();
             let expected = self.model.queue(lock).map(|waiter| waiter.id.into());
             prop_assert_eq!(&queue, &expected.collect::<Vec<u64>>());
-            // A lock with waiters may be free only in a quiet time, or if its first waiter needs other locks too.
+            // A lock with waiters may be free only while grants are paused, or if its first waiter needs other locks
+            // too.
             let head = self.model.queue(lock).next();
             let wants_one = head.is_some_and(|head| head.params.locks.len() == 1);
             let may_be_free = !wants_one || self.model.is_quiet();
@@ -1106,8 +1112,9 @@ mod tests {
         }
     }
 
-    /// A history with a stale cache entry, which random histories almost never produce. The deadlock search for "c"
-    /// caches "a" as a waiting holder of lock 0. Then "a" releases that lock and triggers another search.
+    /// Builds a history that leaves a stale entry in the deadlock search's cache, which random histories almost never
+    /// do. The search for "c" caches that "a" holds a share of lock 0 and is waiting. Then "a" releases that share, and
+    /// its next request starts another search.
     fn a_waiting_reader_releases_its_share() -> Vec<Op> {
         let ask = |owner, lock, mode| {
             let (locks, wait_kind) = (vec![lock], WaitKind::Block(None));
@@ -1142,8 +1149,8 @@ mod tests {
         }
     }
 
-    /// The server's cached clock can lag, so a key may still exist after its lease has expired by our clock. The lock
-    /// must be rechecked once per timer run, not in a loop.
+    /// A lock whose key still exists after its lease has expired is rechecked once per timer run, not in an endless
+    /// loop. Such a key can exist because the server's cached clock lags behind the module's.
     #[test]
     fn an_expired_lease_that_the_server_still_shows_is_due_again_and_not_over_and_over() {
         let mut server = Server::default();
@@ -1165,7 +1172,8 @@ mod tests {
         assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
-    /// A quiet time blocks new grants, but existing holders keep their locks and can release them.
+    /// While grants are paused (the quiet time), a holder keeps its lock and can release it, but no waiter gets it.
+    /// When the pause ends, the waiters get the lock in order of arrival.
     #[test]
     fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
         let mut server = Server::default();
@@ -1219,7 +1227,7 @@ mod tests {
         assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
-    /// Lowering `lock.max-ttl` also affects requests that are already waiting.
+    /// A waiting request is refused if `lock.max-ttl` was lowered below its TTL while it waited.
     #[test]
     fn nobody_is_granted_a_lock_for_longer_than_allowed() {
         let mut server = Server::default();
@@ -1236,7 +1244,7 @@ mod tests {
         assert!(server.keys.keys.is_empty());
     }
 
-    /// Waiters are served first, even if a new request arrives before the timer notices the expiry.
+    /// An expired lock goes to its waiter, even if a new request arrives before the timer has noticed the expiry.
     #[test]
     fn a_command_passes_on_what_is_free_before_it_looks() {
         let mut server = Server::default();
@@ -1256,7 +1264,8 @@ mod tests {
         assert_eq!(server.told(), [Delivered::Granted(2)]);
     }
 
-    /// A place expires with its keep time, even if the timer has not removed it yet.
+    /// A `QUEUE` request that is not retried in time loses its queue position, even if the timer has not removed it
+    /// yet.
     #[test]
     fn a_place_that_nobody_asks_for_in_time_is_worth_nothing() {
         let kept = |owner, keep_ms| Params {
@@ -1385,8 +1394,8 @@ mod tests {
         assert!(server.keys.keys.is_empty());
     }
 
-    /// An undelivered grant to a `QUEUE` waiter normally gets a lease of its keep time. That must not shorten the lease
-    /// of another hold that the owner did receive.
+    /// An owner is granted two holds at once, but the reply to its `QUEUE` request is lost. The lease must stay
+    /// unchanged, because the other hold relies on it. With a single hold, it would be cut to the `QUEUE` duration.
     #[test]
     fn a_grant_that_reaches_nobody_leaves_the_lease_of_a_reentry() {
         let reentrant = |request, ttl, wait_kind| Params {
@@ -1419,7 +1428,9 @@ mod tests {
         );
     }
 
-    /// There are more undelivered grants than fit in one slice, so this one is still pending when its retry arrives.
+    /// A grant whose reply was lost is not undone if a retry of the request receives it first. The test loses 40
+    /// replies, more than the engine undoes in one batch, so that the first reader's grant still exists when its retry
+    /// arrives.
     #[test]
     fn a_hold_stays_when_a_copy_of_its_request_was_told_of_it() {
         let mut server = Server::default();
@@ -1539,7 +1550,8 @@ mod tests {
         engine.renew(keys, lock, &lease, at(0), &caller)
     }
 
-    /// The limit exists because a release removes all watches of its hold in one step.
+    /// At most 100 connections can ask the watchdog to renew the same hold. This is limited because a release removes
+    /// all of those watches in one step.
     #[test]
     fn a_hold_is_watched_by_a_limited_number_of_connections() {
         let mut server = Server::default();
@@ -1619,7 +1631,7 @@ mod tests {
         }
     }
 
-    /// 100 renewals take several slices, so `is_behind` must stay true until all are done.
+    /// `is_behind` stays true until all due watchdog renewals are done, even if they take several timer runs.
     #[test]
     fn leases_are_renewed_until_none_is_left_to_renew() {
         let mut server = Server::default();
@@ -1645,7 +1657,8 @@ mod tests {
         assert_eq!(server.engine.stats.watchdog_renewals, 100);
     }
 
-    /// Each waiter is within the watch limit when it arrives, so the limit must be rechecked at the grant.
+    /// `lock.max-watches-per-user` is enforced when a waiter is granted its lock. A check on arrival is not enough: all
+    /// three waiters pass it, because the user has no watches yet.
     #[test]
     fn no_more_leases_are_watched_than_allowed_when_many_are_granted_at_once() {
         let mut server = Server::default();
@@ -1682,7 +1695,8 @@ mod tests {
         assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
     }
 
-    /// A `QUEUE` request works without blocking, and holders need free connections to release their locks.
+    /// When too many clients are blocked, a request with `QUEUE` and `BLOCK` is queued without blocking its client.
+    /// That leaves connections available for holders to release their locks.
     #[test]
     fn a_place_is_kept_without_a_connection_when_too_many_are_blocked() {
         let mut server = Server::default();
@@ -1703,7 +1717,7 @@ mod tests {
         assert_eq!(server.ask(5, &kept("c"), at(10)), Reply::Waits);
     }
 
-    /// The release itself hands over one slice of locks, and the timer hands over the rest.
+    /// Releasing 100 locks in one command serves only the first `SLICE` waiters at once. The timer serves the rest.
     #[test]
     fn a_release_of_many_locks_passes_them_on_in_slices() {
         const COUNT: u8 = 100;
@@ -1737,7 +1751,8 @@ mod tests {
         }
     }
 
-    /// The limit exists because an owner's re-entrant requests are all granted in one step.
+    /// One owner can queue at most 100 re-entrant requests for a lock, and other owners can still queue after that.
+    /// This is limited because all of those requests are granted in one step.
     #[test]
     fn an_owner_has_a_limited_number_of_requests_for_one_lock() {
         let mut server = Server::default();
@@ -1762,7 +1777,7 @@ mod tests {
         assert_eq!(server.ask(201, &other, at(0)), Reply::Waits);
     }
 
-    /// Queue order is preserved across slices.
+    /// A release lets 600 waiting readers in. They are granted in several batches, and in order of arrival.
     #[test]
     fn many_are_granted_in_slices() {
         let mut server = Server::default();

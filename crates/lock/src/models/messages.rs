@@ -117,7 +117,7 @@ fn owner(name: &str) -> Owner<'_> {
     Owner::new(name.as_bytes()).expect("in range")
 }
 
-/// One of the last four items.
+/// Picks one of the last four items, depending on `choice`. Returns `None` if there are too few items for that choice.
 fn recent<T: Clone>(items: &[T], choice: u8) -> Option<T> {
     items.iter().rev().nth(usize::from(choice % 4)).cloned()
 }
@@ -152,7 +152,8 @@ impl World {
             0..7 => self.send(client, choice),
             7..9 => {
                 if let Some((client, copy)) = recent(&self.requests, choice) {
-                    // Even a duplicate with a shorter TTL must not shorten an announced lease.
+                    // Sometimes halve the duplicate's TTL. Even then it must not shorten a lease that a Pub/Sub message
+                    // has already promised to the client.
                     let ttl = copy.ttl >> (who % 2);
                     self.acquire(client, Call { ttl, ..copy });
                 }

@@ -33,8 +33,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Records that an owner released its last hold. The token is the grant's timestamp, so no state is needed while a
-    /// lock is held.
+    /// Records how long a lock was held, when its owner releases the last hold. The duration is computed from the
+    /// token, which is the grant's timestamp, so the start time need not be stored.
     pub fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
         let held_ms = age_ms(token, now);
         if !self.long_held.matches(lock.key) {

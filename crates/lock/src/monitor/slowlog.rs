@@ -10,8 +10,8 @@ use crate::time::{Now, UnixMillis};
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 
-/// Longer keys are not logged. Storing them would make the log's memory unbounded, and a truncated key could not be
-/// checked against the reader's ACL.
+/// The length of the longest key that is logged. Storing longer keys would make the log's memory unbounded, and a
+/// truncated key could not be checked against the reader's ACL.
 const MAX_KEY_LEN: usize = 1_024;
 
 /// The kind of a slow log entry.
@@ -46,7 +46,7 @@ pub struct Entry {
 /// A bounded log of recent events, with one ring buffer per kind.
 #[derive(Debug, Default)]
 pub struct SlowLog {
-    /// Newest first.
+    /// The entries of each kind of event, newest first.
     rings: BTreeMap<Event, VecDeque<Entry>>,
     max_len: usize,
     last_id: u64,

@@ -54,7 +54,8 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Clears the first waiter's cached count of the queues it heads, since a returning waiter may move ahead of it.
+    /// Makes the lock's first waiter forget in which queues it is known to be first. This is needed when another waiter
+    /// returns to its earlier position, which may be further ahead.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
@@ -66,7 +67,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Removes a waiter from its queues. Returns `None` if it is no longer waiting.
     ///
-    /// Schedules a recheck of each queue that it headed, since the next waiter may now get the lock.
+    /// Schedules a recheck of each lock for which it was first in line, since the next waiter may now get that lock.
     pub fn leave(&mut self, ticket: Ticket) -> Option<Waiter<C>> {
         let locks = self.waiters.get(&ticket)?.locks.clone();
         let headed: Locks = locks
@@ -80,8 +81,8 @@ impl<C: Client> WaitTable<C> {
         Some(entry.waiter)
     }
 
-    /// Detaches a blocked client. A `BLOCK` waiter leaves the queue, while a `QUEUE` waiter stays for its keep time.
-    /// Returns the client, and whether the waiter stays.
+    /// Detaches a blocked client from its waiter. A `BLOCK` waiter leaves the queue, while a `QUEUE` waiter stays for
+    /// another `keep_ms`, so that the client can retry. Returns the client, and whether the waiter stays.
     pub fn client_gone(&mut self, handle: C::Handle, now: MonotonicMillis) -> Option<(C, bool)> {
         let ticket = *self.blocked.get(&handle)?;
         if let Some(client) = self.end_poll(ticket, now) {
@@ -91,8 +92,8 @@ impl<C: Client> WaitTable<C> {
         Some((client, false))
     }
 
-    /// Takes the blocked client of a `QUEUE` waiter, and restarts the keep time. Returns `None` if there is no such
-    /// client.
+    /// Detaches and returns the client that is blocked on a `QUEUE` waiter. The waiter stays queued for another
+    /// `keep_ms`. Returns `None` if there is no such client.
     pub(super) fn end_poll(&mut self, ticket: Ticket, now: MonotonicMillis) -> Option<C> {
         self.change_wait(ticket, |waiter| {
             let WaitState::Kept(kept) = &mut waiter.wait_state else {
@@ -204,8 +205,9 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Returns the waiter's lock at index `looked_at`, or `None` past the last. The order is rotated to start at the
-    /// lock last [found held](WaitTable::found_held), which is the most likely to be held still.
+    /// Returns the next of a waiter's locks to check, given that `looked_at` of them have been checked, or `None` if
+    /// all have. The order starts at the lock that was last [found held](WaitTable::found_held), since that one is the
+    /// most likely to be held still.
     pub fn wanted(&self, ticket: Ticket, looked_at: usize) -> Option<&LockName> {
         let entry = self.waiters.get(&ticket)?;
         let len = entry.locks.len();
@@ -213,7 +215,8 @@ impl<C: Client> WaitTable<C> {
         entry.locks.get(index).filter(|_| looked_at < len)
     }
 
-    /// Records that the lock which [`wanted`](Self::wanted) returned for `looked_at` is held.
+    /// Records that the lock which [`wanted`](Self::wanted) returned for the index `looked_at` is held, so that the
+    /// next scan of the waiter's locks starts there.
     pub fn found_held(&mut self, ticket: Ticket, looked_at: usize) {
         if let Some(entry) = self.waiters.get_mut(&ticket) {
             let len = entry.locks.len().max(1);
@@ -251,7 +254,7 @@ impl<C: Client> WaitTable<C> {
         Some(*entry)
     }
 
-    /// Updates the `long` index after a queue's length has changed.
+    /// Updates `self.long`, the index of queues by length, after a queue's length has changed.
     fn note_len(&mut self, name: &LockName, before: usize, after: usize) {
         let class = |len: usize| len.checked_ilog2().filter(|class| *class > 0);
         let (before, after) = (class(before), class(after));

@@ -40,8 +40,9 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Caches the lease's deadline, and schedules a recheck for then. An earlier recheck is kept, since it will see the
-    /// new deadline. Frequent renewals therefore need no rescheduling.
+    /// Caches the deadline of a contended lock's lease, and schedules a recheck of the lock for that time. If a recheck
+    /// is already scheduled for an earlier time, it is kept instead, and will find the new deadline. Frequent renewals
+    /// therefore need no rescheduling.
     pub fn note_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
         let Some(queue) = self.queue_mut(name) else {
             return;
@@ -75,7 +76,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Cancels the scheduled check of a lock, because it is being checked.
+    /// Cancels a lock's pending immediate recheck, because the caller is checking the lock now.
     pub(super) fn unmark(&mut self, name: &LockName) {
         if !self.marked.is_empty()
             && let Some(mark) = self.queue_mut(name).and_then(|queue| queue.mark.take())
@@ -96,7 +97,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Schedules a recheck of every contended lock, for example after `FLUSHDB` or a quiet time.
+    /// Schedules a recheck of every contended lock, for example after `FLUSHDB` or when grants resume after a pause.
     pub fn mark_all(&mut self) {
         match &mut self.sweep {
             Some(sweep) => sweep.is_outdated = true,
@@ -112,7 +113,8 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Advances the sweep that `mark_all` started by at least `count` locks, or to its end.
+    /// Continues the pass over all waiters that `mark_all` started. Schedules rechecks for at least `count` more of
+    /// their locks, or for all that remain.
     fn advance_sweep(&mut self, count: usize) {
         let Some(sweep) = self.sweep else {
             return;
@@ -136,7 +138,7 @@ impl<C: Client> WaitTable<C> {
         };
     }
 
-    /// When the next recheck, timeout or orphan check is due.
+    /// When the timer must next fire to recheck a lock, time out a wait, or handle the waiters of a closed connection.
     pub fn next_wakeup(&self) -> Wakeup {
         if self.is_empty() {
             return Wakeup::default();
@@ -159,8 +161,8 @@ impl<C: Client> WaitTable<C> {
         self.leave(ticket).map(TimedOut::Waiter)
     }
 
-    /// Takes up to `count` locks that are due for a recheck, because they were marked or their lease seems to have
-    /// expired.
+    /// Takes up to `count` locks that are due for a recheck, either because an immediate recheck was scheduled or
+    /// because their lease may have expired.
     pub fn take_due(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
         self.advance_sweep(count);
         for _ in 0..count {

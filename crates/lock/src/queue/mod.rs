@@ -53,11 +53,12 @@ struct Entry<C> {
     progress: Progress,
 }
 
-/// Cached checks for a multi-key waiter. Without them, releasing its locks one by one would take quadratic time.
+/// Remembers how far the locks of a multi-key waiter have been checked. Without it, each release of one of those locks
+/// would check all of them again, which takes quadratic time in total.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The waiter is known to head the queues of its first `headed` locks. Reset when another waiter resumes an earlier
-    /// position.
+    /// The waiter is known to be first in line for each of `locks[..headed]`. Reset to 0 when another waiter returns to
+    /// its earlier position, which may be further ahead.
     headed: usize,
     /// The index of the lock that was last found held, which is checked first.
     held: usize,
@@ -75,8 +76,10 @@ struct Queue {
     several: BTreeSet<Ticket>,
     /// The waiters that want the lock exclusively.
     exclusive: BTreeSet<Ticket>,
-    /// The earliest known lease deadline. After an outside change to the key, [`WaitTable::mark`] sets it to 0, so that
-    /// a missing key counts as expired, or to `None` if the key was deleted.
+    /// The earliest known deadline among the lock's leases. It tells whether a lock that is found free has expired.
+    ///
+    /// If the key is changed outside the module, [`WaitTable::mark`] sets this to 0, so that a missing key counts as
+    /// expired. If the key is deleted, it sets this to `None`.
     deadline: Option<Deadline>,
     /// When the expiry recheck is scheduled. It can be earlier than the lease's deadline, because a renewal does not
     /// move it.
@@ -98,7 +101,8 @@ impl Queue {
 /// granted in one step.
 const MAX_OF_OWNER: usize = 100;
 
-/// The maximum number of queues per length class that `contended` examines.
+/// The maximum number of queues that `contended` takes from each bucket of `WaitTable::long`. It bounds the cost of
+/// sorting them by length.
 const SORTED: usize = 1_000;
 
 /// The progress of an incremental recheck of all waiters' locks.
@@ -106,8 +110,8 @@ const SORTED: usize = 1_000;
 struct Sweep {
     next: Ticket,
     end: Ticket,
-    /// Whether another sweep must follow this one. Restarting instead would never reach the last waiters while a client
-    /// flushes repeatedly.
+    /// Whether `mark_all` was called again during this sweep, so that another sweep must follow. If the sweep restarted
+    /// instead, repeated `FLUSHDB` commands could keep it from ever reaching the last waiters.
     is_outdated: bool,
 }
 
@@ -140,11 +144,12 @@ pub struct WaitTable<C: Client> {
     /// The locks to recheck immediately. FIFO order keeps frequently changed locks from starving the others.
     marked: BTreeMap<u64, LockName>,
     next_mark: u64,
-    /// Re-entries and retries that are waiting only for a quiet time to end.
+    /// Re-entries and retries by a lock's holder that are queued only because grants are paused (the quiet time).
     pub(crate) held_back: BTreeSet<Ticket>,
     sweep: Option<Sweep>,
     next_ticket: u64,
-    /// Counts waiters that resumed an earlier position. A change invalidates the `sharers` caches.
+    /// How many times a waiter has rejoined a queue at its earlier position. When this changes, the deadlock search
+    /// discards what it has cached in `Queue::sharers`.
     returns: u64,
     /// Where the search for the [oldest](WaitTable::oldest) request starts.
     exempt_before: Cell<Ticket>,
@@ -291,13 +296,15 @@ impl<C: Client> WaitTable<C> {
         self.waiter(*self.blocked.get(&handle)?)
     }
 
-    /// Whether a `QUEUE` waiter's keep time has expired, although the timer has not removed it yet.
+    /// Whether a `QUEUE` waiter has expired because its client did not retry in time, although the timer has not
+    /// removed it yet.
     pub fn is_abandoned(&self, ticket: Ticket, now: MonotonicMillis) -> bool {
         self.waiter(ticket)
             .is_some_and(|waiter| waiter.wait_state.is_abandoned(now))
     }
 
-    /// Whether a `QUEUE` waiter has [lost its connection](Orphans) and has not been retried since.
+    /// Whether a waiter is an [orphan](Orphans): a `QUEUE` request that subscribes to grant messages, whose connection
+    /// has closed, and that has not been retried since.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
         self.orphans.is_closed(waiter.client_id) && waiter.wait_state.grant_channel().is_some()
     }
@@ -349,8 +356,8 @@ impl<C: Client> WaitTable<C> {
         queues.get_mut(&name.key).map(Box::as_mut)
     }
 
-    /// Checks the queue limits for a new waiter. Pass `owner` for a re-entrant or `REQID` request, and the connection
-    /// as `keeper` for a `QUEUE` request.
+    /// Fails with `QUEUEFULL` if a new waiter would exceed a limit. `owner` must be set if the request is re-entrant or
+    /// has a `REQID`. `keeper` is the client's connection, and must be set if the request uses `QUEUE`.
     pub fn check_room(
         &self,
         locks: &[LockName],

@@ -23,12 +23,12 @@ pub enum Offer<C> {
     Declined,
     /// The first waiter was granted the lock. If it got a share, the next waiter may get one too.
     Accepted(HandOver<C>),
-    /// The first waiter needs other locks too, and heads all their queues. Call [`WaitTable::grant_all`] if those are
-    /// free as well.
+    /// The first waiter needs other locks too, and is first in line for all of them. Call [`WaitTable::grant_all`] if
+    /// those locks are free as well.
     Several(Ticket),
 }
 
-/// One or several locks, passed to the next in line.
+/// The grant of a freed lock to its first waiter, or of several locks to a multi-key waiter.
 #[derive(Debug)]
 pub struct HandOver<C> {
     pub token: Token,
@@ -54,13 +54,14 @@ pub struct Granted<C> {
     pub rank: Rank,
     pub waiter: Waiter<C>,
     pub locks: Locks,
-    /// The index of this request's hold within the hand-over. Duplicates of a request share one hold.
+    /// Which of the new owner's holds this request got, counting from 0. Each re-entry adds a hold, while duplicates of
+    /// a request share one.
     pub hold: usize,
 }
 
 impl<C: Client> WaitTable<C> {
-    /// Offers a lock to its first waiter, for which `state` must have been read. `is_released` says that the last
-    /// holder has just released it.
+    /// Offers a lock to its first waiter. `state` must have been read with that waiter as the requester. `is_released`
+    /// is true if the previous holder has just released the lock, which rules out an expiry.
     ///
     /// Removes granted requests from the queue. The caller must store the locks and reply to the clients.
     pub fn offer(
@@ -128,7 +129,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Grants several locks to a request that heads all their queues. The caller has checked that
+    /// Grants all of its locks to a multi-key waiter that is first in line for each. The caller must have checked that
     /// all of them are free.
     pub fn grant_all(
         &mut self,

@@ -3,12 +3,13 @@
 use super::{Client, Ticket, WaitTable};
 use crate::time::MonotonicMillis;
 
-/// The maximum number of exempt waiters that one search skips. The next search resumes from there.
+/// The maximum number of waiters that one call of `oldest` examines. If all of them wait for keys that the caller
+/// ignores, the next call continues from there.
 const SKIPPED_AT_ONCE: usize = 5_000;
 
 impl<C: Client> WaitTable<C> {
-    /// When the oldest waiter on a non-exempt key began to wait. `None` if there is none, or if this call reached its
-    /// scan limit first.
+    /// Returns when the oldest waiter began to wait, ignoring waiters whose key satisfies `is_exempt`. Returns `None`
+    /// if there is no such waiter, or if none was found among the next `SKIPPED_AT_ONCE` waiters.
     pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<MonotonicMillis> {
         let candidates = self.waiters.range(self.exempt_before.get()..);
         for (ticket, entry) in candidates.take(SKIPPED_AT_ONCE) {
@@ -20,7 +21,8 @@ impl<C: Client> WaitTable<C> {
         None
     }
 
-    /// Makes [`oldest`](Self::oldest) start over, because other keys are exempt now.
+    /// Makes [`oldest`](Self::oldest) scan from the first waiter again. Call it when the set of keys to ignore has
+    /// changed.
     pub fn reset_exemptions(&mut self) {
         self.exempt_before.set(Ticket::FIRST);
     }

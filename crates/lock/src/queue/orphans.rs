@@ -1,12 +1,14 @@
 //! Orphans: `QUEUE` waiters whose connection has closed.
 //!
-//! The client may have crashed, or only lost a connection. So each orphan is notified, and dropped unless it is retried
-//! within a second. Meanwhile it is neither granted nor overtaken. All orphans of a connection share that grace period.
-//! A live client may need longer to retry thousands, so the period restarts whenever a waiter with the same channel is
-//! retried.
+//! The client may have crashed, or only lost a connection. So each orphan's client is prompted over Pub/Sub to retry,
+//! and the orphan is dropped unless the retry arrives within a second. Meanwhile the lock goes neither to the orphan
+//! nor to the waiters behind it.
 //!
-//! This applies only to clients that [subscribe to grants](crate::announcements). Others, such as a script that
-//! reconnects for each request, rely on their keep time.
+//! All orphans of a connection share that grace period. A live client may need longer to retry thousands of requests,
+//! so the period restarts whenever an orphan with the same `NOTIFY` channel is retried.
+//!
+//! This applies only to clients that [subscribe to grants](crate::announcements). Other clients, such as a script that
+//! reconnects for each request, stay queued for the duration that they gave with `QUEUE`.
 
 use super::Ticket;
 use crate::time::MonotonicMillis;
@@ -14,13 +16,15 @@ use crate::watchdog::ClientId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-/// The delay before the notification. Without it, a client that closes its connection after each request would spin.
+/// How long after a connection closes its waiters are prompted to retry. Without a delay, a client that closes its
+/// connection after each request would retry in a busy loop.
 const NOTIFY_AFTER_MS: u64 = 200;
 
-/// How long a client has to retry after the notification.
+/// How long a client has to retry after it was prompted to, before its waiters are dropped.
 const GRACE_MS: u64 = 1_000;
 
-/// The grace period after a write pause. It is longer because clients may still be in a timeout or back-off.
+/// How long a client has to retry after the server stops pausing writes. It is longer than `GRACE_MS`, because clients
+/// may still be in a timeout or back-off.
 const GRACE_AFTER_PAUSE_MS: u64 = 3_000;
 
 /// One step of work on closed connections.
@@ -41,16 +45,18 @@ pub struct Orphans {
     /// Closed connections in order of their notification time, each with the next ticket to notify.
     to_notify: VecDeque<(MonotonicMillis, ClientId, Ticket)>,
     to_drop: BTreeSet<(MonotonicMillis, ClientId)>,
-    /// The channels of recently retried orphans, each with the extended deadline for its other orphans.
+    /// The `NOTIFY` channels of clients that have recently reconnected and retried a request. Each maps to the time
+    /// until which that client's other waiters are kept.
     returning: BTreeMap<Rc<[u8]>, MonotonicMillis>,
     /// The size of `returning` after its last clean-up.
     returning_kept: usize,
-    /// No orphan is dropped before this time, which a write pause sets.
+    /// No waiter is dropped before this time. `writes_paused` sets it, since clients cannot retry while writes are
+    /// paused.
     grace_until: MonotonicMillis,
 }
 
 impl Orphans {
-    /// Whether any waiter would be orphaned by a disconnect.
+    /// Whether any current waiter would need handling here if its connection closed.
     pub fn are_possible(&self) -> bool {
         !self.places.is_empty()
     }
@@ -68,7 +74,8 @@ impl Orphans {
         self.grace_until = MonotonicMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }
 
-    /// Records that an orphan was retried, which extends the grace period of the others on its channel.
+    /// Records that a client has retried a request after its connection closed. The client is evidently alive, so its
+    /// other waiters on `channel` get another `GRACE_MS` to be retried.
     pub(crate) fn came_back(&mut self, channel: Rc<[u8]>, now: MonotonicMillis) {
         if self.returning.len() > 2 * self.returning_kept {
             self.returning.retain(|_, until| *until > now);
@@ -78,8 +85,8 @@ impl Orphans {
             .insert(channel, MonotonicMillis(now.0 + GRACE_MS));
     }
 
-    /// Postpones dropping the current connection's orphans if others on `channel` were retried recently. Returns
-    /// whether it did.
+    /// Postpones dropping the waiters of the first connection in `to_drop`, if their client has recently retried
+    /// another request with the same `channel`. Returns whether the drop was postponed.
     pub(crate) fn spare(&mut self, channel: &[u8], now: MonotonicMillis) -> bool {
         if let Some(&until) = self.returning.get(channel)
             && until > now
@@ -108,7 +115,7 @@ impl Orphans {
         notify.into_iter().chain(drop).min()
     }
 
-    /// The next step that is due.
+    /// Returns the next action that is due for the waiters of closed connections, or `None` if nothing is due at `now`.
     pub(crate) fn step(&mut self, now: MonotonicMillis) -> Option<OrphanStep> {
         if let Some(&(due, client, from)) = self.to_notify.front()
             && due <= now

@@ -21,10 +21,10 @@ pub(crate) struct WaitingSharers {
 #[derive(Debug)]
 pub(super) struct Note {
     sharers: WaitingSharers,
-    /// The lock's highest token, which changes when the lock gets a new holder.
+    /// The lock's highest token when this entry was cached. A new holder raises the token, which invalidates the entry.
     highest: Option<Token>,
-    /// The value of `WaitTable::returns`. A returning waiter reuses an old ticket, which an incremental scan would
-    /// miss.
+    /// The value of `WaitTable::returns` when this entry was cached. A waiter that rejoins a queue invalidates the
+    /// entry, because it reuses its old ticket, and a scan of only the newer tickets would miss it.
     returns: u64,
 }
 

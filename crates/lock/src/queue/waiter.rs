@@ -52,12 +52,13 @@ pub enum WaitState<C> {
     Kept(Kept<C>),
 }
 
-/// The state of a `QUEUE` waiter, whose place belongs to its request id instead of a connection.
+/// The state of a `QUEUE` waiter. Its place in the queue is tied to its request id, so it can outlive the connection.
 #[derive(Debug)]
 pub struct Kept<C> {
-    /// How long the place is kept after each reply.
+    /// The keep time, which is the argument of `QUEUE`: how long after each reply the request stays queued without a
+    /// retry.
     pub keep_ms: u64,
-    /// When the place expires. Ignored while `poll` is set.
+    /// When the request leaves the queue unless it is retried. Ignored while a client is blocked on it (`poll` is set).
     pub until: MonotonicMillis,
     /// The `NOTIFY` channel.
     pub channel: Option<Rc<[u8]>>,
@@ -74,7 +75,8 @@ impl<C> WaitState<C> {
         }
     }
 
-    /// Whether this is a `QUEUE` waiter whose keep time has expired. The timer may remove it slightly later.
+    /// Whether this is a `QUEUE` waiter that has expired because its client did not retry in time. The timer may remove
+    /// it slightly later.
     pub(crate) fn is_abandoned(&self, now: MonotonicMillis) -> bool {
         self.unattended().is_some_and(|kept| kept.until <= now)
     }
@@ -117,7 +119,8 @@ impl<C> WaitState<C> {
 /// The lock and holder that blocked a request when it arrived, for the [slow log](crate::monitor).
 #[derive(Debug)]
 pub struct Obstacle {
-    /// For a multi-key request, the first of its locks that was held.
+    /// The requested lock. For a multi-key request, the first of its locks that was held, or its first lock if none
+    /// was.
     pub lock: LockName,
     pub holder: Option<OwnerBuf>,
 }
@@ -142,7 +145,7 @@ pub struct Waiter<C> {
     pub has_acl_user: bool,
     /// When the request began to wait.
     pub since: MonotonicMillis,
-    /// Whether an earlier grant expired before the client claimed it.
+    /// Whether this request was granted before, but that lease expired before the client retried to collect it.
     pub has_missed_grant: bool,
     pub obstacle: Obstacle,
     pub wait_state: WaitState<C>,
@@ -154,8 +157,12 @@ impl<C> Waiter<C> {
         self.asked().requester()
     }
 
-    /// The channel for a grant message, or `None` if the client must claim its grant by retrying. A client that missed
-    /// an earlier grant may not be receiving messages, so it must retry too.
+    /// Returns the Pub/Sub channel on which to send this waiter its grant, or `None` if the grant must be delivered in
+    /// a reply.
+    ///
+    /// No grant message is sent if the client is blocked, has not opted in, or wants a TTL that exceeds the
+    /// `MAX_TTL_PER_KEEP` bound. Nor is one sent to a client that missed an earlier grant, since it may not be
+    /// receiving messages.
     pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
         let keep_ms = self.wait_state.unattended()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
@@ -164,8 +171,9 @@ impl<C> Waiter<C> {
         self.wait_state.grant_channel()
     }
 
-    /// The request with the TTL that it would be granted now. A `QUEUE` waiter without a blocked client gets a
-    /// [provisional lease](crate::unclaimed), unless the grant is announced.
+    /// Returns the request's parameters, with the TTL that a grant at `now` would have. That is the requested TTL if
+    /// the client learns of the grant from a reply or a grant message. If it must first retry, it gets a [provisional
+    /// lease](crate::unclaimed) for the time that it has left to do so.
     pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);

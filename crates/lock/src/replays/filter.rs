@@ -1,4 +1,4 @@
-//! A Bloom filter that rules out a request in a segment with one memory access.
+//! A Bloom filter that can tell, with one memory access, that a request is not in a segment of the replay cache.
 //!
 //! Nearly every request is new, so its lookup misses in every segment. Without the filter, a hash index that is 7/8
 //! full would treat one in four misses as a possible match, and follow two pointers into uncached memory.
@@ -8,7 +8,7 @@
 pub(super) struct Filter(Box<[u64]>);
 
 impl Filter {
-    /// `bytes` is a power of two, and at least 8.
+    /// Creates an empty filter of size `bytes`, which must be a power of two and at least 8.
     pub(super) fn new(bytes: usize) -> Self {
         Self(vec![0; bytes / size_of::<u64>()].into())
     }
@@ -20,7 +20,7 @@ impl Filter {
         }
     }
 
-    /// False only if the fingerprint was never inserted.
+    /// Whether the fingerprint may have been inserted. There are false positives, but no false negatives.
     pub(super) fn may_contain(&self, fingerprint: u64) -> bool {
         let (word, bits) = self.locate(fingerprint);
         self.0.get(word).is_some_and(|word| word & bits == bits)

@@ -4,8 +4,11 @@
 //! would release an outer hold, and a second acquire would retake a released lock. So the results of requests with a
 //! `REQID` are remembered for `KEPT_MS`, as are releases by token.
 //!
-//! An acquire and its release share one fixed-size entry of randomly seeded fingerprints. A false match needs 73 equal
-//! bits for a request, and 62 for a hold. At the memory limit the oldest segment is dropped early, which shows in
+//! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. An acquire and
+//! its release share one entry. Two requests are confused only if 73 bits of their hashes are equal, and two holds only
+//! if 62 bits are.
+//!
+//! Entries are grouped by age into segments. At the memory limit the oldest segment is dropped early, which lowers
 //! [`Replays::window_ms`].
 
 mod filter;
@@ -27,11 +30,12 @@ pub(crate) const KEPT_MS: u64 = 30_000;
 /// The age at which a segment is closed and a new one started.
 const SEGMENT_MS: u64 = 10_000;
 
-/// A segment may use at most this fraction (1/N) of the memory limit. More segments would slow lookups, and fewer would
-/// drop more entries at once.
+/// One segment may use at most `1 / MIN_SEGMENTS` of the memory limit. Smaller segments would slow lookups, which visit
+/// them all. With larger ones, dropping a segment would forget more requests at once.
 const MIN_SEGMENTS: usize = 8;
 
-/// The bounds on a segment's slots. Allocating the largest segment takes about a millisecond.
+/// The minimum and maximum number of hash table slots in a segment. Allocating the largest segment takes about a
+/// millisecond.
 const MIN_SLOTS: usize = 1 << 8;
 const MAX_SLOTS: usize = 1 << 19;
 const _: () = assert!(MAX_SLOTS <= segment::POSITIONS);
@@ -65,7 +69,7 @@ pub struct Replays {
     /// The memory limit.
     pub max_bytes: usize,
     hasher: RandomState,
-    /// The newest first.
+    /// The remembered requests, grouped by age, with the newest segment first.
     segments: VecDeque<Segment>,
     /// The time of the newest entry that was dropped.
     forgotten: Option<MonotonicMillis>,
@@ -96,14 +100,17 @@ impl Replays {
         }
     }
 
-    /// Whether `owner` has released the hold with this token.
+    /// Whether the cache remembers that `owner` has released the hold with this token.
     pub(crate) fn has_ended(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
         self.by_hold(self.salt(lock, owner) ^ token.get())
             .is_some_and(|entry| entry.kind() == Kind::Released)
     }
 
-    /// Whether this hold was released other than by `TOKEN` with `REQID`. Only then may a release without an id count
-    /// as a retry. A forced release passes both, so that the real holder's release reports the loss.
+    /// Whether the hold with this token was released, by a request that did not give both `TOKEN` and `REQID`. Only
+    /// then may a later release without a `REQID` count as a retry, and succeed again.
+    ///
+    /// An operator's forced release gives both options, so that the real holder's release fails and tells it that it
+    /// lost the lock.
     pub(crate) fn was_released_without_id(
         &self,
         lock: Lock<'_>,
@@ -125,7 +132,8 @@ impl Replays {
     ) -> Option<Recorded> {
         let salt = self.salt(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
-        // `count` has no early exit to mispredict, so the CPU can load all filters in parallel.
+        // Use `count` instead of `any`: without an early exit there is no branch to mispredict, so the CPU can load the
+        // Bloom filters of all segments in parallel.
         let candidates = self
             .segments
             .iter()
@@ -137,7 +145,8 @@ impl Replays {
             .segments
             .iter()
             .find_map(|segment| segment.by_request(request))?;
-        // If the entry belongs to another lock or owner, the wrong salt almost always gives an invalid value.
+        // Values are stored combined with `salt` by XOR. If a hash collision found the entry of another lock or owner,
+        // decoding it with this salt almost always gives an invalid value, which is rejected below.
         let value = entry.value() ^ salt;
         match entry.kind() {
             Kind::Granted | Kind::Released => Token::new(value).map(Recorded::Acquire),
@@ -183,7 +192,8 @@ impl Replays {
         {
             return;
         }
-        // Any entry for the grant is in an older segment that expires sooner, so copy its request fingerprint.
+        // The current segment has no entry for this hold, so add one. If an older segment has the acquire's entry, copy
+        // its request fingerprint, so that retries of the acquire are still recognised after that segment expires.
         let request = self.by_hold(hold).map_or(hold, |entry| entry.request);
         self.push(Entry::new(request, Kind::Released, hold), now);
     }
@@ -326,7 +336,8 @@ mod tests {
             replays.note_ended(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
-        // The test uses one lock per millisecond, and each must cost less than 36 bytes.
+        // The loop used one lock per millisecond, so `window` is also the number of locks still remembered. Each may
+        // take at most 36 bytes of the memory limit.
         let window = replays.window_ms(MonotonicMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
         let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));

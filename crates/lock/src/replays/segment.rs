@@ -44,7 +44,8 @@ impl Entry {
         }
     }
 
-    /// The salted result. For a grant, this is also the fingerprint of its hold.
+    /// The request's result (a token or a reply), combined by XOR with the hash of its lock and owner. For a grant,
+    /// this value is also the key in the `holds` index.
     pub(super) fn value(self) -> u64 {
         self.packed >> KIND_BITS
     }
@@ -101,8 +102,8 @@ fn spread(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// The memory per slot: 7/8 of an entry (the load factor), a position and a control byte in each of two indexes, and
-/// one filter byte.
+/// The bytes that a segment uses per hash table slot. The terms are: 7/8 of an `Entry`, since only 7/8 of the slots are
+/// filled; a `Position` and a control byte in each of the two indexes; and one byte of the Bloom filter.
 pub(super) const SLOT_BYTES: usize =
     size_of::<Entry>() * 7 / 8 + 2 * (size_of::<Position>() + 1) + 1;
 
@@ -119,7 +120,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// `slots` is a power of two, and at most [`POSITIONS`].
+    /// Creates an empty segment. `slots` is the size of its hash tables, and must be a power of two no greater than
+    /// [`POSITIONS`].
     pub(super) fn new(slots: usize, now: MonotonicMillis) -> Self {
         let capacity = slots / 8 * 7;
         Self {
@@ -141,7 +143,8 @@ impl Segment {
         self.entries.len() == self.entries.capacity()
     }
 
-    /// False only if the request has no entry here.
+    /// Whether this segment may have an entry for the request, according to its Bloom filter. There are no false
+    /// negatives.
     pub(super) fn may_have(&self, request: u64) -> bool {
         self.filter.may_contain(request)
     }
@@ -157,7 +160,7 @@ impl Segment {
         self.entries.get(position).copied()
     }
 
-    /// The latest entry of a hold.
+    /// The latest entry for `hold`, which is a fingerprint of a lock, an owner and a token.
     pub(super) fn by_hold(&self, hold: u64) -> Option<Entry> {
         let position = self.holds.find(&self.entries, hold, Entry::value)?;
         self.entries.get(position).copied()

@@ -52,7 +52,8 @@ pub struct Acquire<'a> {
     pub ttl: Ttl,
     pub request: Option<RequestId<'a>>,
     pub mode: Mode,
-    /// The token of this request's earlier grant, from the replay cache. The stored lock remembers only the latest
+    /// If this request is a retry, the token that it was granted before, according to the [replay
+    /// cache](crate::replays). The stored lock is not enough to recognise every retry, since it keeps only the latest
     /// request id.
     pub granted: Option<Token>,
 }

@@ -43,7 +43,7 @@ impl<'a> Requester<'a> {
 pub struct Shares {
     /// The requester's own share, if it has one.
     pub own: Option<Share>,
-    /// How many hold the lock. Counted only for a request with a limit.
+    /// The number of holders. They are counted only for a request with `LIMIT`.
     pub count: Option<usize>,
     /// The earliest deadline of any share.
     pub next_expiry: Deadline,
@@ -62,7 +62,7 @@ impl Shares {
 /// One owner's share of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// `None` if the token's member was manually removed from the sorted set.
+    /// The share's fencing token, or `None` if its `t:` member was manually removed from the sorted set.
     pub token: Option<Token>,
     pub deadline: Deadline,
     /// Whether the share was granted under the requester's `REQID`, which makes the request a retry.
@@ -114,8 +114,8 @@ impl LockState<'_> {
         }
     }
 
-    /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, whose state does not
-    /// record that.
+    /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, because [`Shares`] does
+    /// not include the holders' request ids.
     pub fn may_have_request(&self) -> bool {
         match self {
             Self::Free => false,

@@ -1,4 +1,5 @@
-//! For each rule, a history that goes wrong without it.
+//! For each failover safety [`Rule`], a sequence of events that leads to two holders or a falling token if the rule is
+//! disabled.
 
 use super::world::Step::{
     self, Acquire, AcquireAndFollow, Cut, Disconnect, Fetch, Follow, Freeze, LateAcks, Present,
@@ -42,7 +43,7 @@ fn of_returns() -> Vec<Example> {
     let granted = &[Wait(QUIET), Acquire(1)];
     let returned = &[Follow(2, 0), Wait(2_000), Acquire(0)];
 
-    // The other primary has granted the lock.
+    // In these histories, server 1 grants the lock after replacing server 0. Server 0 must not grant it too.
     add(Rule::LostMajority, &[replaced, granted, returned]);
     add(Rule::ThirdServer, &[replaced, granted, returned]);
     add(
@@ -66,7 +67,8 @@ fn of_returns() -> Vec<Example> {
     let woken = &[Thaw(0), Follow(2, 0), Wait(5_000), Acquire(0)];
     add(Rule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
 
-    // The other primary has only renewed the lease, which still expires on the old primary.
+    // In these histories, server 1 only renews a lease that server 0 granted. Server 0 misses the renewal and sees the
+    // lease expire, but must not grant the lock again.
     let held = &[Acquire(0), Sync(1), Sync(2)];
     let renewed = &[Wait(TTL - 2_000), Renew(1)];
     add(Rule::OwnHistory, &[held, replaced, renewed, returned]);
@@ -85,7 +87,8 @@ fn of_returns() -> Vec<Example> {
     ];
     add(Rule::NoStrangers, &[held, replaced, renewed, vouched]);
 
-    // The replica switches back to the other primary during the quiet time.
+    // Replica 2 returns to server 0, but switches back to server 1 while server 0 is still waiting for server 1's
+    // leases to expire.
     let wavered = &[
         Wait(LAG + 1_000),
         Follow(2, 0),
@@ -98,7 +101,7 @@ fn of_returns() -> Vec<Example> {
         &[replaced, wavered, &[Acquire(1)], returned],
     );
 
-    // Server 0 has seen only one replica since its restart.
+    // Server 0 has seen only one replica since its restart, but must not conclude that there are only two servers.
     let restarted = &[Cut(1), Restart(0), Wait(QUIET + 1_000)];
     add(
         Rule::UnseenServer,
@@ -113,7 +116,7 @@ fn of_proofs() -> Vec<Example> {
     let carry = &[Fetch(0), Present(1), Acquire(1)];
     let planned = &hand_over(0, 1);
 
-    // The new primary lacks a grant of the old one.
+    // The old primary made a grant that was not replicated to the new primary.
     add(Rule::WholeHistory, THREE, &[&[Acquire(0)], planned]);
     add(
         Rule::NoTransaction,
@@ -121,7 +124,7 @@ fn of_proofs() -> Vec<Example> {
         &[&[Promote(1), AcquireAndFollow(0, 1)], carry],
     );
 
-    // The old primary lacks a grant itself.
+    // The old primary (server 2) is itself missing a grant, which was lost in an earlier failover.
     let lossy = &[Acquire(0), Promote(2), Follow(1, 2)];
     let unprotected = Layout {
         unprotected: Some(2),
@@ -130,7 +133,8 @@ fn of_proofs() -> Vec<Example> {
     add(Rule::NotQuiet, THREE, &[lossy, &hand_over(2, 1)]);
     add(Rule::MaxTtl, unprotected, &[lossy, &hand_over(2, 1)]);
 
-    // The old primary gives proofs to two successors.
+    // Server 0 fails over to server 2, which grants the lock. Server 0 then tries to vouch for server 1 as its
+    // successor too.
     let first = &hand_over(0, 2);
     add(Rule::Addressee, THREE, &[first, planned]);
     add(
@@ -139,7 +143,8 @@ fn of_proofs() -> Vec<Example> {
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
 
-    // Server 2 completes its quiet time with the old or the new primary as its replica.
+    // Before the planned failover from server 0 to server 1, server 2 is promoted and gets one of them as its replica.
+    // That lets server 2 grant or renew the lock.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
         Rule::OnePrimary,
@@ -167,7 +172,8 @@ fn of_proofs() -> Vec<Example> {
         &[held, with_new, &[Restore(1)], planned, expired],
     );
 
-    // With five servers, server 2 gets a majority without the old or the new primary.
+    // With five servers, server 2 can become a rival primary with replicas 3 and 4, unnoticed by the old primary (0)
+    // and the new one (1).
     let rival = &[Promote(2), Follow(3, 2), Follow(4, 2)];
     let grant = &[Wait(QUIET), Acquire(2)];
     let join = &[Follow(3, 1)];
@@ -193,7 +199,7 @@ fn of_proofs() -> Vec<Example> {
         &[frozen, &[Fetch(0)], rival, grant, &[Thaw(1)], carry],
     );
 
-    // The clocks differ.
+    // The clocks of the old and the new primary differ, so a lease could expire early or a token could fall.
     let ahead = |clocks_ahead| Layout {
         clocks_ahead,
         ..THREE

@@ -13,7 +13,8 @@ use fastrand::Rng;
 use std::env;
 use world::{LAG, Layout, QUIET, Step, TTL, Violation, World};
 
-/// Returns how many proofs were accepted.
+/// Simulates `steps`. Returns the first safety violation, or else the number of failover proofs that new primaries
+/// accepted.
 fn run(layout: Layout, steps: &[Step]) -> Result<u64, Violation> {
     let mut world = World::new(layout);
     steps.iter().try_for_each(|step| world.step(*step))?;
@@ -55,7 +56,7 @@ fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
     vec![step]
 }
 
-/// Adds random steps to a history, drops a few, and sets some clocks.
+/// Mutates a history: drops a few steps, inserts random ones, and sets the clocks of some servers ahead.
 fn vary(random: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
     let additions = if steps.is_empty() {
         40
@@ -76,7 +77,7 @@ fn vary(random: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
     }
 }
 
-/// Drops every step that a violation does not need.
+/// Minimizes a failing history, by removing steps for as long as it still fails.
 fn shrink(layout: Layout, steps: Vec<Step>) -> Vec<Step> {
     let mut shorter = (0..steps.len()).map(|at| [&steps[..at], &steps[at + 1..]].concat());
     match shorter.find(|steps| run(layout, steps).is_err()) {
@@ -135,7 +136,8 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
             ],
         ),
         (THREE, &[Cut(1), Cut(2), Wait(2 * QUIET), Sync(1)]),
-        // Replica 2 returns from a backup and is distrusted, but replica 1 then confirms the primary.
+        // Replica 2 returns from a backup, so it might have followed another primary. Then replica 1 returns too, which
+        // shows that server 0 was not replaced.
         (
             THREE,
             &[
@@ -158,7 +160,8 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
     }
 }
 
-/// Half of the histories are variations of the counter-examples, since a gap in the rules is likely to be near one.
+/// No random history leads to two holders or a falling token. Half of the histories are variations of the
+/// counter-examples, since a flaw in the rules is likely to resemble a known one.
 #[test]
 fn random_histories_have_one_holder_and_rising_tokens() {
     let number =
@@ -179,7 +182,8 @@ fn random_histories_have_one_holder_and_rising_tokens() {
             Err(violation) => panic!("{violation:?} in {layout:?}: {:?}", shrink(layout, steps)),
         }
     }
-    // About one history in twenty has an accepted proof. Code that refuses them all must not pass.
+    // Guard against code that is safe only because it rejects every failover proof. Normally a proof is accepted in
+    // about one history in twenty.
     assert!(
         accepted > histories / 50,
         "only {accepted} proofs were accepted"

@@ -13,7 +13,7 @@ use std::mem;
 
 pub(super) const TTL: u64 = 12_000;
 pub(super) const LAG: u64 = 2_000;
-/// A little more than a quiet time.
+/// A little longer than the quiet time, for which a promoted server pauses grants.
 pub(super) const QUIET: u64 = TTL + LAG + 200;
 const CRON: u64 = 1_000;
 
@@ -55,7 +55,7 @@ pub(super) enum Step {
     /// Restarts a primary from an append-only file that has all of its writes.
     Recover(usize),
     Fetch(usize),
-    /// Presents the proof that was fetched last.
+    /// Gives a server the failover [`Proof`] that the last successful `Fetch` got from a demoted primary.
     Present(usize),
 }
 
@@ -111,14 +111,16 @@ struct Server {
     inherited: Data,
     backup: Data,
     is_connected: bool,
-    /// Whether a restore or a chained sync has erased the evidence that this server followed another primary.
+    /// Whether this server followed another primary, but its replication id no longer shows that. This happens when it
+    /// restores a backup, or syncs from another replica.
     has_forgotten: bool,
     acks: [Option<Ack>; 5],
     /// Whether this primary is writing to its replicas to get fresh acknowledgements.
     asks_replicas: bool,
-    /// The last acknowledgement from a majority, while this primary was not in doubt.
+    /// The last time at which this primary had enough replicas and did not suspect that it was replaced, with the
+    /// offset that they had acknowledged.
     last_contact: Option<Ack>,
-    /// The result of the last replica count, which may predate a freeze.
+    /// Whether this primary had enough replicas when it last counted them. The value can be stale after a freeze.
     has_majority: bool,
     failover: Failover,
     quiet: Quiet,
@@ -238,8 +240,10 @@ impl World {
         }
     }
 
-    /// Assumption: late acknowledgements arrive only after the primary has noticed losing its majority. Otherwise it
-    /// would keep accepting writes alongside its successor.
+    /// Delivers delayed acknowledgements to primary `at`, so that replicas which have left seem to be alive again.
+    ///
+    /// Assumption: they arrive only after the primary has noticed that it has too few replicas. Otherwise it would keep
+    /// accepting writes alongside its successor.
     fn deliver_late_acks(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if !server.has_majority {
@@ -250,8 +254,8 @@ impl World {
         }
     }
 
-    /// Resumes a frozen server. After a long freeze its replica count is briefly stale. `LAG` already covers a short
-    /// freeze.
+    /// Resumes a frozen server. After a long freeze, its cron first runs with the stale replica count. After a short
+    /// freeze the replicas are recounted at once, since `LAG` already allows for that much staleness.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
         if self.servers[at]
@@ -350,6 +354,8 @@ impl World {
             .filter(|token| *token == holder.token && self.accepts_writes(at))
     }
 
+    /// Renews the holder's lease on server `at`, if that server accepts the renewal.
+    ///
     /// Assumption: no client renews while two primaries would both accept the renewal.
     fn renew(&mut self, at: usize) {
         let renews = |at: &usize| {
@@ -436,8 +442,8 @@ impl World {
             .servers
             .get_disjoint_mut([at, from])
             .expect("two servers");
-        // Assumption: within one quiet time, no replica returns from a backup that contains every write the majority
-        // acknowledged.
+        // A replica that followed another primary and then restored an up-to-date backup looks as if it had never left.
+        // Assumption: no such replica returns within `QUIET` ms of the primary losing its replicas.
         let is_disguised = replica.has_forgotten
             && replica.data.history == source.data.history
             && source.last_contact.is_some_and(|contact| {
@@ -475,7 +481,8 @@ impl World {
         };
     }
 
-    /// Restarts a primary from its AOF. If it was in a quiet time, its marker file makes it start a full one again.
+    /// Restarts a primary from its AOF. If it had paused grants (the quiet time), the whole pause starts again. A real
+    /// server remembers an unfinished pause in a marker file.
     fn recover(&mut self, at: usize) {
         if !self.servers[at].is_primary {
             return;
@@ -490,7 +497,9 @@ impl World {
         }
     }
 
-    /// Fetches a proof. The model notices the successor only now, which is the worst case: a real server notices
+    /// Asks server `at` for its failover [`Proof`], and keeps it for a later `Present` step.
+    ///
+    /// The simulated server notices only now which primary it follows. That is the worst case: a real server notices
     /// sooner, unless it is still loading.
     fn fetch(&mut self, at: usize) {
         let now = self.now(at);
@@ -521,7 +530,8 @@ impl World {
         {
             server.quiet.end();
             self.accepted_proofs += 1;
-            // Assumption: if two replicas exist, a primary that accepts a proof has seen both.
+            // Assumption: if there are at least two replicas, two have connected to the new primary by the time it
+            // accepts the old primary's proof.
             if self.layout.servers > 2 {
                 server.failover.isolation.saw_replicas(2);
             }
