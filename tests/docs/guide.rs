@@ -1,4 +1,5 @@
-//! The guide can be read from its first page to its last.
+//! Tests of the user guide: each page links to the next, the README lists the pages in order and stays within its word
+//! limit, and the SQL example for fencing tokens prevents a lost update.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -54,7 +55,8 @@ fn the_readme_lists_the_guide_in_order() {
     }
 }
 
-/// A write that checks its token can still lose an update, unless the token is stored before the read.
+/// Runs `late_commit.py` on the SQL in `docs/locks.md`, to check that a former holder's late commit cannot cause a lost
+/// update. Checking the token in the write is not enough: a new holder must store its token before it reads.
 #[test]
 fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     let blocks = Page::read("docs/locks.md").blocks().into_iter();
@@ -71,7 +73,8 @@ fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     assert!(python.wait().unwrap().success());
 }
 
-/// Counts like `wc -w`, including code, tables and generated benchmark figures.
+/// Checks the length of the README. Words are counted as by `wc -w`, including code, tables and generated benchmark
+/// figures.
 #[test]
 fn the_readme_has_at_most_850_words() {
     let words = Page::read("README.md").text.split_whitespace().count();

@@ -15,7 +15,7 @@ const OTHER_FORMS: [&str; 3] = ["][", "href=", "src="];
 /// The text of each file, by its path from the root. A binary file has an empty text.
 struct Project(BTreeMap<String, String>);
 
-/// The files that a clone has, or will have after the next commit.
+/// Lists the project's files: those that Git tracks, and untracked ones that it does not ignore.
 fn paths() -> Vec<String> {
     let listing = Command::new("git")
         .args(["ls-files", "-z", "--cached", "--others"])
@@ -27,7 +27,7 @@ fn paths() -> Vec<String> {
             let names = String::from_utf8(listing.stdout).unwrap();
             names.split_terminator('\0').map(str::to_owned).collect()
         }
-        // The tests also run in an unpacked archive.
+        // Without a Git repository, as in an unpacked source archive, walk the directories instead.
         _ => files_in(Path::new(""))
             .iter()
             .map(|path| path.display().to_string())
@@ -93,8 +93,8 @@ fn resolve(page: &str, link: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// The pages that a line names outside of Markdown links, each with its anchor or an empty one.
-/// A section is named as `page.md#the-heading`, or as `"The heading" in page.md`.
+/// Finds the Markdown files that `line` mentions in plain text rather than in a link. Returns the path and anchor of
+/// each. The anchor is empty unless a section is named, as `page.md#the-heading` or as `"The heading" in page.md`.
 fn mentions(line: &str) -> Vec<(&str, String)> {
     let is_in_path = |char: char| char.is_ascii_alphanumeric() || "-_./$".contains(char);
     let is_in_anchor = |char: char| char.is_alphanumeric() || "-_".contains(char);
@@ -119,7 +119,7 @@ fn mentions(line: &str) -> Vec<(&str, String)> {
 
 impl Project {
     fn read() -> Self {
-        // Git also lists a file whose removal is not committed yet.
+        // Skip files that cannot be read, since Git still lists a deleted file until its removal is staged.
         let files = paths().into_iter().filter_map(|path| {
             let bytes = fs::read(root().join(&path)).ok()?;
             Some((path, String::from_utf8(bytes).unwrap_or_default()))
@@ -127,7 +127,7 @@ impl Project {
         Self(files.collect())
     }
 
-    /// Whether this file or folder exists, and has the anchor unless that is empty.
+    /// Whether the file or folder `path` exists. If `anchor` is not empty, `path` must be a page with that anchor.
     fn has(&self, path: &str, anchor: &str) -> bool {
         match self.0.get(path) {
             Some(_) if anchor.is_empty() => true,
@@ -174,7 +174,7 @@ impl Project {
     fn check_mentions(&self, file: &str, text: &str, broken: &mut Vec<String>) {
         let lines = (1..).zip(text.lines());
         for (number, line) in lines.filter(|(_, line)| line.contains(".md")) {
-            // A manual page escapes its hyphens.
+            // Man pages write a hyphen as `\-`, so remove that escape first.
             for (path, anchor) in mentions(&line.replace("\\-", "-")) {
                 if !self.has_mentioned(path, &anchor) {
                     let place = format!("{file}:{number}: {path}#{anchor}");
@@ -184,7 +184,7 @@ impl Project {
         }
     }
 
-    /// One line for each link or mention that leads nowhere.
+    /// Returns an error message for each broken link or mention in the project.
     fn broken(&self) -> Vec<String> {
         let mut broken = Vec::new();
         for (path, text) in &self.0 {
@@ -200,7 +200,7 @@ impl Project {
 #[test]
 fn links_lead_somewhere() {
     let mut project = Project::read();
-    // The test below has broken links on purpose.
+    // Ignore the text of this file, since the test below contains broken links on purpose.
     project.0.get_mut("tests/docs/links.rs").unwrap().clear();
     let broken = project.broken();
     assert!(broken.is_empty(), "broken:\n{}", broken.join("\n"));

@@ -94,7 +94,7 @@ const RUNBOOKS: &[&str] = &[
     "docs/upgrade.md",
 ];
 
-/// All pages, by name.
+/// Reads the Markdown pages whose examples are tested, sorted by path.
 fn pages() -> Vec<Page> {
     let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
     let names = |folder: &str| -> Vec<PathBuf> {
@@ -161,7 +161,7 @@ impl Page {
     }
 }
 
-/// The blocks in this language, over all pages.
+/// Collects the fenced blocks that are tagged with `language` from all pages.
 fn blocks_in(language: &str) -> Vec<Block> {
     let mut blocks: Vec<Block> = pages().iter().flat_map(Page::blocks).collect();
     blocks.retain(|block| block.language == language);
@@ -252,7 +252,7 @@ fn show_lines(
 struct Names(HashMap<String, String>);
 
 impl Names {
-    /// Splits a line at its first `<name>`.
+    /// Splits `line` at its first `<name>` placeholder into the text before it, the name, and the text after it.
     fn first_in(line: &str) -> Option<(&str, &str, &str)> {
         let (before, rest) = line.split_once('<')?;
         let (name, after) = rest.split_once('>')?;
@@ -296,13 +296,13 @@ impl Names {
     }
 }
 
-/// A parsed line of a session.
+/// A parsed line of a session, which is an example `redis-cli` transcript in the documentation.
 enum Line<'a> {
     /// `> COMMAND`, or `alice> COMMAND` for one of several clients.
     Command(&'a str, &'a str),
     /// `alice: REPLY`: a delayed reply to a blocked client, or a message to a subscriber.
     Late(&'a str, &'a str),
-    /// The whole or a part of a reply.
+    /// One line of an expected reply.
     Reply(&'a str),
 }
 
@@ -330,15 +330,15 @@ fn quorum_of(count: usize, flavour: Flavour) -> Vec<Server> {
     for server in &servers {
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", nodes.as_str()));
         assert_eq!(reply, "OK");
-        // Wait for all connections. A node that missed the first grant would break a session that then stops another
-        // node.
+        // `LOCK.QINFO` waits until this server has connected to all nodes. Otherwise a node could miss the first grant,
+        // and an example that then stops another node would lose its majority.
         let info = server.call("LOCK.QINFO any");
         assert_eq!(usize::try_from(info.field("reachable").as_int()), Ok(count));
     }
     servers
 }
 
-/// The servers of a session and who is connected to them.
+/// The servers and client connections on which one example session is replayed.
 struct Scene<'a> {
     is_resp3: bool,
     /// An entry is `None` after its server has shut down.
@@ -499,7 +499,8 @@ fn name_of(command: &str) -> &str {
     command.split(' ').next().unwrap()
 }
 
-/// Checks a line of a `sh` block, and runs it if it is about a server.
+/// Checks one line of a `sh` block. Runs `make run` and `redis-lock-top` against a server. For other known commands,
+/// checks only that the targets, subcommands or files that they name exist. An unknown command is an error.
 fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
     let exists = |is_there: bool, what: &str| {
         is_there
@@ -524,7 +525,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
             exists(makefile.lines().any(is_rule), target)
         }
-        // `cli/tests/cli/page.rs` runs the full commands in docs/cli.md.
+        // Check only that the subcommand exists. `cli/tests/cli/page.rs` runs the full commands in docs/cli.md.
         ["redis-lock", subcommand, ..] => {
             let help = cli::command("redis-lock")
                 .args([subcommand, "--help"])
@@ -534,7 +535,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
         }
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
-        // Building this test has already exercised the command.
+        // Nothing to check, since Cargo has already built the project for this test.
         ["cargo", "build", "--locked", ..] => Ok(()),
         ["scripts/test", suite, "-k", filter, ..] => {
             let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
@@ -558,7 +559,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
     }
 }
 
-/// Lines of a configuration, without comments.
+/// Parses the lines of a configuration file into names and values, skipping comments and empty lines.
 fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a str)> {
     lines
         .into_iter()
@@ -576,7 +577,7 @@ fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
     let mut builder = Server::build(flavour);
     for (name, value) in lines {
         match *name {
-            // Test servers load the coordinator by default.
+            // Nothing to do, since test servers load the quorum module by default.
             "loadmodule" if value.ends_with("/libredis_quorum.so") => {}
             "loadmodule" => {
                 let mut words = value.split(' ');
@@ -666,7 +667,8 @@ on_every_server! {
                 assert!(text.contains(&format!("`{histogram}_le_N`")) && text.contains(&format!("`{bound}`")), "{figure}");
                 continue;
             }
-            // The percentiles share one table row, which abbreviates all but the first to a suffix.
+            // The `wait_ms_*` percentiles share one row of the page's table. It spells out `wait_ms_p50`, and gives
+            // only the suffix of the others, such as `_p99`.
             let end = name.strip_prefix("wait_ms").filter(|end| !["_p50", "_sum"].contains(end));
             let name = format!("`{}`", end.unwrap_or(name));
             assert!(text.contains(&name), "{figure}");
@@ -696,7 +698,8 @@ on_every_server! {
         }
     }
 
-    /// Also enables the commented-out settings for keyspace notifications and for the modules.
+    /// A server starts with `redis.conf.example`, with its commented-out settings for keyspace notifications and for
+    /// the modules enabled.
     fn the_example_configuration_starts_a_server(flavour) {
         let text = fs::read_to_string(root().join("redis.conf.example")).unwrap();
         let text = text.replace("# notify-", "notify-").replace("# lock.", "lock.").replace("# quorum.", "quorum.");
@@ -769,7 +772,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// See [`SOURCES`].
+/// Each code block in the documentation is an excerpt of a tested file in [`SOURCES`]. The Python blocks of the
+/// [`PASTED`] pages are exempt, since another test runs them directly.
 #[test]
 fn code_is_part_of_what_is_run() {
     let pages = pages();

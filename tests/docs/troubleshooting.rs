@@ -6,7 +6,7 @@ use testkit::{Flavour, Reply, Server, free_port, on_every_server, wait_until};
 
 use crate::Page;
 
-/// Each command fails, after the command before it has prepared the server.
+/// Pairs of a setup command and a command that must then fail. They run in order on one server.
 const MISTAKES: [(&str, &str); 11] = [
     ("PING", "LOCK.ACQUIRE k alice"),
     ("PING", "LOCK.ACQUIRE k alice 30s"),
@@ -82,9 +82,11 @@ fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
         primary.call("LOCK.QUIET END");
         matches!(primary.call("LOCK.ACQUIRE k alice 600000"), Reply::Int(_))
     });
-    // After a stall the primary needs its replica's confirmation, which a frozen replica cannot give.
+    // After the `DEBUG SLEEP` below, the module refuses renewals until the replica sends a new acknowledgement. Suspend
+    // the replica so that it cannot send one.
     let _frozen = replica.pause();
-    // One pipeline, so that the renewal runs before the server recounts its replicas and sends its own NOREPLICAS.
+    // Use one pipeline, so that the renewal gets the module's error. Later, the server would notice the silent replica
+    // and reply with its own `NOREPLICAS` error.
     let mut replies = primary
         .raw()
         .pipeline(["DEBUG SLEEP 3", "LOCK.RENEW k alice 600000"]);

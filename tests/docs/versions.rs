@@ -1,10 +1,10 @@
-//! All parts of a release have one version.
+//! Checks that the client packages and the documentation state the same version as `Cargo.toml`.
 
 use std::fs;
 
 use testkit::root;
 
-/// A file that cannot take the version from `Cargo.toml`, and how it states it, with `{}` for the number.
+/// The files that hard-code the version, each with the text that it must contain. `{}` stands for the version number.
 const STATED: [(&str, &str); 12] = [
     ("CHANGELOG.md", "\n## {}\n"),
     ("README.md", "redis-lock_{}-1"),

@@ -1,4 +1,4 @@
-//! Guarded commands that administer a cluster.
+//! Tests of cluster administration commands that are run through `LOCK.GUARD`.
 
 use super::two_nodes;
 use testkit::guarding::{guard, scripted};
@@ -9,7 +9,8 @@ fn is_refused(reply: &Reply) -> bool {
 }
 
 on_every_server! {
-    /// Valkey blocks `CLUSTER SETSLOT` until it is replicated, and crashes if the caller is a module.
+    /// `LOCK.GUARD` refuses `CLUSTER SETSLOT` on a Valkey primary that has a replica. There the command blocks until it
+    /// is replicated, which crashes the server if the caller is a module.
     fn setslot_is_refused_only_where_it_would_block(flavour) {
         let (primary, replica) = two_nodes(flavour);
         let token = primary.call("LOCK.ACQUIRE k o 600000").as_int();
@@ -35,7 +36,8 @@ on_every_server! {
 on_servers! {
     [valkey_9_0, valkey_9_1]
 
-    /// The server would keep the module's temporary client as the connection for the migration.
+    /// `LOCK.GUARD` refuses `CLUSTER SYNCSLOTS ESTABLISH`. Otherwise the server would keep the module's temporary
+    /// client as the connection for the migration.
     fn the_handshake_of_a_slot_migration_is_refused(flavour) needs(migrateslots) {
         let (target, source) = two_nodes(flavour);
         let token = target.call("LOCK.ACQUIRE k o 600000").as_int();

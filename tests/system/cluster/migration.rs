@@ -1,4 +1,4 @@
-//! A slot that is half migrated: some of its keys are on the source, and others on the target.
+//! Tests of a half-migrated slot, in which some keys are still on the source node and others are on the target.
 
 use super::two_nodes;
 use testkit::{Reply, Server, on_every_server, wait_until};
@@ -62,7 +62,9 @@ on_every_server! {
         }
     }
 
-    /// The transaction simulates a lease that expires between the routing of a request and its execution.
+    /// When a lock in a migrating slot expires, its waiter is redirected to the target node, so the source must not
+    /// grant the lock to a new request. The transaction simulates a lease that expires between the routing of a request
+    /// and its execution.
     fn a_lock_is_not_granted_here_once_its_waiters_are_sent_there(flavour) {
         let (source, target) = two_nodes(flavour);
         let cases = [
@@ -89,7 +91,10 @@ on_every_server! {
         assert_eq!(source.dbsize(), 0);
     }
 
-    /// Shares expire by the module's clock, which keeps running during a transaction. The server still sees both keys.
+    /// Like the previous test, but for a `LOCK.MACQUIRE` of two locks, which must get `TRYAGAIN`.
+    ///
+    /// The test uses shared locks because they expire by the module's clock, which keeps running during a transaction.
+    /// The locks therefore become free while the server still sees both keys.
     fn such_a_lock_is_not_granted_here_as_one_of_several_either(flavour) {
         let (source, target) = two_nodes(flavour);
         for key in ["{t}a", "{t}b"] {

@@ -1,4 +1,4 @@
-//! Locks in a cluster: a lock lives where its slot does.
+//! Tests of locks in cluster mode, where a lock is served by the node that owns its key's slot.
 
 mod guard;
 mod migration;
@@ -13,7 +13,7 @@ fn node(flavour: Flavour) -> Server {
         .start()
 }
 
-/// A server that is a cluster by itself.
+/// Starts a single-node cluster that serves all slots.
 fn whole_cluster(flavour: Flavour) -> Server {
     let server = node(flavour);
     server.take_all_slots();
@@ -75,7 +75,8 @@ on_every_server! {
         assert_eq!(target.call("LOCK.RELEASE job holder"), 1);
     }
 
-    /// On newer servers, a command cannot read keys in other slots.
+    /// Deadlock detection finds a cycle of locks in different slots, even though newer servers do not let a command
+    /// read keys outside its own slot.
     fn a_deadlock_over_several_slots_is_found(flavour) {
         let server = whole_cluster(flavour);
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
@@ -102,7 +103,8 @@ on_every_server! {
             server.wait_for_blocked(1);
             let wait = "LOCK.ACQUIRE z a 600000 BLOCK 1";
             assert_eq!(server.call(wait).error_code(), Some("DEADLOCK"));
-            // The first wait starts before the timer has rechecked the key, and the second after.
+            // Free `{t}x`, and let its former holder wait twice: once before the module's timer has rechecked `{t}x`,
+            // and once after. Both waits must time out rather than get `DEADLOCK`.
             let replies = server.raw().pipeline([free, wait, wait]);
             assert!(replies[1..].iter().all(Reply::is_nil), "{free}: {replies:?}");
             waiter.close();
@@ -110,7 +112,8 @@ on_every_server! {
         }
     }
 
-    /// A command for another slot cannot read the lock of an undelivered grant, and must not lose its hand-over.
+    /// A grant is undone if its waiter is killed before it gets the reply. This must also work if the next command is
+    /// for another slot, during which the module cannot read the lock's key.
     fn a_grant_that_reaches_nobody_is_passed_on_whatever_command_comes_next(flavour) {
         let server = whole_cluster(flavour);
         let mut other = server.raw();
@@ -125,7 +128,8 @@ on_every_server! {
             let mut client = server.raw();
             client.send_all(["LOCK.RELEASE x a", &kill, "DEBUG SLEEP 0.1"]);
             gone.wait_until_closed();
-            // The server sleeps, and reads this in the next turn of its event loop, before the timer.
+            // Sent during `DEBUG SLEEP`, so this command for another slot runs before the timer can undo b's
+            // undelivered grant.
             assert_eq!(other.call("LOCK.RENEW y c 600000"), -1);
             wait_until("the lock to be free", || server.call("EXISTS x") == 0);
         }
@@ -142,7 +146,8 @@ on_every_server! {
         assert!(waiter.read().as_int() > first);
     }
 
-    /// The rest of the cluster may have promoted this node's replica, which could grant the same locks.
+    /// A node does not hand expired locks to their waiters while it sees the cluster as down. The rest of the cluster
+    /// may have promoted this node's replica, which could grant the same locks.
     fn nothing_is_granted_while_the_cluster_is_down(flavour) {
         for settings in ["cluster-allow-reads-when-down no", "cluster-allow-reads-when-down yes"] {
             let server = node(flavour);
@@ -172,8 +177,9 @@ on_every_server! {
             server.raw().pipeline(down);
             wait_until("the cluster is down", || is("cluster_state:fail"));
 
-            // Some servers unblock all clients when the cluster goes down. On the others, this timeout proves that the
-            // timer has fired since the two leases expired.
+            // Wait for the reply to the third waiter. Some servers unblock all clients when the cluster goes down. On
+            // the others, its 500 ms timeout shows that the module's timer has fired since the two 200 ms leases
+            // expired.
             let reply = waiters[2].read();
             assert!(reply.is_nil() || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
             assert_eq!(server.info_number("lock", "lock_handovers"), 0, "{settings}");
@@ -187,7 +193,8 @@ on_every_server! {
         }
     }
 
-    /// The multi-key request gets `TRYAGAIN`. Waiters for the locks that have not moved are still served.
+    /// A blocked `LOCK.MACQUIRE` gets `TRYAGAIN` when one of its keys migrates. Waiters for the locks that have not
+    /// moved are still served.
     fn who_waits_for_several_is_sent_on_when_one_of_them_moves(flavour) {
         let (source, target) = two_nodes(flavour);
         let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
@@ -256,8 +263,8 @@ fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
 testkit::on_servers! {
     [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
 
-    /// Redis notifies the module per slot, and Valkey per key. Valkey refuses the migration unless the module declares
-    /// support for it.
+    /// Runs the test above on the servers that have atomic slot migration. Redis notifies the module per slot, and
+    /// Valkey per key. Valkey refuses the migration unless the module declares support for it.
     fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
         a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
     }

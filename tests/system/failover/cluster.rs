@@ -1,4 +1,5 @@
-//! Replicas that take over in a cluster whose servers have `lock.max-ttl`.
+//! Tests of failovers in a cluster. All nodes set `lock.max-ttl`, so a promoted replica starts a quiet time, in which
+//! it grants no new locks.
 
 use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server, wait_until};
 
@@ -29,7 +30,8 @@ fn lose_a_grant(master: &Server, replica: &Server) {
 }
 
 on_every_server! {
-    /// The old primary waits for its replica to catch up, and sends its failover proof over the cluster bus.
+    /// After a planned failover, the new primary grants locks without waiting for old leases to expire. The old primary
+    /// lets it catch up first, and then sends a proof over the cluster bus that no lock was lost.
     fn a_replica_takes_over_as_planned(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         cluster.fail_over(master);
@@ -66,10 +68,12 @@ on_every_server! {
         assert_eq!(next.call("LOCK.ACQUIRE {k}lost b 100000").error_code(), Some("QUIET"));
     }
 
-    /// The quiet time does not move with a slot, so operators must not reshard until it has ended.
+    /// A slot that migrates away from a node in its quiet time (the pause in grants after a failover) can be locked on
+    /// the target at once. This is why operators must not reshard until the quiet time has ended.
     fn a_slot_is_not_quiet_at_its_new_owner(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
-        // A primary without `lock.max-ttl` issues no proof, so its successor stays quiet.
+        // Without `lock.max-ttl`, the old primary sends no proof that the failover lost nothing. So the new primary
+        // keeps refusing grants with `QUIET`.
         assert_eq!(cluster.nodes[master].call("CONFIG SET lock.max-ttl 0"), "OK");
         cluster.fail_over(master);
         assert!(is_quiet(&cluster.nodes[master]));

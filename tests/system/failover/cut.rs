@@ -1,5 +1,6 @@
-//! A partition separates a primary from its Sentinels. The holder `a` renews on the new primary, while `b` waits on the
-//! old one. If the old primary still grants locks, `b` becomes a second holder when the lease expires there.
+//! Tests in which Sentinel replaces a primary that is partitioned or suspended. The holder `a` renews on the new
+//! primary, while `b` waits on the old one. If the old primary still grants locks, `b` becomes a second holder when the
+//! lease expires there.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -54,11 +55,14 @@ fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
 /// A deployment with `REPLICAS` replicas, after the partition and the failover.
 struct Cut<const REPLICAS: usize> {
     site: Site<REPLICAS>,
-    /// The connection of `b`.
+    /// The connection on which `b` waits for the lock on the old primary.
     waiting: Raw,
 }
 
 impl<const REPLICAS: usize> Cut<REPLICAS> {
+    /// Starts a deployment in which `a` holds the lock and `b` waits, partitions the primary, and waits for the
+    /// failover.
+    ///
     /// `beside` is the number of replicas on the old primary's side. `down_after` is the Sentinels' failure timeout in
     /// milliseconds.
     fn make(
@@ -105,14 +109,16 @@ impl<const REPLICAS: usize> Cut<REPLICAS> {
 }
 
 on_every_server! {
-    /// Shows why the documented maximum lag (2 seconds) is below `down-after-milliseconds` (5000).
+    /// A partitioned primary grants the lock to a second holder if it still accepts writes after the failover. This is
+    /// why the documented maximum replica lag (2 seconds) is below `down-after-milliseconds` (5000).
     fn a_primary_must_refuse_writes_before_a_replica_is_promoted(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {
                 let mut cut = Cut::<2>::make(flavour, (1, 2), 0, 5_000);
                 assert!(cut.is_renewed() && !cut.is_granted_twice());
             });
-            // Also try longer lags, since on a slow machine the failover can outlast the default of 10 seconds.
+            // With the default maximum lag of 10 seconds, the lock is granted twice. Also try higher limits, since on a
+            // slow machine the failover can take longer than that.
             let is_granted_twice = [10, 20, 40].into_iter().any(|max_lag| {
                 let mut cut = Cut::<2>::make(flavour, (1, max_lag), 0, 5_000);
                 cut.is_renewed() && cut.is_granted_twice()
@@ -121,14 +127,16 @@ on_every_server! {
         });
     }
 
-    /// On waking, the primary sees the lease as expired before it notices that its replicas are gone.
+    /// A primary that was replaced while it was suspended must not grant the lock when it resumes. The risk is that it
+    /// sees the lease as expired before it notices that its replicas are gone.
     fn a_primary_that_stood_still_grants_nothing(flavour) needs(replicaof, plaintext) {
         let seen = [5_000, 10_000, 20_000, 40_000].into_iter().find_map(|lease| stand_still(flavour, lease));
         let (answer, is_granted) = seen.expect("a renewal");
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");
     }
 
-    /// If a primary needs at least half of the replicas, only one side of a partition can accept writes.
+    /// If a primary requires at least half of the replicas for writes, only one side of a partition can accept writes.
+    /// If it requires only one of three, the lock gets two holders.
     fn half_of_the_replicas_are_needed_to_write(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {

@@ -1,3 +1,5 @@
+//! Tests of primary failures that lose a lock under Sentinel, and of ways to avoid the loss.
+//!
 //! Each failure is injected twice. With the server's defaults, the lock ends up with two holders. With the settings of
 //! `docs/failures.md`, it is not granted again before the first lease ends.
 
@@ -31,7 +33,7 @@ struct Aftermath {
 /// A deployment into which a failure will be injected.
 struct Scene {
     site: Site,
-    /// In milliseconds.
+    /// The lease length in milliseconds.
     lease: i64,
     is_safe: bool,
 }
@@ -70,7 +72,7 @@ impl Scene {
         }
     }
 
-    /// The primary is killed, and the first replica takes over.
+    /// Kills the primary, and has the Sentinels promote the first replica.
     fn crash(self, held_until: Instant) -> Aftermath {
         let Site {
             sentinels,
@@ -89,7 +91,7 @@ impl Scene {
     }
 }
 
-/// No replica has the last grant.
+/// Crashes the primary after a grant that has not reached any replica.
 fn lose_the_last_grant(scene: Scene) -> Aftermath {
     for replica in &scene.site.replicas {
         scene.site.primary.network.hold_back_from(replica.port());
@@ -98,7 +100,7 @@ fn lose_the_last_grant(scene: Scene) -> Aftermath {
     scene.crash(held_until)
 }
 
-/// One replica has the last grant, and the other one is promoted.
+/// Crashes the primary after a grant that has reached only the replica that will not be promoted.
 fn promote_the_wrong_replica(scene: Scene) -> Aftermath {
     let [next, other] = &scene.site.replicas;
     scene.site.primary.network.hold_back_from(next.port());
@@ -109,7 +111,7 @@ fn promote_the_wrong_replica(scene: Scene) -> Aftermath {
     scene.crash(held_until)
 }
 
-/// A primary without persistence restarts before the Sentinels notice, and its replicas sync the empty dataset.
+/// Restarts a primary that has no persistence before the Sentinels notice, so that its replicas copy the empty dataset.
 fn restart_empty(mut scene: Scene) -> Aftermath {
     let held_until = scene.take();
     scene.all_replicas_have(1);
@@ -125,11 +127,13 @@ fn restart_empty(mut scene: Scene) -> Aftermath {
     }
 }
 
-/// The holder is partitioned together with the primary, and renews there.
+/// Partitions the primary from its replicas and Sentinels, which replace it. The holder can still reach the old
+/// primary, and renews its lease there.
 fn cut_the_primary_off(scene: Scene) -> Aftermath {
     let primary = &scene.site.primary;
     let renew = format!("LOCK.RENEW k a {}", scene.lease);
-    // The replicas know only the short initial lease. Retry if it expires before the renewal.
+    // Replicate a short lease, start the partition, and then renew, so that the replicas miss the renewal. Retry if the
+    // short lease expires first.
     let mut held_until = wait_for("a renewal that the replicas lack", || {
         primary.network.heal();
         assert!(ask(&primary.server, "LOCK.ACQUIRE k a 1000").as_int() > 0);
@@ -163,8 +167,9 @@ fn cut_the_primary_off(scene: Scene) -> Aftermath {
     }
 }
 
-/// `SENTINEL FAILOVER` demotes the old primary only seconds after the promotion. It keeps granting locks until then, or
-/// until it notices that its replicas are gone.
+/// Runs `SENTINEL FAILOVER` while a client keeps acquiring locks on the old primary. Sentinel demotes that server
+/// several seconds after the promotion. It keeps granting locks until then, or until it notices that its replicas are
+/// gone.
 fn plan_a_failover(scene: Scene) -> Aftermath {
     let Site {
         sentinels,
@@ -227,8 +232,9 @@ fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     assert!(Instant::now() < after.held_until);
 }
 
-/// Asserts that the settings of `docs/failures.md` prevent a second holder. With `waits`, waits for the next grant.
-/// Otherwise checks the reported length of the quiet time.
+/// Asserts that the settings of `docs/failures.md` prevent a second holder. If `waits` is true, waits for the next
+/// grant, which must come after the first lease has ended. Otherwise checks that the pause in grants (`lock_quiet_ms`)
+/// outlasts that lease.
 fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: bool) {
     let lease = if waits { WAITED_FOR } else { LONG };
     let after = fail(Scene::start(flavour, lease, true));
@@ -263,7 +269,8 @@ fn ms(ms: i64) -> Duration {
     Duration::from_millis(ms.unsigned_abs())
 }
 
-/// Injects a failure under both configurations concurrently, once or `REDIS_LOCK_FAILOVERS` times.
+/// Tests the failure `fail` with the default settings and, concurrently, with the recommended ones. Runs once, or
+/// `REDIS_LOCK_FAILOVERS` times.
 fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     let wanted = env::var("REDIS_LOCK_FAILOVERS");
     let waits = wanted.is_ok();
@@ -305,7 +312,8 @@ on_every_server! {
 on_servers! {
     [redis_8_8, redis_8_10]
 
-    /// Runs on few servers, since `CLIENT PAUSE` behaves the same on all.
+    /// No lock is lost if `CLIENT PAUSE WRITE` precedes `SENTINEL FAILOVER`. Two server versions are enough, since
+    /// `CLIENT PAUSE` behaves the same on all.
     fn nothing_is_lost_if_writes_are_stopped_before(flavour) needs(replicaof, plaintext) {
         fail_over_without_loss(flavour, |site| {
             let paused = site.primary.server.call("CLIENT PAUSE 15000 WRITE");
@@ -318,7 +326,8 @@ on_servers! {
 on_servers! {
     [redis_8_8, redis_8_10, valkey_9_1]
 
-    /// A retry restarts the lease, so `WAIT` has a write to wait for on the new connection too.
+    /// `WAIT` must not confirm an unreplicated grant after the acquire was retried on a new connection. The retry
+    /// restarts the lease, which gives `WAIT` a write of that connection to wait for.
     fn wait_also_waits_for_a_request_that_is_repeated(flavour) needs(replicaof, plaintext) {
         let site: Site = Site::start(flavour, &[]);
         let Member { network, server } = &site.primary;

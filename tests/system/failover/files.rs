@@ -1,4 +1,5 @@
-//! A start with `appendfsync always` trusts the append-only file, unless the server knew that it was out of date.
+//! Tests of restarts with `appendfsync always`. The server trusts its append-only file and grants locks at once, unless
+//! an earlier run has marked the file as possibly out of date.
 
 use testkit::waiters::LONG;
 use testkit::{Flavour, Server, ServerBuilder, on_every_server, wait_until};

@@ -1,4 +1,5 @@
-//! A primary freezes for 3 seconds, which leaves a `WATCHDOG` less than a third of its lease.
+//! Tests of `WATCHDOG` on a primary that is suspended for 3 seconds. When it resumes, less than a third of the lease is
+//! left.
 
 use std::thread;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use super::returns::{Servers, build};
 
 const TTL: i64 = 4_400;
 
-/// Freezes and resumes a primary. Returns the servers, the holder's connection and the lease's deadline. With `lags`,
-/// the replicas receive nothing but keep sending acknowledgements.
+/// Freezes and resumes a primary. Returns the servers, the holder's connection and the lease's deadline. If `lags` is
+/// true, the replicas receive nothing but keep sending acknowledgements.
 ///
 /// A server counts its replicas once a second. If it does so right after the freeze, it refuses writes until the next
 /// count, which is longer than the watchdog waits. The holder must then be disconnected in time, and the freeze is
@@ -51,7 +52,7 @@ fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
         .expect("a server that counts its replicas")
 }
 
-/// The holder's connection closes while its lease still runs, and that lease was not renewed.
+/// Asserts that the server closes the holder's connection before the lease expires, and has not renewed the lease.
 #[track_caller]
 fn assert_warned_in_time(servers: &Servers<2>, holder: Raw, lease_ends: i64) {
     holder.wait_until_closed();

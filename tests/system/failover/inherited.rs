@@ -1,9 +1,10 @@
-//! State that a server inherits after a failover or restart: possibly stale locks, and an unfinished quiet time.
+//! Tests of the state that a server inherits after a failover or restart: locks that may be stale, and an unfinished
+//! quiet time (the period in which it grants no new locks).
 
 use testkit::waiters::{LONG, nobody_waits};
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// A server with `appendfsync always` that grants locks.
+/// Starts a server with `appendfsync always` that is ready to grant locks.
 fn start(flavour: Flavour, max_ttl: i64) -> Server {
     let server = Server::build(flavour).without_follower().aof();
     server
@@ -45,7 +46,8 @@ on_every_server! {
         }
     }
 
-    /// The holder's retries and re-entries must skip the queue, since the queue is waiting for that holder.
+    /// The holder's retries and re-entries wait while grants are paused after a failover. When the pause ends, they
+    /// must be granted ahead of the other waiters, which are waiting for that holder to release.
     fn requests_that_were_held_back_are_granted_ahead_of_the_queue(flavour) needs(replicaof) {
         let server = start(flavour, LONG);
         let token = server.call("LOCK.ACQUIRE k a 90000 REQID r").as_int();
@@ -81,7 +83,8 @@ on_every_server! {
     }
 
     fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
-        // After `demote`, the restart itself promotes the server, since its file has no `replicaof`.
+        // In the `demote` case, the restart makes the server a primary again, since its configuration has no
+        // `replicaof`.
         for change_role in [fail_over, demote] {
             let mut server = start(flavour, LONG);
             assert_eq!(server.call("SET other v"), "OK");

@@ -1,7 +1,8 @@
 //! Why a cluster needs `cluster-allow-replica-migration no`.
 //!
-//! A primary and one of its replicas lose power, and the other replica takes over. The two start again before their
-//! network is back. Only a replica from another shard lets both sides have what `min-replicas-to-write` demands.
+//! A primary and one of its replicas lose power, and the other replica takes over. The two failed servers then restart,
+//! partitioned from the rest of the cluster. If a replica from another shard has migrated to the new primary, both
+//! primaries satisfy `min-replicas-to-write` and can grant the same lock.
 
 use std::thread;
 
@@ -13,7 +14,7 @@ use super::site::{eventually, field};
 const TTL: &str = "8000";
 const LACKS_REPLICAS: &str = "3";
 
-/// A cluster in which the replica has taken over.
+/// A cluster in which a primary and one of its replicas were killed, and the other replica, `new`, was promoted.
 struct Outage {
     new: Server,
     others: Vec<Server>,
@@ -22,7 +23,8 @@ struct Outage {
 
 impl Outage {
     fn begin(flavour: Flavour, allows_migration: &str) -> Self {
-        // Give the third shard a replica, or the spare replica would migrate there first.
+        // Give the third shard a replica. Otherwise the second shard's spare replica would migrate there before the
+        // outage.
         let [shard, spares, voters] = shards::start([3, 3, 2], || {
             Server::build(flavour)
                 .without_coordinator()
@@ -51,7 +53,8 @@ impl Outage {
         }
     }
 
-    /// Restarts the two servers behind a partition, and returns the time at which the old primary granted `k`.
+    /// Restarts the old primary and its replica while all other nodes are suspended, which simulates a partition.
+    /// Returns the time at which the old primary granted `k`.
     fn end_behind_partition(self) -> i64 {
         let _paused: Vec<_> = (self.others.iter().chain([&self.new]))
             .map(Server::pause)
@@ -78,7 +81,8 @@ on_servers! {
             outages.map(|outage| outage.join().unwrap())
         });
         eventually("the new primary to grant", || is_granted(&default.new, "k", "b"));
-        // In the same time, the cluster without migration has gained no replica.
+        // In the cluster with replica migration disabled, the new primary still has no replica, so it cannot grant
+        // locks.
         assert_eq!(field(&documented.new, "connected_slaves"), "0");
         assert_eq!(field(&documented.new, "lock_quiet_reason"), LACKS_REPLICAS);
         assert!(!is_granted(&documented.new, "k", "b"));

@@ -1,11 +1,13 @@
-//! Verifies `docs/failures.md`: failures that lose locks, and the quiet time after them.
+//! Verifies `docs/failures.md`: failures that lose locks, and the *quiet time* after them, in which a server grants no
+//! new locks so that the lost leases can expire.
 //!
 //! - `failures`: each failure of a primary causes two holders by default, and one with the documented settings.
 //!   `make test-failover` repeats them `REDIS_LOCK_FAILOVERS` times.
 //! - `cut`: a holder moves to the new primary, while a waiter stays on the partitioned or frozen old one.
 //! - `cluster`: cluster failovers, and slots that migrate during a quiet time.
 //! - `quiet`: replies during a quiet time.
-//! - `proof`: which failovers end the quiet time early. `make test-failover` repeats those that must not.
+//! - `proof`: which failovers end the quiet time early. `make test-failover` repeats the cases that must not end it
+//!   early.
 //! - `returns`: a primary loses its replicas and gets one back.
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.

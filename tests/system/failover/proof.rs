@@ -1,4 +1,5 @@
-//! The old primary's proof (`LOCK.QUIET PROOF`) ends the new primary's quiet time only after a planned failover.
+//! Tests of `LOCK.QUIET PROOF`, with which a demoted primary shows that its successor has every lock. The proof may end
+//! the successor's quiet time (its pause in grants) only after a planned failover that lost nothing.
 
 use std::{env, fs, thread};
 
@@ -102,7 +103,8 @@ fn assert_refused(reply: &Reply, why: &str) {
     assert!(reply.as_text().contains(why), "{reply:?}");
 }
 
-/// Waits until `INFO`, `LOCK.DOCTOR` and the log all report this reason for the quiet time.
+/// Waits until the server reports why it is not granting locks: as the code `number` in `INFO`, and as `text` in
+/// `LOCK.DOCTOR` and the log.
 fn wait_for_reason(server: &Server, number: u64, text: &str) {
     wait_until(text, || {
         server.info_number("lock", "lock_quiet_reason") == number
@@ -111,7 +113,7 @@ fn wait_for_reason(server: &Server, number: u64, text: &str) {
     });
 }
 
-/// Runs a test as often as `REDIS_LOCK_FAILOVERS` says, two at a time.
+/// Runs `test` once, or `REDIS_LOCK_FAILOVERS` times on two threads.
 fn repeat(test: impl Fn() + Sync) {
     let runs: usize =
         env::var("REDIS_LOCK_FAILOVERS").map_or(1, |runs| runs.parse().expect("a number"));
@@ -187,7 +189,8 @@ on_every_server! {
         });
     }
 
-    /// The backup has all that the old primary wrote, and lacks what was granted after the failover.
+    /// A new primary that was restored from a backup must reject the old primary's `LOCK.QUIET PROOF`. The backup has
+    /// all of the old primary's writes, but lacks a lock that was granted after the failover.
     fn stays_quiet_after_a_restored_backup(flavour) needs(replicaof, plaintext) {
         repeat(|| {
             let Trio { old, new, third, link: _link } = Trio::start(flavour);
@@ -259,7 +262,8 @@ on_every_server! {
         });
     }
 
-    /// A grant in the same transaction as `REPLICAOF` is neither replicated nor counted in the offset.
+    /// A primary that was demoted inside `MULTI` cannot prove that its successor has every lock. A grant in the same
+    /// transaction as `REPLICAOF` is neither replicated nor counted in the replication offset.
     fn a_demotion_in_the_transaction_of_a_grant_proves_nothing(flavour) needs(replicaof, plaintext) {
         let Trio { old, new, .. } = &Trio::start(flavour);
         ok(new, "REPLICAOF NO ONE");

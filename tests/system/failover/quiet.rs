@@ -1,4 +1,5 @@
-//! When a server has a quiet time (it grants no new locks), and how it replies meanwhile.
+//! Tests of the quiet time, in which a restarted or promoted server grants no new locks: when it applies, how long it
+//! lasts, and how the server replies meanwhile. Also tests the limit and the warning that come with `lock.max-ttl`.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,8 @@ fn promote(replica: &Server) {
 }
 
 on_every_server! {
-    /// Holders can renew and release, waiters stay queued, and the first waiter is granted when the quiet time ends.
+    /// During the quiet time (the pause in grants after a promotion), holders can renew and release, and waiters stay
+    /// queued. The first waiter gets the lock when the quiet time ends.
     fn who_waits_is_granted_when_the_quiet_time_ends(flavour) needs(replicaof, plaintext) {
         let primary = start(flavour, 0);
         let replica = Server::build(flavour)
@@ -81,7 +83,8 @@ on_every_server! {
         });
     }
 
-    /// A server that requires no replicas does not have to recheck them after a stall.
+    /// A server that does not require replicas grants locks right after a stall of over 2 seconds, since it has no
+    /// replicas to confirm with.
     fn a_server_alone_grants_locks_after_it_stood_still(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, LONG);
         wait_until("the server to have run for a while", || {
@@ -104,7 +107,8 @@ on_every_server! {
         }
     }
 
-    /// `LOCK.QUIET END` is for an operator who knows that no lock was lost.
+    /// `LOCK.QUIET END` makes a newly started server grant locks at once, also to existing waiters. It is meant for an
+    /// operator who knows that no lock was lost.
     fn the_quiet_time_can_be_ended(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).config("lock.max-ttl", "100000").start();
         let mut waiting = server.raw();
@@ -115,7 +119,8 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE other b 1000").as_int() > 0);
     }
 
-    /// With `appendfsync always`, a crash loses no grant.
+    /// A standalone server with `appendfsync always` grants locks right after a restart, since the crash cannot have
+    /// lost a grant.
     fn a_server_with_a_safe_file_is_not_quiet(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
         assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
@@ -142,7 +147,8 @@ on_every_server! {
         witness.saw_nothing("a ttl that is too long");
     }
 
-    /// Unless it requires replicas, a partitioned primary keeps granting locks indefinitely.
+    /// A primary with `lock.max-ttl` and a replica logs a warning if it accepts writes without replicas. In a
+    /// partition, such a primary would keep granting locks indefinitely.
     fn a_setting_that_protects_nobody_is_warned_of(flavour) needs(replicaof, plaintext) {
         const WARNING: &str = "min-replicas-to-write is 0";
         let primary = start(flavour, LONG);

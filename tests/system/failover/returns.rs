@@ -1,5 +1,5 @@
-//! A primary loses its replicas and gets one back. It starts a quiet time if that replica is a *stranger*, meaning that
-//! it may have followed another primary.
+//! Tests in which a primary loses its replicas and gets one back. If that replica may have followed another primary
+//! meanwhile, it is called a *stranger*, and the primary starts a quiet time, in which it grants no new locks.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
         servers
     }
 
-    /// Returns when the primary knows that all replicas have the lock.
+    /// Acquires `key` on the primary, and waits until all replicas have acknowledged the write.
     fn acquire_everywhere(&self, key: &str) {
         let mut connection = self.old.raw();
         wait_until("a grant", || {
@@ -58,12 +58,12 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
     fn wait_for_acknowledgements(&self) {
         let mut connection = self.old.raw();
         let all = i64::try_from(REPLICAS).unwrap();
-        // `WAIT` covers only the stream up to this connection's last write, so make one.
+        // `WAIT` only waits for this connection's own writes and earlier ones, so send a replicated command first.
         connection.call("PUBLISH nobody nothing");
         wait_until("the replicas to have all", || {
             connection.call(("WAIT", all, 100)) == all
         });
-        // The module reads the acknowledgements on the next cron tick.
+        // Wait a second, since the module reads the acknowledgements only on the server's next cron tick.
         let uptime = || self.old.info_number("server", "uptime_in_seconds");
         let acknowledged_at = uptime();
         wait_until("a second to pass", || uptime() > acknowledged_at + 1);
@@ -136,7 +136,8 @@ fn assert_pauses(server: &Server) {
     wait_until("a line in the log", || server.log().contains(why));
 }
 
-/// Waits for a grant. The timeout tolerates a brief stall, but not a quiet time for leases of `LONG`.
+/// Asserts that `key` can be acquired soon. The wait outlasts the brief pause in grants after a stall, but not a full
+/// quiet time, which is longer than `LONG` milliseconds here.
 fn assert_grants(server: &Server, key: &str) {
     wait_until("a grant", || {
         matches!(
@@ -160,7 +161,8 @@ fn comes_back_from_another_primary(build: impl Fn() -> ServerBuilder) {
 on_servers! {
     [valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// Valkey's statistics count a dual-channel full sync as a partial sync too.
+    /// A replica that returns from another primary also pauses grants if it uses dual-channel replication. Valkey's
+    /// statistics count such a full sync as a partial sync too, so the module cannot rely on them.
     fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext, dual_channel) {
         comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
     }
@@ -170,7 +172,8 @@ on_servers! {
 on_servers! {
     [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// The test fakes the replica, since after `SYNC` a real one acknowledges the right offset only by chance.
+    /// The primary pauses grants if a replica returns with `SYNC`, which does not reveal whether it followed another
+    /// primary. The test fakes the replica, since after `SYNC` a real one acknowledges the right offset only by chance.
     fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext, filter_client_id) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -201,7 +204,8 @@ on_every_server! {
         assert!(left_other_primary.elapsed() > Duration::from_secs(3 + 4));
     }
 
-    /// The restored replica gets a partial resync, which hides that it followed another primary.
+    /// The primary pauses grants if a replica follows another primary, and then returns by restarting from an old
+    /// snapshot. Such a replica gets a partial resync, as if it had never left.
     fn a_replica_comes_back_from_an_old_snapshot(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         assert_eq!(servers.replicas[1].call("SAVE"), "OK");
@@ -226,7 +230,8 @@ on_every_server! {
         assert_eq!(old.call("LOCK.ACQUIRE k b 1000").error_code(), Some("QUIET"));
     }
 
-    /// Delayed acknowledgements make the server count replicas that have already left.
+    /// The module refuses grants and renewals while a replica acknowledges only an old offset. Such acknowledgements
+    /// may be delayed ones from a replica that has left, but the server itself accepts writes because of them.
     fn late_acknowledgements_allow_no_grant_and_no_renewal(flavour) needs(replicaof, plaintext) {
         let old = build(flavour, LONG).start().into_new_node();
         let [mut replica, _other] = [(); 2].map(|()| old.replication_stream());
@@ -246,8 +251,9 @@ on_every_server! {
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 
-    /// If these requests counted as unknown replicas, two would cancel out both real ones and start a quiet time.
-    /// `costs` covers the other harmless events.
+    /// Refused sync requests and `redis-cli --rdb` backups during a replica outage must not pause grants. If the module
+    /// mistook them for replicas of another primary, two of them would make it distrust both real replicas. The `costs`
+    /// module covers the other harmless events.
     fn refused_requests_and_backups_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -260,7 +266,8 @@ on_every_server! {
         assert_grants(&servers.old, "k");
     }
 
-    /// Both replicas announce the same address, and on Redis 8 each opens two connections.
+    /// Two replicas that return from another primary are both distrusted, so grants pause. They are hard to count: they
+    /// arrive among refused sync requests, announce the same address, and on Redis 8 open two connections each.
     fn two_strangers_among_refused_requests_are_both_counted(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG).config("replica-announce-port", "6379"));
         servers.cut();

@@ -45,7 +45,8 @@ fn sources(path: &Path) -> Vec<PathBuf> {
     Vec::from_iter((is_source && !path.ends_with("failover/settings.rs")).then(|| path.to_owned()))
 }
 
-/// The words of a source that can name a setting. A plain word such as `save` counts only at the start of a string.
+/// Collects the words in a source file that could be names of settings. A word without `-` or `.`, such as `save`,
+/// counts only at the start of a string literal, optionally after `CONFIG SET`.
 fn candidates(source: &str) -> BTreeSet<&str> {
     let is_in_name = |char: char| char.is_ascii_alphanumeric() || "-.".contains(char);
     let is_comment = |line: &&str| line.starts_with("//") || line.starts_with('#');

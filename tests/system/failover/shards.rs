@@ -1,11 +1,12 @@
-//! A cluster with the settings of `docs/failures.md`. Each shard but the first has one slot, and the first has the
-//! rest.
+//! Starts a cluster with the settings of `docs/failures.md`. The first shard serves nearly all slots, and each other
+//! shard serves one.
 
 use testkit::{Server, ServerBuilder, free_port};
 
 use super::site::eventually;
 
-/// Starts shards of the given sizes. The first server of each is its primary, and has no quiet time.
+/// Starts shards of the given sizes. The first server of each shard is its primary, whose startup pause in grants is
+/// ended with `LOCK.QUIET END`.
 pub(super) fn start<const SHARDS: usize>(
     sizes: [usize; SHARDS],
     build: impl Fn() -> ServerBuilder,

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use testkit::{Flavour, Proxy, Reply, Sentinels, Server, ToWords, wait_at_most, wait_for};
 
-/// How long an election, a full resync or a lease may take, with the servers' own timing.
+/// The timeout of [`eventually`]. It allows for an election, a full resync or a lease expiry with default server
+/// timing.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server and the proxy in front of it.

@@ -2,18 +2,19 @@
 //!
 //! [`check`] is a pure function of the history. It reports only definite violations, however slow the machine was.
 //!
-//! - **A definite hold** begins when the client receives the grant. It ends at the earliest of: the client sending its
-//!   last release, `ttl` after the request was sent, or a fault that may end it. A successful release, renewal or guard
-//!   proves that the hold lasted until that request was sent.
+//! - **A definite hold** is a period in which a client certainly holds a lock. It begins when the client receives the
+//!   grant. It ends at the earliest of: the client sending its last release, `ttl` after the request was sent, or a
+//!   fault that may end it. A successful release, renewal or guard proves that the hold lasted until that request was
+//!   sent.
 //! - **Replies**: the server must recognise a definite hold, and accept exactly one release per grant.
 //! - **Tokens**: a request sent after another grant was received gets a higher token. A re-entry keeps its token.
 //! - **Order**: waiters observed in a queue are granted in that order, and before any request sent later.
-//! - **A failover that loses writes** ends no hold. The owner of a lost grant or renewal may be told that it has no
-//!   lock, but it counts as a holder until then, or until its lease ends. The one exemption is a lost re-entry: the
-//!   lock may then be free one release early.
+//! - **A failover that loses writes** does not excuse a second holder. The owner of a lost grant or renewal may be told
+//!   that it has no lock, but it counts as a holder until then, or until its lease ends. The one exemption is a lost
+//!   re-entry: the lock may then be free one release early.
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
 //! - **Leases** never exceed `lock.max-ttl`, nor the longest ttl of a holder that knows of its grant.
-//! - **Guarded [counters]** add up.
+//! - **Guarded [counters]** must equal the number of increments that were made through `LOCK.GUARD`.
 
 mod counters;
 
@@ -24,23 +25,23 @@ use super::history::{Break, History, Kind, Leap, MS, Mode, NEVER, Op, Outcome};
 /// The rule that a violation breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Two definite holds of a lock at the same time, of which one is exclusive.
+    /// Two holds of one lock definitely overlapped, and at least one of them was exclusive.
     Overlap,
-    /// More definite holds of a lock than the `LIMIT` of the latest grant allows.
+    /// A lock definitely had more holders than the `LIMIT` of its latest grant allows.
     OverLimit,
     /// A token did not increase, or changed during a hold.
     Token,
-    /// A later request was granted first.
+    /// A request was granted ahead of an earlier one that was waiting for the same lock.
     Order,
-    /// The owner of a definite hold was told that it has none.
+    /// An owner that must still have held a lock was told that it did not.
     Lost,
-    /// More holds were ended than were granted.
+    /// A release, renewal or guarded command succeeded for an owner that had no hold left.
     Balance,
-    /// A request that never ended.
+    /// A request never got a reply.
     Open,
     /// A lease that is longer than its holder asked for, or than the server allows.
     Lease,
-    /// A counter that is not the sum of its guarded increments.
+    /// A counter's value does not match the number of increments made through `LOCK.GUARD`.
     Counter,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct Violation {
 }
 
 /// How much shorter than its ttl a lease can be. The server rounds to milliseconds, and may expire a key at the start
-/// of its last one.
+/// of the lease's last millisecond.
 const SLACK: u64 = 2 * MS;
 
 /// Returns all violations in a history.
@@ -73,7 +74,7 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     checker.violations
 }
 
-/// A hold of a lock, from its grant on.
+/// The checker's view of one owner's hold of a lock, including its re-entries.
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     /// The request that was granted.
@@ -86,9 +87,10 @@ struct Hold {
     lease: u64,
     /// The time until which the hold definitely lasts.
     until: u64,
-    /// The earliest expiry on a server that lost writes, or [`NEVER`] if no write of this hold can be lost.
+    /// The earliest time at which the lease can expire on a new primary that missed this hold's latest writes.
+    /// [`NEVER`] if no failover can have lost any of them.
     replicated_lease: u64,
-    /// How many of its re-entries a failover may have lost.
+    /// The number of this hold's re-entries that a failover may have lost.
     doubtful: u64,
     /// The longest ttl that its owner asked for, in milliseconds.
     longest_ttl: u64,
@@ -96,8 +98,9 @@ struct Hold {
 
 /// The faults and clock jumps that can end a hold early.
 struct Limits {
-    /// Faults per lock, with `None` for those that affect all locks. Each entry has a fault's end time, in ascending
-    /// order, and the earliest start of any fault that ends then or later.
+    /// An index for `next_break`, keyed by lock, with `None` for faults that affect all locks. Each list has one
+    /// `(end, start)` pair per fault, sorted by `end`. `start` is the earliest start time of that fault and of all that
+    /// follow it in the list.
     breaks: HashMap<Option<usize>, Vec<(u64, u64)>>,
     /// Forward clock jumps, in chronological order.
     leaps: Vec<Leap>,
@@ -135,7 +138,8 @@ impl Limits {
         end
     }
 
-    /// The earliest start of a fault on `key` that has not ended before `after`.
+    /// The earliest start time of the faults that affect lock `key` and end at or after `after`. [`NEVER`] if there are
+    /// none.
     fn next_break(&self, key: usize, after: u64) -> u64 {
         let first = |of: &Option<usize>| {
             let breaks = self.breaks.get(of)?;
@@ -148,12 +152,13 @@ impl Limits {
 }
 
 impl Hold {
-    /// Whether the server must still have known the hold when it answered this request.
+    /// Whether this hold must still have existed on the server when it replied to `op`.
     fn must_be_found(&self, op: &Op) -> bool {
         self.until.min(self.replicated_lease) > op.returned
     }
 
-    /// Notes a request that sets the lease, before the lease is changed.
+    /// Records the `ttl` of a renewal or re-entry. If a failover may have lost that request, also remembers the
+    /// previous deadline, so call this before updating `self.lease`.
     fn note_write(&mut self, ttl: u64, may_be_lost: bool) {
         self.longest_ttl = self.longest_ttl.max(ttl);
         if may_be_lost {
@@ -172,13 +177,14 @@ impl Hold {
         self.until = self.until.max(proven);
     }
 
-    /// Sets the lease's deadline. The hold is definite until then, or until the next fault.
+    /// Sets the lease's deadline to `lease`. The hold certainly lasts until that deadline or until the next fault,
+    /// whichever is earlier. Faults that ended before `after` are ignored.
     fn lasts_until(&mut self, lease: u64, after: u64, limits: &Limits) {
         self.lease = lease;
         self.until = lease.min(limits.next_break(self.op.key, after));
     }
 
-    /// Records that a request sent at `sent` confirmed the hold.
+    /// Records that the hold still existed at `sent`, because a request sent at that time succeeded.
     fn was_found(&mut self, sent: u64, limits: &Limits) {
         let lease = self.lease;
         self.lasts_until(lease, sent, limits);
@@ -254,7 +260,8 @@ impl Checker<'_> {
         self.follow_use(op, hold, Some(self.limits.lease(op.sent, ttl)))
     }
 
-    /// A re-entry with `TOKEN`, which is never a new grant.
+    /// Applies a `LOCK.RACQUIRE ... TOKEN` request to `hold`. It may only re-enter the existing hold, so a reply with
+    /// any other token is a violation.
     fn follow_reentry(
         &mut self,
         op: &Op,
@@ -274,7 +281,8 @@ impl Checker<'_> {
     }
 
     fn check_lease(&mut self, op: &Op, max_ttl: u64, hold: Option<Hold>) {
-        // A failover may have lost the claim that shortened the lease.
+        // Compare with the holder's own ttl only if none of its writes can have been lost. A queued request can get a
+        // longer lease at first, and a failover may lose the retry that shortens it.
         let claimed = hold.filter(|hold| hold.replicated_lease == NEVER);
         let longest = claimed.map_or(max_ttl, |hold| hold.longest_ttl.min(max_ttl));
         // A lock without a TTL reports -1, which is also a violation.
@@ -342,7 +350,8 @@ impl Checker<'_> {
             return (None, None);
         };
         match op.outcome {
-            // A crashed client may have more holds than it knew of, so its count cannot be checked.
+            // A release on behalf of a disconnected owner. That owner may have more holds than it knew of, so the hold
+            // count cannot be checked.
             _ if op.is_for_dead => (None, Some(ended(hold, op.sent))),
             Outcome::Answer(1) => {
                 hold.was_found(op.sent, &self.limits);
@@ -350,7 +359,8 @@ impl Checker<'_> {
                 if hold.count == 0 {
                     (Some(ended(hold, op.sent)), None)
                 } else if hold.count <= hold.doubtful {
-                    // The server may have counted this release as the last.
+                    // If a failover lost re-entries, the server's hold count is lower, and this release may have freed
+                    // the lock.
                     hold.doubtful = hold.count - 1;
                     (None, Some(ended(hold, op.sent)))
                 } else {
@@ -407,12 +417,14 @@ impl Checker<'_> {
 
     /// Checks one lock for conflicting holds. `holds` must be sorted by the time of their replies.
     fn check_overlap(&mut self, holds: &[Hold]) {
-        // The exclusive and the shared hold with the latest end so far.
+        // Of the holds seen so far, `alone` is the exclusive one that ends last, and `beside` the shared one that ends
+        // last.
         let (mut alone, mut beside): (Option<Hold>, Option<Hold>) = (None, None);
         let mut sharing: Vec<Hold> = Vec::new();
         for hold in holds {
             let overlaps = |other: &Hold| {
-                // The grant happened at some point between `sent` and `returned`.
+                // `hold` was granted at some point between `sent` and `returned`. So an overlap is certain only if both
+                // holds last beyond `returned`, or if `other` covers that whole interval.
                 let is_certain = hold.until > hold.op.returned || other.op.returned <= hold.op.sent;
                 other.until > hold.op.returned && is_certain
             };
@@ -466,7 +478,8 @@ impl Checker<'_> {
                 waits.entry((op.owner, op.key)).or_default().push(op);
             }
         }
-        // Per lock: each granted request's send time, with the lowest-token hold requested then or later.
+        // For each lock, list the send times of the granted requests in order. Pair each time with the hold that was
+        // granted first (has the lowest token) among the requests sent at that time or later.
         let mut later: HashMap<usize, Vec<(u64, &Hold)>> = HashMap::new();
         for hold in holds {
             let of_key = later.entry(hold.op.key).or_default();
@@ -491,7 +504,8 @@ impl Checker<'_> {
                     .iter()
                     .take_while(|op| op.sent <= look.returned)
                     .collect();
-                // Skip an owner with several requests during the observation, since any of them could be the one seen.
+                // Skip an owner that had several requests in flight while the queue was read, since the queue entry
+                // could belong to any of them.
                 let [op] = now[..] else { continue };
                 let Outcome::Granted(token) = op.outcome else {
                     continue;
@@ -512,7 +526,7 @@ impl Checker<'_> {
     }
 }
 
-/// Ends the definite part of `hold` no later than `sent`.
+/// Returns `hold`, changed so that it counts as certainly held only until `sent` at the latest.
 fn ended(mut hold: Hold, sent: u64) -> Hold {
     hold.until = hold.until.min(sent);
     hold

@@ -1,4 +1,4 @@
-//! A server's wall clock jumps forwards and backwards.
+//! Tests in which a server's wall clock jumps forwards and backwards.
 
 use super::run::run;
 use super::server::STRICT;
@@ -39,7 +39,8 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE k back 100000").as_int() > next);
     }
 
-    /// If the server still used its cached time from before the jump, the new lease would look expired.
+    /// A lock that is acquired right after the clock jumps back can still be released. If the server still used its
+    /// cached time from before the jump, the new lease would look expired.
     fn a_lease_begins_right_after_the_clock_was_set_back(flavour) {
         let (server, clock) = server(flavour);
         for _ in 0..20 {
@@ -52,8 +53,8 @@ on_every_server! {
         }
     }
 
-    /// A forward jump shortens leases and a backward jump lengthens them. Tokens still rise, and timeouts are
-    /// unaffected.
+    /// Runs the random workload while the clock jumps back and forth. A forward jump shortens leases and a backward
+    /// jump lengthens them. Tokens still rise, and timeouts are unaffected.
     fn the_clock_is_set(flavour) {
         let (server, clock) = server(flavour);
         let stage = Stage::new(&server);

@@ -12,10 +12,10 @@ const CLUSTER: Manners = Manners {
     is_cluster: true,
 };
 
-/// A cluster, and where its locks are.
+/// A cluster, and the location of each test lock in it.
 struct Locks {
     cluster: Cluster,
-    /// The slot of each lock, and which of the masters serves it.
+    /// For each lock, its slot and the index of the primary that serves it.
     at: Vec<(i64, usize)>,
 }
 
@@ -33,7 +33,7 @@ impl Locks {
         }
     }
 
-    /// Tells clients where each lock is.
+    /// Creates the `Stage` (the state shared with the clients), with each lock routed to the primary that serves it.
     fn stage(&self) -> Stage {
         let stage = Stage::new(&self.cluster.nodes[0]);
         for (key, (_, master)) in self.at.iter().enumerate() {
@@ -69,14 +69,14 @@ impl Locks {
         self.now_at(key, target);
     }
 
-    /// Moves the slot of a lock to another master in one step.
+    /// Moves a lock's slot to the primary `target` by atomic slot migration.
     fn migrate_at_once(&mut self, key: usize, target: usize) {
         let (slot, source) = self.at[key];
         self.cluster.nodes[source].move_slot_at_once(slot, &self.cluster.nodes[target]);
         self.now_at(key, target);
     }
 
-    /// Takes note that the slot of this lock has moved.
+    /// Records that the primary `target` now serves lock `key`, and all other locks in the same slot.
     fn now_at(&mut self, key: usize, target: usize) {
         let slot = self.at[key].0;
         for lock in &mut self.at {
@@ -102,13 +102,14 @@ impl Locks {
     }
 }
 
-/// Picks one of the two other primaries, alternating as `turn` grows.
+/// Picks one of the two primaries other than `master`. The choice alternates every `LOCKS` turns.
 fn other(master: usize, turn: usize) -> usize {
     (master + 1 + turn / LOCKS % 2) % MASTERS
 }
 
 on_every_server! {
-    /// A waiter for a migrated lock is redirected, and never granted the lock on the old node.
+    /// Runs the random workload while slots migrate key by key. A waiter for a migrated lock must be redirected, and
+    /// must never get the lock on the old node.
     fn slots_move(flavour) {
         let mut locks = Locks::start(flavour);
         let stage = locks.stage();

@@ -17,13 +17,13 @@ use super::stage::{LOCKS, Stage};
 use testkit::Reply;
 use testkit::random::Random;
 
-/// How many clients there are, besides the caretaker.
+/// The number of clients that compete for locks. One more client, the caretaker, inspects locks and cleans up.
 const CLIENTS: usize = 48;
 
 /// Locks from this index on are also requested in shared mode.
 const FIRST_SHARED: usize = LOCKS - 4;
 
-/// The `LIMIT` of permit requests.
+/// The `LIMIT` argument of requests that use a lock as a semaphore.
 const LIMIT: usize = 3;
 
 /// How long a client backs off when its server is unavailable.
@@ -32,7 +32,7 @@ const REST: u64 = 3 * MS;
 /// How long a client backs off after `QUIET` or `NOREPLICAS`.
 const LONG_REST: u64 = 500 * MS;
 
-/// The interval between the caretaker's requests.
+/// The interval between requests of the caretaker, the client that inspects locks and cleans up.
 const ROUND: u64 = MS / 2;
 
 /// The timeout for all clients to finish at the end of a round.
@@ -67,7 +67,7 @@ enum Request {
         key: usize,
         info: Option<Reply>,
     },
-    /// Releases a dead owner's lock.
+    /// Releases a lock on behalf of an owner that has disconnected.
     ReleaseFor {
         key: usize,
         owner: u32,
@@ -114,19 +114,20 @@ pub(super) struct Driver<'a> {
     events: Events,
     /// Each connection with the index of its client.
     connections: Vec<Option<(Connection, usize)>>,
-    /// The caretaker is the last.
+    /// The competing clients, followed by the caretaker, which inspects locks and cleans up.
     clients: Vec<Client>,
-    /// Whether each owner is dead.
+    /// Whether each owner has disconnected, indexed by owner number.
     dead: Vec<bool>,
     history: History,
-    /// Replies that no server should give.
+    /// Descriptions of unexpected replies. Any entry fails the test.
     odd: Vec<String>,
     is_draining: bool,
-    /// How many consecutive locks the caretaker has found free while all clients were idle.
+    /// The number of locks in a row that were found free while all clients were idle. `drain` ends when it reaches
+    /// `LOCKS`.
     found_free: usize,
-    /// The next lock to look at.
+    /// A counter that selects the next lock to inspect, modulo `LOCKS`.
     next_look: usize,
-    /// Pairs of lock and dead owner for the caretaker to release.
+    /// The `(lock, owner)` pairs that must be released because the owner has disconnected.
     to_release: Vec<(usize, u32)>,
 }
 
@@ -233,7 +234,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// What the caretaker does next.
+    /// Picks the next request of the caretaker (the clean-up client). It releases the lock of a disconnected owner if
+    /// there is one, and otherwise inspects the next lock. Occasionally it deletes a lock or disconnects a client.
     fn next_care(&mut self) -> (Request, String) {
         let now = self.stage.clock.now();
         self.clients[CLIENTS].rests_until = now + ROUND;
@@ -260,7 +262,8 @@ impl<'a> Driver<'a> {
         (Request::Look { key, info: None }, text)
     }
 
-    /// What a client asks for next.
+    /// Picks a random next request for client `index`. While draining, returns only releases, or `None` if the client
+    /// holds no lock.
     fn next_request(&mut self, index: usize) -> Option<(Request, String)> {
         let client = &self.clients[index];
         let owner = owner_name(client.owner);
@@ -309,7 +312,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Asks for a lock that the client does not have.
+    /// Builds a random acquire request, for a lock that the client does not hold yet if there is one.
     fn acquire(&mut self, index: usize) -> (Request, String) {
         let owner = owner_name(self.clients[index].owner);
         let holds: Vec<usize> = self.clients[index]
@@ -353,7 +356,8 @@ impl<'a> Driver<'a> {
     ) -> (Request, String) {
         let client = &self.clients[index];
         let owner = owner_name(client.owner);
-        // These waits need a timeout, since deadlock detection covers neither permits nor several cluster nodes.
+        // Deadlock detection does not cover `LIMIT` requests, or cycles that span cluster nodes. So a request that
+        // could be part of such a deadlock needs a timeout.
         let is_bounded =
             matches!(mode, Mode::Limit(_)) || self.manners.is_cluster && !client.holds.is_empty();
         let ttl = self.ttl();
@@ -397,7 +401,7 @@ impl<'a> Driver<'a> {
         (Request::Lock { keys, kind }, text)
     }
 
-    /// Sends a request of a client to the server on this port.
+    /// Sends a request from client `index` to the server at `port`, preceded by `ASKING` if `is_asking` is true.
     fn send(&mut self, index: usize, request: Request, text: String, port: u16, is_asking: bool) {
         let Some(connection) = self.connection(index, port) else {
             self.rest(index);
@@ -640,7 +644,7 @@ impl<'a> Driver<'a> {
                     self.send(index, request, text, port, code == "ASK");
                 }
             }
-            // A wait that the server ended.
+            // The server aborted the blocked request. Continue as a new owner.
             "UNBLOCKED" => self.die(index),
             "DEADLOCK" | "OOM" | "QUEUEFULL" => {}
             "QUIET" | "NOREPLICAS" => self.clients[index].rests_until = returned + LONG_REST,
@@ -660,7 +664,8 @@ impl<'a> Driver<'a> {
             .retain(|other| *other != place);
     }
 
-    /// Processes the caretaker's observation of a lock: schedules releases for dead holders and records the queue.
+    /// Processes the replies to `LOCK.INFO` and `LOCK.QUEUE`: schedules releases for holders that have disconnected,
+    /// and records the queue for the order check. A queue with one waiter is recorded only sometimes.
     fn look(&mut self, key: usize, sent: u64, returned: u64, info: &Reply, queue: &Reply) {
         let owners = info.field("owners").items();
         let names = owners.chunks(2).map(|owner| &owner[0]);
@@ -693,7 +698,7 @@ impl<'a> Driver<'a> {
     }
 }
 
-/// A request for one lock.
+/// Builds a request for one lock, and its command text.
 fn lock_request(key: usize, kind: Kind, owner: &str, token: i64) -> (Request, String) {
     let lock = name(key);
     let text = match kind {

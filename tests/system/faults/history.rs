@@ -39,36 +39,38 @@ pub(super) enum Mode {
 pub(super) enum Kind {
     Acquire {
         mode: Mode,
-        /// Whether the owner may have the lock already.
+        /// Whether the command is `LOCK.RACQUIRE`, which lets a holder acquire its lock again.
         is_reentrant: bool,
-        /// In milliseconds.
+        /// The requested lease in milliseconds.
         ttl: u64,
         /// The `BLOCK` timeout in milliseconds. 0 means no timeout.
         block: Option<u64>,
     },
-    /// Ends one hold.
+    /// Releases one hold. A re-entered lock needs one release per acquire.
     Release,
     Renew {
         ttl: u64,
     },
     /// Runs a command with `LOCK.GUARD`.
     Guard,
-    /// Adds a hold to the grant whose token it names.
+    /// `LOCK.RACQUIRE ... TOKEN`, which re-enters a lock that the owner already holds under that token.
     Reenter {
         ttl: u64,
     },
-    /// The retry of an acquire that returned the token. It restarts the lease.
+    /// The final retry of an acquire, whose reply delivered the token. This retry restarts the lease.
     Claim {
         ttl: u64,
-        /// Whether another server may have made the grant. A claim shortens the lease only on the granting server.
+        /// Whether the grant may have come from another server. The retry shortens the lease to `ttl` only on the
+        /// server that made the grant.
         is_inherited: bool,
     },
-    /// Tests the connection that asked for `WATCHDOG`. The holder relies on its lock while that is open.
+    /// A `PING` on the connection that requested `WATCHDOG`. The holder assumes that it has the lock while that
+    /// connection is open.
     Ping,
-    /// Adds 1 to the lock's counter, under a guard.
+    /// Increments the lock's counter through `LOCK.GUARD`.
     Increment,
     ReadCounter,
-    /// Reads the milliseconds left of the owner's lease, on a server with this `lock.max-ttl`.
+    /// Reads the owner's remaining lease in milliseconds. `max_ttl` is the server's `lock.max-ttl`.
     ReadLease {
         max_ttl: u64,
     },
@@ -85,7 +87,8 @@ pub(super) enum Outcome {
     Granted(i64),
     /// The lock was not granted.
     Nil,
-    /// 1, 0 or -1 from a release or renewal. For a guard, 1 if it ran and 0 if not.
+    /// The reply to a release or renewal: 1 for success, and 0 or -1 if the owner did not hold the lock. Other requests
+    /// of a holder, such as `LOCK.GUARD`, use 1 for success and 0 for a lock that was not held.
     Answer(i64),
     /// The value of a counter, or the length of a lease.
     Value(i64),
@@ -100,14 +103,14 @@ pub(super) struct Op {
     pub(super) key: usize,
     pub(super) kind: Kind,
     pub(super) sent: u64,
-    /// [`NEVER`] if there was no reply.
+    /// The time at which the reply was read, or [`NEVER`] if there was no reply.
     pub(super) returned: u64,
     pub(super) outcome: Outcome,
     /// Whether another client sent the request on behalf of a disconnected owner.
     pub(super) is_for_dead: bool,
 }
 
-/// The owners that waited for a lock at some moment, in the server's own order.
+/// One `LOCK.QUEUE` observation: the owners that were waiting for a lock, in queue order.
 #[derive(Clone, Debug)]
 pub(super) struct Look {
     pub(super) key: usize,
@@ -132,7 +135,8 @@ pub(super) struct Leap {
     pub(super) by: u64,
 }
 
-/// A failover may have lost the writes between these times. Unlike a [`Break`], it ends no hold.
+/// A period whose writes a failover may have lost. Unlike after a [`Break`], the affected owners still count as
+/// holders, so their locks must not be granted to others.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
     pub(super) from: u64,

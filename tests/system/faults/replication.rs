@@ -49,7 +49,8 @@ on_every_server! {
         full_copy("full copy, by disk", flavour, "no");
     }
 
-    /// `FAILOVER` pauses writes until the replica has caught up, so no lock is lost.
+    /// Repeatedly swaps primary and replica with `FAILOVER` under load. The command pauses writes until the replica has
+    /// caught up, so no lock may be lost.
     fn failover(flavour) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();
@@ -66,7 +67,8 @@ on_every_server! {
         nobody_waits(&pair.0);
     }
 
-    /// Grants that have not reached the replica are lost, like any other write.
+    /// Repeatedly kills the primary and promotes its replica under load. Grants that have not reached the replica may
+    /// be lost, like any other write.
     fn promotion(flavour) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();

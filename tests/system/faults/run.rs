@@ -22,14 +22,14 @@ const OPERATIONS: usize = 2_000;
 /// Requests per round. The history is checked and cleared after each round.
 const ROUND: usize = 100_000;
 
-/// How many faults there are at least in each round.
+/// The minimum number of faults injected per round.
 const FAULTS: usize = 2;
 
-/// The first line of a file of results.
+/// The header line of the file named by `REDIS_LOCK_RESULTS`.
 pub(super) const COLUMNS: &str =
     "fault\tserver\toperations\tgrants\tfaults\tviolations\tended\tseconds\tseed\n";
 
-/// How many violations a failure shows.
+/// The maximum number of violations in a failure message.
 const SHOWN: usize = 5;
 
 /// The number of requests between two faults. It grows with the run, so that faults do not take up all the time.
@@ -43,7 +43,7 @@ struct Findings {
     operations: usize,
     grants: usize,
     faults: usize,
-    /// The number of holds ended by faults that are allowed to end them.
+    /// The number of holds that were lost to faults for which this is acceptable, such as a crash without persistence.
     ended: usize,
     violations: Vec<Violation>,
     odd: Vec<String>,
@@ -128,7 +128,8 @@ impl Findings {
         self.violations.extend(check(&history));
         self.odd.extend(odd);
         if self.violations.is_empty() {
-            // Count the holds that faults ended, by checking again without excusing them.
+            // Count the holds that faults ended: remove the server-wide faults and clock jumps from the history, so
+            // that the checker reports those holds as violations.
             history.breaks.retain(|of| of.key.is_some());
             history.leaps.clear();
             self.ended += check(&history).len();

@@ -81,8 +81,8 @@ fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)
     assert!(says(&primary, "lock_waiters:0"), "somebody waits");
 }
 
-/// Whether `INFO lock` contains `line`. Avoids [`Server::call`], since Sentinel closes that connection when it changes
-/// the server's role.
+/// Whether `INFO lock` contains `line`. Uses a new connection, since Sentinel closes the one that [`Server::call`] uses
+/// when it changes the server's role.
 fn says(server: &Server, line: &str) -> bool {
     let info = server.raw().call("INFO lock");
     info.as_text().lines().any(|other| other == line)

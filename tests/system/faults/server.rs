@@ -12,13 +12,14 @@ pub(super) const STRICT: Manners = Manners {
     is_cluster: false,
 };
 
-/// Also allows `LOADING`, for a server that restarts or reloads.
+/// Like [`STRICT`], but also allows `LOADING` errors, for a server that restarts or reloads.
 const LOADING: Manners = Manners {
     errors: &["LOADING"],
     is_cluster: false,
 };
 
-/// Kills a server again and again and starts it with what it has stored.
+/// Repeatedly kills a server under load, and restarts it from its persisted data. If `is_safe` is true, no lock may be
+/// lost.
 fn kill(class: &str, builder: ServerBuilder, flavour: Flavour, is_safe: bool) {
     let server = builder.start();
     let stage = Stage::new(&server);
@@ -40,12 +41,12 @@ fn set(server: &Server, name: &str, value: &str) {
 }
 
 on_every_server! {
-    /// The baseline for the other scenarios.
+    /// Runs the workload without server faults, as a baseline for the other scenarios.
     fn no_fault(flavour) {
         on_one("no fault", flavour, STRICT, |_, _| {});
     }
 
-    /// Each write is synced before its reply, so no hold may be lost.
+    /// Killing the server must not lose any lock if each write is synced to disk before its reply.
     fn kill_with_aof_always(flavour) {
         let builder = Server::build(flavour)
             .config("appendonly", "yes")

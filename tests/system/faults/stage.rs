@@ -13,18 +13,18 @@ pub(super) const LOCKS: usize = 16;
 
 pub(super) struct Stage {
     pub(super) clock: Clock,
-    /// Where the server of each lock listens.
+    /// For each lock, the port of the server that has it.
     ports: [AtomicU16; LOCKS],
     breaks: Mutex<Vec<Break>>,
     leaps: Mutex<Vec<Leap>>,
     /// The port to which all clients must reconnect, or 0 if no move is pending.
     moves_to: AtomicU16,
-    /// How many requests have ended.
+    /// The number of requests that have completed.
     done: AtomicUsize,
     is_over: AtomicBool,
-    /// How many requests lie between two faults.
+    /// The number of requests to let through between two faults.
     pace: usize,
-    /// How many milliseconds most leases last.
+    /// The ttl in milliseconds that most requests use.
     ttl: u64,
 }
 
@@ -69,19 +69,21 @@ impl Stage {
         result
     }
 
-    /// Makes all clients disconnect and switch to `port`, and waits until they have. So no client carries an
-    /// unreplicated hold to the new server, and the two servers never have clients at the same time.
+    /// Makes all clients disconnect and switch to `port`, and waits until they have. The clients continue as new
+    /// owners, so none expects the new server to know an unreplicated lock. The two servers never have clients at the
+    /// same time.
     pub(super) fn move_all_to(&self, port: u16) {
         self.moves_to.store(port, Ordering::Release);
         wait_until("the clients to hang up", || !self.are_all_to_move());
     }
 
-    /// Whether all clients are to hang up now.
+    /// Whether `move_all_to` is waiting for all clients to disconnect.
     pub(super) fn are_all_to_move(&self) -> bool {
         self.moves_to.load(Ordering::Acquire) != 0
     }
 
-    /// Completes a pending move. The driver calls this once all clients have disconnected.
+    /// Completes `move_all_to` by routing all locks to the new port. The driver calls this once all clients have
+    /// disconnected.
     pub(super) fn have_hung_up(&self) {
         self.send_all_to(self.moves_to.load(Ordering::Acquire));
         self.moves_to.store(0, Ordering::Release);
@@ -96,7 +98,7 @@ impl Stage {
         lock(&self.leaps).push(Leap { from, to, by });
     }
 
-    /// All faults since the last call.
+    /// Removes and returns the faults and clock jumps recorded since the last call.
     pub(super) fn take_faults(&self) -> (Vec<Break>, Vec<Leap>) {
         let breaks = std::mem::take(&mut *lock(&self.breaks));
         (breaks, std::mem::take(&mut *lock(&self.leaps)))
@@ -110,7 +112,8 @@ impl Stage {
         self.ttl
     }
 
-    /// Waits for the usual number of requests between two faults.
+    /// Waits until the clients have completed `self.pace` more requests, the usual gap between two faults, or the round
+    /// ends.
     pub(super) fn let_clients_work(&self) {
         self.wait_for_requests(self.pace);
     }

@@ -1,4 +1,4 @@
-//! Suspended processes (`SIGSTOP`): a server, or a client for longer than its lease.
+//! Tests that suspend a process with `SIGSTOP`: either the server, or a client until its lease has expired.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -52,7 +52,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // Ignore errors, since the process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -23,7 +23,7 @@ struct Hold {
     is_firm: bool,
 }
 
-/// An owner, alive or dead. Each has one connection.
+/// A lock owner and its holds. Each owner uses one connection, and is called dead once that has closed.
 #[derive(Debug)]
 struct Owner {
     name: String,
@@ -129,7 +129,8 @@ impl<'a> History<'a> {
                 let is_idle = |index: &usize| self.clients[*index].request.is_none();
                 let idle: Vec<usize> = (0..self.clients.len()).filter(is_idle).collect();
                 if idle.is_empty() {
-                    // All clients may be waiting for a dead owner's lock.
+                    // No client is idle. They may all be waiting for the lock of a disconnected owner, which
+                    // `look_at_holder` releases.
                     self.look_at_holder(lock);
                     return false;
                 }
@@ -164,7 +165,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Sends a request for one of these locks.
+    /// Sends a request from client `index` for a lock picked at random from `locks`.
     fn send(&mut self, index: usize, locks: &[usize], kind: Kind) {
         let lock = self.random.pick(locks);
         let is_reentrant = self.random.below(2) == 0;
@@ -290,7 +291,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Pipelines `commands`, which may end any hold of `lock`. Returns the last reply.
+    /// Pipelines `commands`, which may delete or expire `lock`, and marks all holds of that lock as uncertain. Returns
+    /// the last reply.
     fn touch(&mut self, lock: usize, commands: &[String]) -> Reply {
         self.touched[lock] = self.step;
         for owner in self
@@ -307,8 +309,9 @@ impl<'a> History<'a> {
         self.control.pipeline(commands).pop().unwrap()
     }
 
-    /// Deletes a lock, forces its hand-over, and applies `command` to a client, all in one pipeline. Prefers a client
-    /// that waits for the lock.
+    /// In one pipeline: deletes a lock, makes the module grant it to the first waiter, and runs `command` with `{id}`
+    /// replaced by a client's id. Prefers a client with a pending request for the lock. Returns that client's index and
+    /// the reply to `command`.
     fn pass_on_and(&mut self, lock: usize, command: &str) -> (usize, Reply) {
         let waits = |index: &usize| {
             self.clients[*index]
@@ -331,9 +334,10 @@ impl<'a> History<'a> {
         (index, self.touch(lock, &commands))
     }
 
-    /// Unblocks a client.
+    /// Frees `lock`, and immediately sends `CLIENT UNBLOCK` for a client that may just have been granted it.
     fn unblock(&mut self, lock: usize) {
-        // Redis 7.0 may send no reply after `TIMEOUT`: see `tests/server/queue/disconnects.rs`.
+        // Avoid `CLIENT UNBLOCK ... TIMEOUT` on Redis 7.0, where the client may get no reply: see
+        // `tests/server/queue/disconnects.rs`.
         let forms = ["ERROR", "TIMEOUT"];
         let forms = if self.server.flavour().is("redis-7.0") {
             &forms[..1]
@@ -347,7 +351,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Kills a client.
+    /// Frees `lock`, and immediately kills a client that may just have been granted it.
     fn kill(&mut self, lock: usize) {
         let (index, reply) = self.pass_on_and(lock, "CLIENT KILL ID {id}");
         assert_eq!(reply, 1);
@@ -369,8 +373,8 @@ impl<'a> History<'a> {
         client.raw
     }
 
-    /// Checks a lock's holder against the known holds, and releases it if the holder is dead. Returns whether it was
-    /// held.
+    /// Checks the holder that `LOCK.INFO` reports against the known holds, and releases the lock if its holder has
+    /// disconnected. Returns whether the lock was held.
     fn look_at_holder(&mut self, lock: usize) -> bool {
         let info = self.server.call(("LOCK.INFO", LOCKS[lock]));
         let owners = info.field("owners").items();
@@ -467,14 +471,16 @@ impl<'a> History<'a> {
 }
 
 on_every_server! {
-    /// `redisson#4706`, `redisson#4822`: leaked holds that belonged to no client.
+    /// Runs random clients, and checks that their replies are consistent and that no holds or memory leak.
+    /// `redisson#4706` and `redisson#4822` report such leaked holds, which belonged to no client.
     fn what_many_clients_are_told_fits_together(flavour) needs(cross_slot) {
         let mut random = Random::new();
         let server = Server::build(flavour)
             .without_follower()
             .config("slowlog-log-slower-than", "-1")
             .config("latency-tracking", "no")
-            // The module's slow log keeps deadlocks and expired leases, whose number depends on the timing.
+            // Disable the module's slow log, which would distort the memory check. It records deadlocks and expired
+            // leases, whose number depends on the timing.
             .config("lock.slowlog-max-len", "0")
             .start();
         let used_memory = || {
@@ -486,13 +492,15 @@ on_every_server! {
         History::new(&server, &mut random, 4).run(300);
         let before = used_memory();
         History::new(&server, &mut random, 16).run(3_000);
-        // The server caches up to eight temporary clients for blocking module commands, and the warm-up may have
-        // created fewer.
+        // Allow 64 KiB of growth. The server caches up to eight temporary clients for blocking module commands, and the
+        // warm-up may have created fewer.
         wait_until("the memory to be freed", || used_memory() <= before + 64 * 1024);
         unload(&server);
     }
 
-    /// The random test hits this race only on a busy machine. A pipeline reproduces it every time.
+    /// Alice is granted a lock, but is unblocked before she gets the reply. Her next request must not get `DEADLOCK`
+    /// because of that undelivered grant. The random test above hits this race only on a busy machine, while a pipeline
+    /// reproduces it every time.
     fn a_grant_that_reached_nobody_closes_no_cycle(flavour) {
         let server = Server::start(flavour);
         let (mut alice, mut bob) = (server.raw(), server.raw());

@@ -32,7 +32,7 @@ use testkit::{
     Raw, ReplicationStream, Reply, Server, ToWords, Words, on_every_server, unix_millis, wait_until,
 };
 
-/// How many connections there are.
+/// The number of clients that have a connection of their own.
 const CLIENTS: usize = 16;
 
 /// The number of client pairs ("twins") that share one owner name.
@@ -44,7 +44,7 @@ const ROUND: usize = 2_000;
 /// The default number of requests per server.
 const OPERATIONS: usize = 5_000;
 
-/// The percentage of turns after which the test waits for the server to settle.
+/// The probability, in percent, that the test waits for all pending grants after a batch of actions.
 const QUIET: usize = 25;
 
 /// A request without a reply so far.
@@ -76,20 +76,22 @@ struct Look {
 struct Run<'a> {
     server: &'a Server,
     random: &'a mut Random,
-    /// The connection for administrative commands and time marks.
+    /// The connection for administrative commands, and for the `PUBLISH` messages that mark times in the replication
+    /// stream.
     control: Raw,
     stream: ReplicationStream,
     reader: StreamReader,
     clients: Vec<Client>,
     visitors: Visitors,
     history: History,
-    /// When the reply to each time mark arrived.
+    /// For each time mark (see `mark`), the time at which its reply arrived.
     marked: Vec<Instant>,
-    /// The last request of each connection.
+    /// For each client id, the index in `history.ops` of its last request.
     last_of: HashMap<i64, usize>,
-    /// The tokens that clients were told.
+    /// The tokens that clients have received in replies.
     told: HashSet<i64>,
-    /// Owners who may not know of a grant, because a connection ended before it was answered.
+    /// Owners that may hold a lock without having received its token: those that disconnected before a reply, and all
+    /// [`Visitors`].
     unsure: HashSet<String>,
     /// Whether this run also deletes locks with `DEL`.
     by_hand: bool,
@@ -122,7 +124,8 @@ impl<'a> Run<'a> {
         run
     }
 
-    /// Creates the client at `index`. Twins keep their shared owner name across reconnects.
+    /// Creates the client at `index`. The first `TWINS` pairs of clients each share an owner name, which stays the same
+    /// across reconnects.
     fn new_client(&self, index: usize) -> Client {
         let mut raw = self.server.raw();
         let id = raw.id();
@@ -194,7 +197,8 @@ impl<'a> Run<'a> {
         text.to_words()
     }
 
-    /// Has a client send a request.
+    /// Records a request and sends it from client `index`, with the `PUBLISH` commands that locate it in the
+    /// replication stream.
     fn send(&mut self, index: usize, keys: &[usize], kind: Kind) {
         let Client { id, owner, .. } = &self.clients[index];
         let (id, owner) = (*id, owner.clone());
@@ -239,14 +243,15 @@ impl<'a> Run<'a> {
             .collect()
     }
 
-    /// Publishes a time mark into the replication stream.
+    /// Publishes a *time mark*: a numbered message whose send and reply times tell the checker when the server reached
+    /// that point of the replication stream.
     fn mark(&mut self) {
         let (mark, sent) = (self.marked.len(), unix_millis());
         self.control.call(("PUBLISH", MARK, mark));
         self.marked(sent);
     }
 
-    /// Records the send and reply times of a mark.
+    /// Records the send and reply times of the time mark that was just published.
     fn marked(&mut self, sent: i64) {
         self.marked.push(Instant::now());
         self.history.marks.push((sent, unix_millis()));
@@ -361,7 +366,8 @@ impl<'a> Run<'a> {
         self.note_stay(&pending);
     }
 
-    /// Records the last mark at which a blocking request cannot have timed out yet.
+    /// For a blocking acquire, sets `Op::stayed` to the last time mark that completed before the request could have
+    /// timed out.
     fn note_stay(&mut self, pending: &Pending) {
         let op = &mut self.history.ops[pending.op];
         let Kind::Acquire {
@@ -381,7 +387,7 @@ impl<'a> Run<'a> {
         op.stayed = before.checked_sub(1);
     }
 
-    /// Performs a few random actions, followed by a time mark. Returns false if none was possible.
+    /// Performs a few random actions, and then publishes a time mark. Returns false if no action was possible.
     fn act(&mut self) -> bool {
         self.read_replies();
         let mut has_acted = false;
@@ -402,7 +408,8 @@ impl<'a> Run<'a> {
         let idle: Vec<usize> = (0..self.clients.len()).filter(is_idle).collect();
         match self.random.below(100) {
             0..2 => self.send_away("ERROR"),
-            // Redis 7.0 may send no reply after `TIMEOUT`: see `tests/server/queue/disconnects.rs`.
+            // Avoid `CLIENT UNBLOCK ... TIMEOUT` on Redis 7.0, where the client may get no reply: see
+            // `tests/server/queue/disconnects.rs`.
             2..4 if self.server.flavour().at_least_7_2() => self.send_away("TIMEOUT"),
             4..6 => self.send_away("KILL"),
             6..8 => self.hang_up(),
@@ -413,7 +420,8 @@ impl<'a> Run<'a> {
             10..14 => drop(self.release_for_the_dead()),
             14..40 => self.visit(),
             _ if idle.is_empty() => {
-                // All clients may be waiting for a dead owner, or be deadlocked through twins.
+                // No client is idle. They may be waiting for a disconnected owner's lock, or be in a deadlock that
+                // involves two clients with the same owner name. Release locks or kill a client to make progress.
                 if !self.release_for_the_dead() && self.random.chance(20) {
                     self.send_away("KILL");
                 }
@@ -475,7 +483,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Two or three locks, in any order.
+    /// Picks two or three different locks at random, in ascending or descending order.
     fn several(&mut self) -> Vec<usize> {
         let mut keys: Vec<usize> = (0..KEYS.len()).collect();
         let count = 2 + self.random.below(2);
@@ -488,10 +496,10 @@ impl<'a> Run<'a> {
         keys
     }
 
-    /// Has a client ask for locks.
+    /// Sends an acquire for `keys` from client `index`, with a random `BLOCK` timeout or without `BLOCK`.
     fn acquire(&mut self, index: usize, keys: &[usize], mode: Mode, ttl: i64) {
         let block = match self.random.below(10) {
-            // Permit requests need a timeout, since deadlock detection does not cover them.
+            // `LIMIT` requests must not wait forever, since deadlock detection does not cover them.
             0..6 if !matches!(mode, Mode::Limit(_)) => Some(0),
             0..8 => Some(self.random.brief()),
             _ => None,
@@ -531,7 +539,8 @@ impl<'a> Run<'a> {
             && self.by_hand
             && self.random.chance(50)
         {
-            // Force a hand-over to the first waiter, which may be this client.
+            // Delete the lock, and use a dummy renewal to make the module grant it to the first waiter at once. That
+            // waiter may be the client that is about to be unblocked or killed.
             let keys = self.history.ops[op].keys.clone();
             for (kind, owner) in [(Kind::Delete, ""), (Kind::Renew { ttl: 1 }, "nobody")] {
                 let op = self.note(0, owner, &keys[..1], kind);
@@ -559,7 +568,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Kills one of the visitors' shared connections.
+    /// Kills the connection `id` with `CLIENT KILL`. Used for the pooled connections of [`Visitors`].
     fn kill(&mut self, id: i64) {
         let by = self.note(0, "", &[], Kind::SendAway);
         let command = ("CLIENT", "KILL", "ID", id).to_words();
@@ -584,7 +593,8 @@ impl<'a> Run<'a> {
         client.raw
     }
 
-    /// Releases the locks of dead owners, and sometimes those of twins. Returns whether it sent any release.
+    /// Releases the locks of owners that are gone, and sometimes those of owners that two clients share. Returns
+    /// whether it sent any release.
     fn release_for_the_dead(&mut self) -> bool {
         let grants = self.look().rooms;
         let mut requests = Vec::new();
@@ -610,8 +620,8 @@ impl<'a> Run<'a> {
         (op, Self::command(owner, &[key], Kind::Release))
     }
 
-    /// Waits until no hand-over is due and all undelivered grants are undone. With `is_long`, also waits for short
-    /// leases to expire.
+    /// Waits until the server has settled: every waiter that can get its lock has got it, and grants that reached no
+    /// client are undone. If `is_long` is true, also waits for short leases to expire.
     fn rest(&mut self, is_long: bool) {
         wait_until("everybody to be granted who can be", || {
             self.read_replies();

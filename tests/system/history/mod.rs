@@ -1,4 +1,4 @@
-//! Concurrent clients whose recorded replies must fit one valid history.
+//! Tests that run random concurrent clients, and check that their recorded replies satisfy the lock guarantees.
 
 mod exclusive;
 mod mixed;

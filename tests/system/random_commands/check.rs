@@ -122,7 +122,7 @@ fn fits(name: &[u8], reply: &Reply) -> bool {
     }
 }
 
-/// The key and token, if the reply is a grant.
+/// Returns the key and token if `command` is a single-key acquire and `reply` grants it.
 pub(super) fn granted<'c>(command: &'c Words, reply: &Reply) -> Option<(&'c [u8], i64)> {
     let name = command.first()?.as_slice();
     if name != b"LOCK.ACQUIRE" && name != b"LOCK.RACQUIRE" && name != b"LOCK.QACQUIRE" {

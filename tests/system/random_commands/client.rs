@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use super::check::{Protocol, check, granted};
 use testkit::{Raw, Reply, Server, Words};
 
-/// How many of the last commands of a connection a failure shows.
+/// The number of a connection's most recent commands that a failure message shows.
 const SHOWN: usize = 40;
 
 /// A client of the fuzzer.
@@ -59,7 +59,7 @@ impl Client {
         self.is_over
     }
 
-    /// Whether it has a reply to each command, or will get no more.
+    /// Whether no more replies are expected: every command has its reply, or the connection has closed.
     pub(super) fn is_answered(&self) -> bool {
         self.is_over || self.pending.is_empty()
     }

@@ -76,7 +76,7 @@ const LOCK_COMMANDS: [&str; 56] = [
     "LOCK.HELP",
 ];
 
-/// The options of lock commands, right ones and wrong ones.
+/// Templates for the options of lock commands, both valid and invalid.
 const OPTIONS: [&str; 12] = [
     "BLOCK $timeout",
     "block $timeout",
@@ -293,7 +293,7 @@ const SERVER_COMMANDS: [&str; 53] = [
     "SCRIPT FLUSH",
 ];
 
-/// Commands that take long, or stop everybody for a while.
+/// Commands that block the server for a while, or change the timing of its background work. They are picked rarely.
 const SLOW_COMMANDS: [&str; 8] = [
     "DEBUG RELOAD",
     "DEBUG RELOAD",
@@ -331,7 +331,7 @@ pub(super) trait Known {
 }
 
 impl Command {
-    /// The words to send.
+    /// Builds the arguments to send, filling in the current client ids, tokens, times and `DUMP` payloads.
     pub(super) fn words(&self, known: &impl Known) -> Words {
         let word = |word: &Word| match word {
             Word::Is(bytes) => bytes.clone(),
@@ -355,7 +355,7 @@ impl Command {
 /// The random command generator.
 pub(super) struct Grammar {
     flavour: Flavour,
-    /// The port of the server, which is a node of its own quorum.
+    /// The port of the server under test. It is used in `quorum.nodes`, so that the server acts as its own quorum node.
     port: u16,
     clients: usize,
     dumps: usize,
@@ -365,9 +365,9 @@ pub(super) struct Grammar {
     pauses: bool,
     /// Whether the current pipeline will be wrapped in a transaction.
     is_transaction: bool,
-    /// The key that was named last in the command.
+    /// The key most recently generated for the current command. `$token` usually expands to this key's token.
     last_key: Vec<u8>,
-    /// The nesting depth of the current command.
+    /// How deeply the command being generated is nested in others, such as `LOCK.GUARD` or `EVAL`.
     depth: usize,
 }
 
@@ -413,7 +413,7 @@ impl Grammar {
         commands
     }
 
-    /// Generates two commands that run with `maxmemory 1`, which causes `OOM` errors or eviction.
+    /// Generates two random commands between `CONFIG SET maxmemory 1` and its reset, to cause `OOM` errors or eviction.
     fn out_of_memory(&mut self, random: &mut Random) -> [Command; 4] {
         let set = |value: &[u8]| Command::of(&[b"CONFIG", b"SET", b"maxmemory", value]);
         [
@@ -424,7 +424,7 @@ impl Grammar {
         ]
     }
 
-    /// One command, which may be malformed.
+    /// Generates one random command, which may be malformed.
     fn command(&mut self, random: &mut Random) -> Command {
         self.last_key.clear();
         let words = self.some_command(random);
@@ -460,10 +460,10 @@ impl Grammar {
         if template == "MULTI" && is_redis && self.pauses {
             return true;
         }
-        // Inside another command, none of the following blocks its client.
+        // The next two bugs need a blocked client. A command that is nested in another, such as `EVAL`, never blocks.
         let may_block = self.depth == 0;
-        // Redis 7.2.11 and 8.0.2 and Valkey 8.1.1 forget the timeout of a blocking pop that a pause
-        // has held back, so it waits for ever.
+        // Redis 7.2.11 and 8.0.2 and Valkey 8.1.1 lose the timeout of a blocking pop that was postponed by
+        // `CLIENT PAUSE`, so the pop waits forever.
         let name = template.split(' ').next();
         if matches!(name, Some("BLPOP" | "BLMOVE" | "BZPOPMIN")) {
             let forgets = ["redis-7.2", "redis-8.0", "valkey-8.1"]
@@ -471,12 +471,14 @@ impl Grammar {
                 .any(|series| self.flavour.is(series));
             return forgets && self.pauses && may_block;
         }
-        // Redis 8.0.2 lets `CLIENT UNBLOCK` reach a client that waits for its flush. With `TIMEOUT`
-        // the server crashes. With `ERROR` the flush's `OK` answers the client's next blocked command.
+        // In Redis 8.0.2, `CLIENT UNBLOCK` can unblock a client that is waiting for `FLUSHDB` or `FLUSHALL`. With
+        // `TIMEOUT`, the server crashes. With `ERROR`, the flush's `OK` is sent as the reply to the client's next
+        // blocking command.
         if matches!(template, "FLUSHDB" | "FLUSHALL") {
             return self.flavour.is("redis-8.0") && !self.pauses && may_block;
         }
-        // Redis 7.0 loses the answer of a client that the module unblocks in the same turn.
+        // Redis 7.0 sends no reply to a client if `CLIENT UNBLOCK ... TIMEOUT` and the module both unblock it in the
+        // same event loop iteration.
         let is_lost = self.flavour.is("redis-7.0") && template.ends_with("TIMEOUT");
         template.starts_with("CLIENT UNBLOCK") && (self.pauses || is_lost)
     }

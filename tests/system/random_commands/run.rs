@@ -18,13 +18,13 @@ use testkit::{
 /// The default number of commands.
 const OPERATIONS: usize = 6_000;
 
-/// How many commands there are at least in a round.
+/// The minimum number of commands per round.
 const ROUND: usize = 2_000;
 
-/// How many connections there are at the same time.
+/// The number of concurrent connections.
 const CLIENTS: usize = 12;
 
-/// The settings that commands change, as they are at the beginning of each round.
+/// The settings that are restored before each round, since the random commands change most of them.
 const SETTINGS: [(&str, &str); 13] = [
     ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
@@ -41,7 +41,7 @@ const SETTINGS: [(&str, &str); 13] = [
     ("quorum.retry-delay", "1"),
 ];
 
-/// The seed of a round, which a failure shows.
+/// Prints the seed of a round if it is dropped during a panic.
 struct ShownOnPanic(u64);
 
 impl Drop for ShownOnPanic {
@@ -56,11 +56,11 @@ impl Drop for ShownOnPanic {
     }
 }
 
-/// A run on one server.
+/// The state of the fuzzer for one server.
 struct Run<'s> {
     server: &'s Server,
     dumps: Vec<Vec<u8>>,
-    /// How many commands there were of each name.
+    /// The number of commands sent, by command name.
     sent: BTreeMap<String, usize>,
     clients: Vec<Client>,
     tokens: HashMap<Vec<u8>, i64>,
@@ -91,7 +91,8 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Sends random commands, and returns how many.
+    /// Sends one round of random commands, waits for their replies, and checks the idle server. Returns the number of
+    /// commands sent.
     fn round(&mut self, seed: u64) -> usize {
         let server = self.server;
         let _seed = ShownOnPanic(seed);
@@ -154,11 +155,12 @@ impl<'s> Run<'s> {
                 self.read(client);
             }
             let is_answered = self.clients.iter().all(Client::is_answered);
-            // Reset each time, since commands pipelined behind a blocked one can still change settings.
+            // Restore the settings on every poll, since commands pipelined behind a blocked one can still change them.
             self.reset();
             if !is_answered {
                 self.server.call("FLUSHALL");
-                // Kill quorum waiters, since `BLOCK 0` would wait forever if no majority can grant the request.
+                // Kill clients that are blocked in `LOCK.QACQUIRE`, since `BLOCK 0` would wait forever if no majority
+                // can grant the request.
                 for client in self
                     .clients
                     .iter()
@@ -213,7 +215,7 @@ impl<'s> Run<'s> {
     }
 }
 
-/// Every lock can be taken and released once its key is deleted.
+/// Asserts that every lock can be acquired and released once its key is deleted.
 fn locks_can_be_had(server: &Server) {
     let mut raw = server.raw();
     let mut commands: Vec<Words> = Vec::new();

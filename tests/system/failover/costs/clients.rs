@@ -1,4 +1,5 @@
-//! The clients on which an event's effect is measured: two holders and a waiter.
+//! The clients that show how an event, such as a restart, affects locks: a `redis-lock run` job, a holder that uses
+//! `WATCHDOG`, and a waiter.
 
 use std::process::{Child, Stdio};
 
@@ -13,18 +14,18 @@ const WATCHED: &str = "{k}watched";
 pub(super) struct Clients {
     job: Job,
     watchdog: Raw,
-    /// Waits for the lock of the job.
+    /// A connection that is blocked waiting for the lock that `job` holds.
     waiter: Raw,
-    /// The stored values of both locks, which include owner and token.
+    /// The values of the keys `JOB` and `WATCHED` before the event. They include the owner and the token.
     records: [Reply; 2],
 }
 
-/// `redis-lock run`, which holds its lock through the Rust package until its input ends.
+/// A `redis-lock run` process. It holds its lock, using the Rust client package, until its stdin is closed.
 struct Job(Child);
 
 impl Drop for Job {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // Ignore errors, since the process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -58,8 +59,9 @@ impl Clients {
         });
     }
 
-    /// The observed results, as cells of the documented table. A lock counts as kept if its original grant is renewed
-    /// after the event.
+    /// Reports what happened to the job, the `WATCHDOG` holder and the waiter, and whether grants are paused, in the
+    /// words of the table in `docs/guarantees.md`. A lock counts as kept if its original grant is renewed after the
+    /// event.
     pub(super) fn outcome(mut self, primary: &Server) -> [&'static str; 4] {
         // Use a new connection, since Sentinel closes existing ones when it promotes a server.
         let mut control = primary.raw();
@@ -92,7 +94,8 @@ impl Clients {
         ]
     }
 
-    /// Whether a quiet time prevents granting the free lock. The much shorter pause after a freeze does not count.
+    /// Whether the primary is in a quiet time (a pause in grants), so that the waiter does not get the job's lock
+    /// although it is free. The much shorter pause after the server was frozen does not count.
     fn is_in_quiet_time(&mut self, primary: &Server) -> bool {
         let left: i64 = field(primary, "lock_quiet_ms").parse().unwrap();
         if left > MAX_TTL / 4 {

@@ -1,4 +1,5 @@
-//! Servers with their own defaults, and the settings of `docs/failures.md` and `docs/setup.md`.
+//! Starts the deployments on which the cost of events is measured. They use the servers' default settings, plus those
+//! that `docs/failures.md` and `docs/setup.md` recommend.
 
 use std::mem;
 
@@ -22,9 +23,9 @@ pub(super) enum Layout {
     /// A primary with one replica.
     Pair,
     Sentinel,
-    /// A shard of three servers, and two primaries that vote.
+    /// A cluster with one shard of three servers, and two more primaries that are needed for failover elections.
     Cluster,
-    /// A shard of three servers, one of two, and a primary that votes.
+    /// A cluster with a shard of three servers, a shard of two, and a third primary for failover elections.
     TwoShards,
 }
 
@@ -177,7 +178,7 @@ impl Deployment {
         [url].into_iter().chain(name).collect()
     }
 
-    /// Waits until all replicas have acknowledged all writes, and the primary counts them.
+    /// Waits until the primary reports all its replicas as good, and they have acknowledged all writes.
     pub(super) fn wait_for_replicas(&self) {
         let (primary, count) = (self.primary(), self.replicas().len());
         eventually("the replicas", || {

@@ -1,4 +1,5 @@
-//! The events in the cost table of `docs/guarantees.md`. Each leaves the current primary first in `servers`.
+//! Functions that cause the events in the cost table of `docs/guarantees.md`. After each, the current primary is the
+//! first entry of `Deployment::servers`.
 
 use std::process::Command;
 use std::thread;
@@ -9,7 +10,7 @@ use testkit::{Reply, Server, Stopped, cli};
 use super::deployment::{Deployment, side_by_side};
 use crate::failover::site::{eventually, field};
 
-/// How long a freeze, a script or a lag lasts.
+/// The duration of a simulated freeze, slow script, slow snapshot or replication lag.
 const WHILE: Duration = Duration::from_secs(3);
 
 const STOOD_STILL: &str = "4";
@@ -35,7 +36,8 @@ fn wait_for_refusal(primary: &Server) {
     });
 }
 
-/// Closes the links, and keeps the replicas from coming back until the network is healed.
+/// Closes the replication links, and waits until the primary refuses writes. The replicas cannot reconnect until the
+/// proxy's `heal` is called.
 fn take_links_down(site: &Deployment) {
     site.network().cut_off_from_all_but(&[]);
     site.primary().call("CLIENT KILL TYPE replica");
@@ -84,7 +86,7 @@ fn overflow(primary: &Server) -> usize {
     usize::try_from(primary.info_number("replication", "repl_backlog_size")).unwrap() + (2 << 20)
 }
 
-/// Runs `cause`, and waits for `replicas` full resyncs.
+/// Runs `cause`, and waits until the primary has started one full resync for each of `replicas` replicas.
 fn resync(site: &Deployment, replicas: u64, cause: impl FnOnce(&Server)) {
     let full_syncs = || site.primary().info_number("stats", "sync_full");
     let before = full_syncs();
@@ -197,7 +199,8 @@ pub(super) fn replicas_are_added(site: &mut Deployment) {
     site.servers.extend(added);
 }
 
-/// The links must be down, because the module inspects sync requests only while the primary lacks its replicas.
+/// Has an unauthorised replica and `redis-cli --rdb` send sync requests while the real replicas are disconnected. The
+/// module inspects sync requests only while the primary lacks its replicas.
 pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     let primary = site.primary();
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");
@@ -216,7 +219,8 @@ pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     site.others.push(stray);
 }
 
-/// The replicas get the new password only after they have tried the old one.
+/// Changes the replication password on the primary. The replicas get the new password only after they have failed to
+/// reconnect with the old one.
 pub(super) fn password_changes(site: &mut Deployment) {
     let primary = site.primary();
     let give_replicas = |password: &str| {

@@ -1,7 +1,8 @@
 //! Verifies the table "The cost of each event" in `docs/guarantees.md`, which supplies the expected results.
 //!
 //! By default each event runs on either Redis or Valkey, with an append-only file. `REDIS_LOCK_EVENTS=all` runs it on
-//! both, with and without that file. Any other value does the same for the rows that contain it.
+//! both, with and without that file. Any other value works like `all`, but selects only the table rows whose event
+//! contains that text.
 
 mod clients;
 mod deployment;
@@ -18,17 +19,18 @@ use deployment::{Deployment, Layout, Persistence};
 /// The number of deployments that run concurrently. They are mostly idle.
 const AT_ONCE: usize = 14;
 
-/// Lease lengths in milliseconds. Events that stop all writes for a while use the client packages' default, which the
-/// table assumes. The others use `SHORT`, and start just before a renewal is due.
+/// Lease lengths in milliseconds. Events that stop all writes for a while use `DEFAULT`, the default lease of the
+/// client packages, which the documented table assumes. The other events use `SHORT`, and start just before a renewal
+/// is due.
 const DEFAULT: u64 = 30_000;
 const SHORT: u64 = 15_000;
 
-/// Where an event runs.
+/// The kind of server on which an event runs, unless `REDIS_LOCK_EVENTS` is set.
 #[derive(Clone, Copy, PartialEq)]
 enum On {
     Redis,
     Valkey,
-    /// Only Valkey 9 and later have the feature.
+    /// The event needs Valkey 9 or later, so it never runs on Redis.
     ValkeyOnly,
 }
 
@@ -117,7 +119,8 @@ const ROWS: &[(&str, &[Event])] = {
     ]
 };
 
-/// Parses the table into events and results. Remarks after a comma in a result are dropped.
+/// Parses the cost table in `docs/guarantees.md` into each row's event and expected results. Text after a comma in a
+/// result cell is a remark, and is dropped.
 fn table() -> Vec<(String, Vec<String>)> {
     let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
     let (_, section) = page.split_once("## The cost of each event").unwrap();

@@ -1,4 +1,5 @@
-//! The resharding events of the cost table. Each leaves the primary that has the locks first in `servers`.
+//! Functions that cause the resharding events in the cost table of `docs/guarantees.md`. After each, the primary that
+//! has the locks is the first entry of `Deployment::servers`.
 
 use std::mem;
 
@@ -8,7 +9,7 @@ use super::deployment::Deployment;
 use super::events::ok;
 use crate::failover::site::{eventually, field};
 
-/// How many of the other nodes form the second shard of `Layout::TwoShards`.
+/// The number of nodes in the second shard of `Layout::TwoShards`. They are the first entries of `Deployment::others`.
 const SECOND_SHARD: usize = 2;
 
 fn id(node: &Server) -> String {
@@ -90,7 +91,8 @@ pub(super) fn slot_moves(site: &mut Deployment) {
     go_on_in_the_second_shard(site);
 }
 
-/// The job renews its lock on the importing node before the move goes on.
+/// Migrates only the job's lock, waits until the job has renewed it on the importing node, and then finishes the slot
+/// migration.
 pub(super) fn move_is_interrupted(site: &mut Deployment) {
     let interrupted = Move::of_the_locks(site);
     interrupted.migrate("{k}job");

@@ -1,4 +1,4 @@
-//! Guarded counters add up.
+//! Checks the counters that clients increment through `LOCK.GUARD` for lost or extra updates.
 //!
 //! A counter starts at 0. Each value that a client sees is an earlier value plus the increments in
 //! between: at least those that were acknowledged and cannot be lost, at most those that may have run.
@@ -23,8 +23,8 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Checks the value that `op` saw against bounds derived from 0, and from the last value that no failover can have
-/// lost.
+/// Checks that the counter value returned to `op` is possible. The bounds come from counting increments in two ways:
+/// since the start of the run, and since the last earlier value that a failover cannot have lost.
 fn check_value(history: &History, ops: &[&Op], op: &Op) -> Option<Violation> {
     let seen = value(op)?;
     let is_settled = |other: &Op| other.returned < op.sent && !history.may_have_lost(other);

@@ -1,4 +1,5 @@
-//! One client: acquires its lane's lock, works under it and releases it, again and again.
+//! A test client that repeatedly acquires a lock, works under it and releases it. Its [`Lane`] determines which lock it
+//! uses, and how.
 
 use std::thread;
 use std::time::Duration;
@@ -29,7 +30,7 @@ struct Held {
     watched: Option<Raw>,
 }
 
-/// The hold is gone, or its owner cannot tell.
+/// The error for a client that has lost its lock, or can no longer be sure that it holds it.
 struct Lost;
 
 pub(super) struct Client<'a> {
@@ -58,15 +59,17 @@ impl<'a> Client<'a> {
             && let Some(held) = self.acquire(id)
         {
             let port = self.requests.port();
-            // After a failover, the server may count more holds than the owner does.
+            // Trust the release only if the client is still on the same server. After a failover, the new primary may
+            // have missed a release and still count a hold.
             let is_released = self.hold(held).is_ok() && self.requests.port() == port;
             let steps_aside = self.seat(|seat| {
                 seat.is_pinned = false;
                 seat.steps_aside
             });
             while self.pause() && self.seat(|seat| seat.steps_aside) {}
-            // Keep the owner name so that the client meets its own stale record on the next primary, either with a
-            // duplicate of its old request or with a new request.
+            // After a clean release, some clients keep their owner name. If a failover loses that release, they then
+            // find their own stale lock on the new primary. The first arm also reuses the request id, while the second
+            // takes a new one.
             match self.lane.style {
                 Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
                     continue;
@@ -78,8 +81,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Acquires the lock by polling, `BLOCK`, `QUEUE` or both options, sometimes with grant messages. Returns `None`
-    /// when the run ends.
+    /// Retries an acquire until it is granted. Randomly chooses to poll, or to wait with `BLOCK`, `QUEUE` or both,
+    /// sometimes with `NOTIFY`. Returns `None` if the run ends first.
     fn acquire(&mut self, id: u32) -> Option<Held> {
         let queues = self.lane.style != Style::Several && self.random.chance(50);
         let mut acquire = Acquire {
@@ -94,7 +97,8 @@ impl<'a> Client<'a> {
         loop {
             let sent = self.stage.clock.now();
             if let Some(token) = self.requests.acquire(&mut acquire) {
-                // `QUEUE` cannot be combined with `WATCHDOG`, so a queued request starts the watch with a renewal.
+                // `QUEUE` cannot be combined with `WATCHDOG`. After a `QUEUE` request, `hold` starts the watchdog with
+                // `LOCK.RENEW ... WATCHDOG` instead.
                 let is_watched = self.lane.upkeep == Upkeep::Watchdog && !queues;
                 let watched = is_watched.then(|| self.requests.take_connection());
 
@@ -120,7 +124,8 @@ impl<'a> Client<'a> {
                 });
             }
             if queues && acquire.block.is_none() {
-                // The lock may have been granted, and not claimed yet.
+                // The server may already have granted the lock to the queued request. Record that lease for the checker
+                // before the next retry restarts it.
                 self.requests.read_lease();
             }
         }
@@ -150,14 +155,16 @@ impl<'a> Client<'a> {
             if succeeded(self.requests.release(held.token))? {
                 held.count -= 1;
             } else if held.watched.is_some() || !self.pause() {
-                // If the release is refused, closing the connection lets a watched lease expire.
+                // The release was refused. Give up if the run has ended, or if `WATCHDOG` renews the lock: dropping its
+                // connection lets the lease expire.
                 return Err(Lost);
             }
         }
         Ok(())
     }
 
-    /// Renews, writes under the guard, and enters or leaves an inner hold.
+    /// Does one step of work as the holder: renews the lease unless `WATCHDOG` does, and increments the counter through
+    /// `LOCK.GUARD`. A reentrant client may also add or release a nested hold.
     fn work(&mut self, held: &mut Held) -> Result<(), Lost> {
         self.check_lease(held)?;
         let sent = self.stage.clock.now();
@@ -175,8 +182,8 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Fails when the manual says that a holder must stop: its lease has ended, or its `WATCHDOG` connection has
-    /// closed.
+    /// Returns `Lost` in the cases where the documentation tells a holder to stop: its lease has ended, or its
+    /// `WATCHDOG` connection has closed.
     fn check_lease(&self, held: &mut Held) -> Result<(), Lost> {
         let is_held = match &mut held.watched {
             Some(connection) => succeeded(self.requests.ping(connection))?,
@@ -185,7 +192,8 @@ impl<'a> Client<'a> {
         is_held.then_some(()).ok_or(Lost)
     }
 
-    /// Counts a step, and sleeps to keep the load low. Returns false when the run ends.
+    /// Increments this client's progress counter, and sleeps briefly to keep the load low. Returns false if the run has
+    /// ended.
     fn pause(&mut self) -> bool {
         self.seat(|seat| seat.steps += 1);
         thread::park_timeout(Duration::from_millis(self.random.pick(&[5, 50, 100, 200])));

@@ -9,17 +9,18 @@ use super::lanes::{Lane, TAG, counter_name, lock_name};
 use super::shard::{Shard, good_replicas, is_primary, member, ok};
 use super::stage::{Layout, Stage, eventually};
 
-/// A replica gives up a manual failover after five seconds.
+/// The interval between attempts of `CLUSTER FAILOVER`. A replica gives up a manual failover after five seconds.
 const FAILOVER_RETRY: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change {
-    /// The slot migrates away key by key, and back atomically if the server supports that.
+    /// The locks' slot migrates to another primary key by key. It then migrates back, atomically if the server supports
+    /// that.
     SlotMoves,
     PlannedFailover,
     /// The primary crashes, and its last releases and grants are lost.
     Crash,
-    /// Like `Crash`, and the successor restarts during its quiet time.
+    /// Like `Crash`, but the new primary also restarts while its grants are still paused (the quiet time).
     CrashAndRestart,
 }
 
@@ -138,7 +139,7 @@ impl Clustered {
 
     fn set_slot(&self, node: &Server, state: &str, other: &Server) {
         let command = format!("CLUSTER SETSLOT {} {state} {}", self.slot, id(other));
-        // Valkey refuses if its replicas are slow to confirm.
+        // Retry, since Valkey refuses `CLUSTER SETSLOT` if its replicas are slow to acknowledge it.
         eventually(&command, || node.call(&command) == "OK");
     }
 
@@ -150,7 +151,8 @@ impl Clustered {
             eventually("a key to move", || {
                 let reply =
                     source.call(format!("MIGRATE 127.0.0.1 {} {key} 0 10000", target.port()));
-                // A busy machine delays the heartbeats of replicas and nodes.
+                // Retry after these errors, which occur when a busy machine delays the heartbeats of replicas and
+                // nodes.
                 let is_transient = ["NOREPLICAS", "CLUSTERDOWN"]
                     .iter()
                     .any(|code| reply.as_text().contains(code));
@@ -216,7 +218,7 @@ impl Clustered {
         stage.send_all_to(self.port());
     }
 
-    /// Re-points a replica that still follows the old primary, as the runbook advises.
+    /// Attaches `replica` to the new primary if it still follows the old one, as the runbook advises.
     fn gather(&self, replica: &Server) {
         let primary = self.shard.primary();
         if replica.info_number("replication", "master_port") != u64::from(primary.port()) {
@@ -228,7 +230,8 @@ impl Clustered {
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
-        // Cut off the successor with a wrong password. The other replica keeps the primary writable.
+        // Disconnect the replica that will be promoted, and give it a wrong password so that it cannot reconnect. The
+        // other replica keeps the primary writable.
         ok(self.shard.successor(), "CONFIG SET masterauth wrong");
         self.shard.successor().call("CLIENT KILL TYPE master");
         stage.replace_holders(random);

@@ -1,4 +1,4 @@
-//! The subscription on which one acquire call receives its grant message.
+//! A Pub/Sub subscription on which one queued acquire receives the `NOTIFY` message that announces its grant.
 
 use testkit::Raw;
 
@@ -10,7 +10,8 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    /// `None` if the server cannot be reached.
+    /// Subscribes to a channel named after `number` on the server at `port`. Returns `None` if the server cannot be
+    /// reached.
     pub(super) fn subscribe(port: u16, number: u32) -> Option<Self> {
         let channel = format!("c{number}+grant");
         let mut connection = Raw::connect(port).ok()?;
@@ -21,7 +22,8 @@ impl Inbox {
         })
     }
 
-    /// The token and lease span from the grant message for `request`, if it has arrived.
+    /// Reads the grant message for the request id `request`, if it has arrived. Returns the token and the span: the
+    /// milliseconds from the request's arrival at the server to the end of its lease.
     pub(super) fn grant(&mut self, request: &str) -> Option<(i64, u64)> {
         while self.connection.has_reply() {
             let message = self.connection.try_read().ok()?;

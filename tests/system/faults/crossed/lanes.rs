@@ -1,16 +1,18 @@
-//! A lane is one way to hold and keep a lock, with its own locks and clients.
+//! Defines the *lanes* of the test. A lane is a group of clients that compete for their own lock. There is one lane for
+//! each combination of a kind of lock ([`Style`]) and a way to keep its lease ([`Upkeep`]).
 
 use crate::faults::history::Mode;
 
 /// `lock.max-ttl`, and the ttl of renewals, in milliseconds.
 pub(super) const MAX_TTL: u64 = 4_000;
 
-/// The ttl of acquires. It is below [`MAX_TTL`], to detect a claim that leaves the provisional, capped lease in place.
+/// The ttl of acquires, in milliseconds. A lock granted to a queued request has a lease of up to [`MAX_TTL`] until the
+/// client's retry resets it to this ttl. The two values differ so that the checker notices if that reset is missing.
 pub(super) const TTL: u64 = 3_500;
 
 pub(super) const CLIENTS_PER_LANE: usize = 3;
 
-/// The hash tag of all keys, so that each change of a cluster concerns all lanes.
+/// The hash tag of all keys. It puts them in one slot, so that every migration or failover affects all locks.
 pub(super) const TAG: &str = "{crossed}";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,21 +20,21 @@ pub(super) enum Style {
     Plain,
     /// `LOCK.RACQUIRE`, with owner names that are reused between holds.
     Reentrant,
-    /// Two readers and a writer.
+    /// Two clients acquire the lock with `SHARED`, and the third acquires it exclusively.
     Shared,
     Permits,
-    /// `LOCK.MACQUIRE` of the client's private lock together with the lane's lock.
+    /// `LOCK.MACQUIRE` of two locks: one that only this client uses, and the one that the clients compete for.
     Several,
 }
 
 /// What a holder does while the topology changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
-    /// Renews, re-enters and writes under a guard, wherever its lock is now.
+    /// The holder keeps renewing, re-entering and writing through `LOCK.GUARD`, on whichever server has its lock.
     Active,
-    /// Reaches no server, and relies on its lease.
+    /// The holder sends no requests, as if it were partitioned, and assumes that it has the lock until its lease ends.
     CutOff,
-    /// Relies on `WATCHDOG` for as long as its connection is open.
+    /// The holder leaves renewals to `WATCHDOG`, and assumes that it has the lock while its connection is open.
     Watchdog,
 }
 
@@ -71,12 +73,13 @@ impl Lane {
         }
     }
 
-    /// Whether this client is the writer among readers.
+    /// Whether the client with index `seat` is the one that locks exclusively in a [`Style::Shared`] lane.
     pub(super) fn is_writer(self, seat: usize) -> bool {
         self.style == Style::Shared && seat == CLIENTS_PER_LANE - 1
     }
 
-    /// The locks that a client acquires. A cluster routes by the first, so the contended one is last.
+    /// The locks that the client with index `seat` acquires. The contended lock comes last, to test a key other than
+    /// the first, by which a cluster routes the request.
     pub(super) fn locks(self, seat: usize) -> Vec<usize> {
         match self.style {
             Style::Several => vec![LANES * (seat + 1) + self.index, self.index],

@@ -1,11 +1,12 @@
 //! Tests every way to hold a lock against every topology change.
 //!
-//! Clients compete in [`lanes`], one for each way to hold and keep a lock. Before each change, the [`stage`] waits
-//! until every lane has a holder, so every run covers every combination. The seed determines the order of the changes,
-//! how each request waits, and what holders do.
+//! Clients compete in groups called [`lanes`], one for each kind of lock and way to keep its lease. Before each change,
+//! the [`stage`] waits until every lane has a holder, so every run covers every combination. The seed determines the
+//! order of the changes, how each request waits, and what holders do.
 //!
 //! The servers use the settings of `docs/failures.md`, and the test respects its assumptions: a holder that is cut off
-//! counts as a holder until its lease ends, and no slot migrates during a quiet time.
+//! counts as a holder until its lease ends, and no slot migrates during a quiet time (the pause in grants after a
+//! failover).
 //!
 //! `REDIS_LOCK_ROUNDS` sets how often all changes are repeated. `make crossed` is a long run.
 
@@ -31,7 +32,8 @@ use self::lanes::{CLIENTS_PER_LANE, Lane};
 use self::replicated::Replicated;
 use self::stage::{Layout, Stage};
 
-/// Makes each change of a layout under load, and checks the history.
+/// Applies every topology change of `layout` in random order while the clients run, and then checks the recorded
+/// history.
 fn cross<L: Layout>(mut layout: L, mut random: Random) {
     let stage = &Stage::new(L::NAME, layout.port());
     let mut changes = L::CHANGES.to_vec();
@@ -69,7 +71,8 @@ on_every_server! {
             .map_or(1, |rounds| rounds.parse().expect("a number in REDIS_LOCK_ROUNDS"));
         for _ in 0..rounds {
             let (first, second) = (fork(&mut random), fork(&mut random));
-            // Both layouts mostly wait for quiet times, so run them concurrently.
+            // Run both deployments concurrently, since they spend most of their time waiting for grants to resume after
+            // a failover.
             thread::scope(|scope| {
                 scope.spawn(|| cross(Clustered::start(flavour), first));
                 cross(Replicated::start(flavour), second);

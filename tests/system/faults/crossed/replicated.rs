@@ -1,4 +1,5 @@
-//! A primary with two replicas. The test sends Sentinel's commands itself, to control their timing.
+//! Failovers and partitions of a primary with two replicas, outside a cluster. Instead of running Sentinel, the test
+//! changes the roles itself, to control the timing.
 
 use std::collections::HashMap;
 
@@ -9,8 +10,9 @@ use super::shard::{Shard, good_replicas, is_primary, member, ok};
 use super::stage::{Layout, Stage, eventually};
 use crate::faults::history::MS;
 
-/// The maximum attempts per change. A change is repeated if the leases expired before the new primary accepted writes,
-/// as on a slow machine. Every attempt is checked.
+/// The maximum number of attempts per topology change. On a slow machine, the old leases can expire before the new
+/// primary accepts writes. Such an attempt cannot reveal a second holder, so the change is repeated. The history of
+/// every attempt is checked.
 const ATTEMPTS: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -18,9 +20,10 @@ pub(super) enum Change {
     PlannedFailover,
     /// The primary crashes, and its last releases and grants are lost.
     Crash,
-    /// Like `Crash`, and the successor restarts during its quiet time.
+    /// Like `Crash`, but the new primary also restarts while its grants are still paused (the quiet time).
     CrashAndRestart,
-    /// The primary keeps one replica, and goes on granting for longer than a quiet time.
+    /// A partition leaves the old primary with one replica, while the other is promoted. The old primary keeps granting
+    /// locks for longer than the new primary's usual pause in grants (the quiet time).
     LongPartition,
     /// The primary loses all replicas but stays reachable for clients, whose writes it refuses.
     Isolation,
@@ -99,7 +102,7 @@ impl Replicated {
         eventually("a replica", || good_replicas(self.shard.primary()) > 0);
     }
 
-    /// Makes the former primary a replica.
+    /// Makes the former primary a replica, and ends all partitions.
     fn rejoin(&self) {
         self.attach(2);
         self.proxies.values().for_each(Proxy::heal);
@@ -117,12 +120,13 @@ impl Replicated {
         stage.send_all_to(self.port());
         self.attach(1);
         self.shard.wait_for_replicas();
-        // The manual allows this after a failover that lost nothing.
+        // Resume grants at once, which the documentation allows after a failover that lost no writes.
         ok(self.shard.primary(), "LOCK.QUIET END");
         stage.end_change();
     }
 
-    /// Crashes the primary. Returns whether the successor became writable before the lost leases ended.
+    /// Crashes the primary with unreplicated grants, and promotes a replica. Returns whether the new primary accepted
+    /// writes before the old leases ended, so that a wrong grant could be detected.
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) -> bool {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
@@ -138,14 +142,16 @@ impl Replicated {
         stage.send_all_to(self.port());
         self.attach(1);
         if restarts {
-            // Restart either before or after the quiet time has started to count down.
+            // The new primary's pause in grants counts down only once it has a replica. Restart it either before or
+            // after that point.
             if random.chance(50) {
                 self.wait_until_writable();
             }
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // The successor's stale records predate the lost grants, so their leases end earlier.
+        // Without a restart, the stale locks on the new primary should still be alive too. They are older than the lost
+        // grants, so measure from `replicated`.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();
@@ -154,8 +160,8 @@ impl Replicated {
         is_in_time
     }
 
-    /// Partitions the primary with one replica. Returns whether the successor became writable before the lost leases
-    /// ended.
+    /// Partitions the primary and one replica from the other replica, which is promoted. Returns whether the new
+    /// primary accepted writes before the leases granted by the old one ended.
     fn partition(&mut self, stage: &Stage) -> bool {
         let replicated = self.shard.replicate(stage);
         let (old, new) = (self.shard.primary(), self.shard.successor());
@@ -166,7 +172,8 @@ impl Replicated {
         let end = stage.clock.now() + new.info_number("lock", "lock_quiet_ms") * MS;
         eventually("the length of a quiet time", || stage.clock.now() > end);
         let began = stage.begin_change();
-        // The old primary does not notice that its replica leaves, so both accept writes.
+        // Move the remaining replica to the new primary. The old primary does not notice at once, so both primaries
+        // accept writes for a while.
         self.proxy(old).cut_off_from_all_but(&[]);
         self.shard.0.rotate_left(1);
         self.attach(1);

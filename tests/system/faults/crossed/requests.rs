@@ -10,7 +10,7 @@ use super::router::{Router, try_call};
 use super::stage::{Stage, eventually};
 use crate::faults::history::{Kind, MS, Mode, NEVER, Op, Outcome};
 
-/// Errors by which any request may be refused while the topology changes.
+/// The error codes that any request may get while the topology changes.
 const TRANSIENT: &[&str] = &[
     "ASK",
     "CLUSTERDOWN",
@@ -91,7 +91,8 @@ impl<'a> Requests<'a> {
                 let first = acquire.pending_since.unwrap_or(sent);
                 for key in self.lane.locks(self.seat) {
                     self.record(key, kind, first, Outcome::Granted(token));
-                    // The grant may date from the first attempt, but the last one restarts its lease.
+                    // The lock may have been granted as early as the first attempt. Record the last attempt separately,
+                    // since it restarted the lease.
                     if first < sent {
                         let is_inherited = acquire.ports.len() > 1;
                         let claim = Kind::Claim {
@@ -107,7 +108,8 @@ impl<'a> Requests<'a> {
             Some(reply) if reply.error_code() == Some("ENDED") => acquire.id = self.stage.next_id(),
             reply => {
                 self.failure(&request, reply.as_ref());
-                // `LOCK.MACQUIRE` has no request id, so a retry could wait for its own earlier grant.
+                // Switch to a new owner. `LOCK.MACQUIRE` has no request id, so if the failed attempt was granted, a
+                // retry would wait for the owner's own lock.
                 if self.lane.style == Style::Several {
                     self.change_owner();
                 }
@@ -121,14 +123,17 @@ impl<'a> Requests<'a> {
         Inbox::subscribe(port, self.stage.next_id())
     }
 
-    /// Takes the grant from a message. Returns the token and the end of the lease.
+    /// Accepts a grant that was announced by a `NOTIFY` message, and returns its token and the end of its lease.
+    /// Returns `None` if there is no message, or if the client should confirm the grant with a retry instead.
     pub(super) fn take_message(&self, acquire: &mut Acquire) -> Option<(i64, u64)> {
         let (token, span) = acquire.inbox.as_mut()?.grant(&format!("r{}", acquire.id))?;
         let first = acquire.pending_since?;
-        // All clocks run at one speed here, so only the server's rounding is allowed for.
+        // Subtract 3 ms for the server's rounding. No margin for clock drift is needed, since everything runs on one
+        // machine.
         let ttl = (span - 3).max(TTL);
         let deadline = first + ttl * MS;
-        // A place left on another server could later be granted to this owner, whose name is reused.
+        // If attempts went to several servers, the request may still be queued on one of them. It could be granted
+        // there later, while a reentrant client still uses the same owner name.
         let leaves_place = acquire.ports.len() > 1 && self.lane.style == Style::Reentrant;
         if leaves_place || deadline < self.stage.clock.now() + TTL / 2 * MS {
             return None;
@@ -218,7 +223,7 @@ impl<'a> Requests<'a> {
         self.record(key, Kind::Increment, sent, outcome)
     }
 
-    /// Records how long the owner's lease is, if the server has one for it.
+    /// Reads the owner's remaining lease with `LOCK.INFO` and records it, if the owner holds the lock.
     pub(super) fn read_lease(&mut self) {
         let key = self.lane.index;
         let request = format!("LOCK.INFO {}", lock_name(key));
@@ -261,7 +266,8 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Sends a request that is answered 1, 0 or -1 for each lock. Returns 1 if all are.
+    /// Sends a release or renewal, and records the reply (1, 0 or -1) for each lock. Returns `Answer(1)` if it
+    /// succeeded for all locks, and otherwise the outcome of the last lock that failed.
     fn call_for_each_lock(&mut self, request: &str, kind: Kind) -> Outcome {
         let (sent, reply) = self.call(request);
         let mut result = Outcome::Answer(1);
@@ -282,7 +288,8 @@ impl<'a> Requests<'a> {
     fn call(&mut self, request: &str) -> (u64, Option<Reply>) {
         let port = self.stage.state().ports[self.seat];
         if port != self.port {
-            // Close the old connections, or a request abandoned on the old server could keep its watchdog.
+            // Close the connections to the old server. Otherwise `WATCHDOG` could keep renewing a lock that this client
+            // has abandoned there.
             (self.port, self.router) = (port, Router::default());
         }
         (self.stage.clock.now(), self.router.call(port, request))
@@ -321,7 +328,7 @@ impl<'a> Requests<'a> {
     }
 }
 
-/// Records the final value of each counter. Every lane must have written to its own.
+/// Records the final value of each lock's counter, and asserts that each was incremented at least once.
 pub(super) fn read_counters(stage: &Stage) {
     for lane in Lane::all() {
         let mut requests = Requests::new(stage, lane, 0);

@@ -1,4 +1,4 @@
-//! `redis-cli --cluster reshard` while clients write under guards.
+//! Tests that `redis-cli --cluster reshard` finishes and loses no updates while clients write through `LOCK.GUARD`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,10 +15,11 @@ use super::router::Router;
 /// The number of slots to migrate. `redis-cli` picks the source's lowest slots.
 const SLOTS: i64 = 32;
 
-/// How many hash tags there are in these slots. Each has two clients.
+/// The number of hash tags that the test uses, all in migrated slots. Two clients work on each tag.
 const TAGS: usize = 4;
 
-/// How many locks a tag has. Some are always free, and so are created on the target of a move.
+/// The number of locks per hash tag. There are more locks than clients, so some are always free, and acquiring one
+/// during a migration creates its key on the target node.
 const LOCKS: usize = 4;
 
 /// Counters per hash tag. There are enough for clients to encounter a partly migrated slot.
@@ -53,7 +54,7 @@ impl Load {
         Some(reply)
     }
 
-    /// Increments a counter by a read and a write, so that a second holder would lose an update.
+    /// Increments a counter with a separate read and write, so that two simultaneous holders would cause a lost update.
     fn increment(&self, router: &mut Router, guard: &str, counter: &str) -> Option<Reply> {
         let value = self
             .call(router, &format!("{guard} INCRBY {counter} 0"))?
@@ -126,7 +127,7 @@ on_every_server! {
         let mut random = Random::new();
         let cluster = Cluster::start(flavour);
         for node in &cluster.nodes {
-            // `redis-cli` gives up if a busy machine makes a node look dead.
+            // Raise the node timeout, since `redis-cli` gives up if a busy machine makes a node look dead.
             assert_eq!(node.call("CONFIG SET cluster-node-timeout 60000"), "OK");
         }
         let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);

@@ -5,7 +5,8 @@ use std::collections::hash_map::Entry;
 
 use testkit::{Raw, Reply, ToWords};
 
-/// Nodes that disagree about a slot redirect to one another until they agree.
+/// The maximum number of redirects per request. Nodes that disagree about a slot's owner redirect to one another in a
+/// loop.
 const MAX_REDIRECTS: usize = 3;
 
 #[derive(Default)]
@@ -40,7 +41,7 @@ impl Router {
         self.last
     }
 
-    /// Takes the connection that got the last reply.
+    /// Removes and returns the connection on which the last reply arrived.
     pub(super) fn take_last(&mut self) -> Raw {
         self.connections.remove(&self.last).expect("a connection")
     }

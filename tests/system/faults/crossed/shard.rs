@@ -31,7 +31,7 @@ pub(super) fn good_replicas(server: &Server) -> u64 {
     server.info_number("replication", "min_slaves_good_slaves")
 }
 
-/// The servers: the primary, its successor, and the other replica.
+/// The servers in order: the primary, the replica that will be promoted next (the successor), and the other replica.
 pub(super) struct Shard(pub(super) Vec<Server>);
 
 impl Shard {
@@ -56,7 +56,8 @@ impl Shard {
         });
     }
 
-    /// Returns a time before which every acknowledged write has reached the successor.
+    /// Waits until the successor (the replica to be promoted) has caught up. Returns the time at which the wait began:
+    /// all writes acknowledged before then are on that replica.
     pub(super) fn replicate(&self, stage: &Stage) -> u64 {
         let now = stage.clock.now();
         let offset = |server: &Server| server.info_number("replication", "master_repl_offset");

@@ -1,5 +1,5 @@
-//! The state that clients share with the thread that changes the topology, and how that thread
-//! steers them.
+//! The state shared between the client threads and the thread that changes the topology. That thread uses it to direct
+//! the clients and to wait for their progress.
 
 use std::fmt::{Debug, Display};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,10 +13,10 @@ use crate::faults::check::check;
 use crate::faults::history::{Clock, History, Loss, MS};
 use crate::faults::run::describe;
 
-/// How long a condition may take: several quiet times.
+/// The timeout for waiting on a condition. It is several times as long as the pause in grants after a failover.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Servers, and the changes that can happen to them.
+/// A deployment of servers, with the topology changes that the test can apply to it.
 pub(super) trait Layout {
     type Change: Copy + Debug + 'static;
     const NAME: &str;
@@ -25,7 +25,7 @@ pub(super) trait Layout {
     /// The port of the primary.
     fn port(&self) -> u16;
 
-    /// Makes a change. Afterwards all servers are back, and locks are granted again.
+    /// Applies `change`. When this returns, all servers are running and locks are being granted again.
     fn make(&mut self, change: Self::Change, stage: &Stage, random: &mut Random);
 }
 
@@ -34,9 +34,9 @@ pub(super) enum Phase {
     /// Holders release after a few requests.
     #[default]
     Churn,
-    /// New holders are pinned: they keep their locks.
+    /// A client that acquires a lock is *pinned*: it keeps the lock until the test unpins it.
     Pin,
-    /// The topology changes. Pinned holders act by their [`Upkeep`].
+    /// The topology is changing. Clients that are keeping a lock behave as their [`Upkeep`] specifies.
     Change,
     Stop,
 }
@@ -55,11 +55,11 @@ pub(super) struct Seat {
 #[derive(Default)]
 pub(super) struct State {
     phase: Phase,
-    /// Where the clients of each lane send their requests.
+    /// The port to which a client sends its requests, indexed by the client's position in its [`Lane`].
     pub(super) ports: [u16; CLIENTS_PER_LANE],
     pub(super) seats: [[Seat; CLIENTS_PER_LANE]; LANES],
     pub(super) history: History,
-    /// Replies that no server should give.
+    /// Descriptions of unexpected error replies. Any entry fails the test.
     pub(super) unexpected: Vec<String>,
     pub(super) grants_by_message: usize,
     last_id: u32,
@@ -101,7 +101,7 @@ impl Stage {
         StopOnDrop(self)
     }
 
-    /// A new number for an owner or a request.
+    /// Returns a unique number for use in an owner name, request id or channel name.
     pub(super) fn next_id(&self) -> u32 {
         let mut state = self.state();
         state.last_id += 1;
@@ -116,7 +116,7 @@ impl Stage {
         self.state().phase = phase;
     }
 
-    /// Adds a line to the timeline that a failure shows.
+    /// Prints a timestamped line, which the test harness shows if the test fails.
     #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     pub(super) fn log(&self, event: impl Display) {
         eprintln!("{}, {} ms: {event}", self.name, self.clock.now() / MS);
@@ -131,19 +131,20 @@ impl Stage {
         }
     }
 
-    /// Puts one client of each lane on the other side of a partition.
+    /// Directs the last client of each [`Lane`] to `port`, which is on the other side of a partition.
     pub(super) fn send_some_to(&self, port: u16) {
         self.state().ports[CLIENTS_PER_LANE - 1] = port;
     }
 
-    /// Records that the writes from then until now may be lost.
+    /// Records that a failover may have lost the writes made between `from` and now.
     pub(super) fn may_lose_writes_since(&self, from: u64) {
         let to = self.clock.now();
         self.log(format!("writes since {} ms may be lost", from / MS));
         self.state().history.losses.push(Loss { from, to });
     }
 
-    /// Records a grant with its request's send time. In [`Phase::Pin`], also pins the holder.
+    /// Records that a client acquired its lock with a request sent at `sent`. In [`Phase::Pin`], also tells the client
+    /// to keep the lock, unless it is the exclusive client of a shared lock.
     pub(super) fn note_grant(&self, lane: Lane, seat: usize, sent: u64) {
         let mut state = self.state();
         let is_pinned = state.phase == Phase::Pin && !lane.is_writer(seat);
@@ -151,7 +152,7 @@ impl Stage {
         (seat.granted_at, seat.is_pinned) = (sent, is_pinned);
     }
 
-    /// Waits until every lane has a holder that keeps its lock.
+    /// Tells new holders to keep their locks, and waits until every [`Lane`] has such a holder.
     pub(super) fn pin_holders(&self) {
         self.enter(Phase::Pin);
         self.wait_for_lanes("a holder", |_, seats| {
@@ -159,7 +160,8 @@ impl Stage {
         });
     }
 
-    /// Makes the pinned holder release to another client, in all [`Upkeep::CutOff`] lanes and about half of the others.
+    /// Makes a current holder release its lock, and waits until another client holds it. Does so in all
+    /// [`Upkeep::CutOff`] lanes and in about half of the others.
     pub(super) fn replace_holders(&self, random: &mut Random) {
         for lane in Lane::all() {
             if lane.upkeep == Upkeep::CutOff || random.chance(50) {
@@ -172,7 +174,7 @@ impl Stage {
         self.pin_holders();
     }
 
-    /// Begins a change while every lane has a holder. Returns the time.
+    /// Waits until every [`Lane`] has a holder, and enters [`Phase::Change`]. Returns the current time.
     pub(super) fn begin_change(&self) -> u64 {
         self.pin_holders();
         self.enter(Phase::Change);
@@ -180,13 +182,14 @@ impl Stage {
         self.clock.now()
     }
 
-    /// Whether leases that were current at `began` have enough time left to overlap with a wrong grant.
+    /// Whether less than three quarters of the longest lease has passed since `began`. If so, a wrong grant made now
+    /// can still overlap with a lease from that time, and be detected.
     pub(super) fn leases_still_run(&self, began: u64) -> bool {
         self.clock.now() < began + MAX_TTL * MS * 3 / 4
     }
 
-    /// Waits for new grants in the lanes without active holders, then unpins all holders and waits for a grant in every
-    /// lane.
+    /// Checks that locks are granted again after a topology change. First waits for a new grant in each [`Lane`] whose
+    /// holder does not renew its own lease. Then lets all holders release, and waits for a new grant in every lane.
     pub(super) fn end_change(&self) {
         self.log("the topology has changed");
         self.wait_for_grants(|lane| lane.upkeep != Upkeep::Active);
@@ -201,7 +204,7 @@ impl Stage {
         }
     }
 
-    /// Waits for a new grant in each of these lanes.
+    /// Waits for a new grant in each [`Lane`] that `is_wanted` selects.
     pub(super) fn wait_for_grants(&self, is_wanted: impl Fn(Lane) -> bool) {
         let now = self.clock.now();
         self.wait_for_lanes("a grant", |lane, seats| {
@@ -209,7 +212,7 @@ impl Stage {
         });
     }
 
-    /// Waits until every client has begun and finished another step.
+    /// Waits until every client has run at least one more full iteration of its request loop.
     pub(super) fn let_clients_work(&self) {
         let before = self.state().seats;
         self.wait_for_lanes("requests", |lane, seats| {
@@ -242,7 +245,7 @@ impl Stage {
         self.log(format!("no violation in {requests} requests"));
     }
 
-    /// The violations so far.
+    /// Formats the violations and unexpected replies so far, for a failure message.
     pub(super) fn report(&self) -> String {
         let state = self.state();
         let found = describe(&check(&state.history), &state.unexpected);
@@ -254,7 +257,7 @@ impl Stage {
     }
 }
 
-/// Waits for a condition that can take longer than a quiet time.
+/// Polls until `is_done` returns true, and panics after [`TIMEOUT`]. For conditions too slow for `testkit::wait_until`.
 pub(super) fn eventually(what: &str, is_done: impl FnMut() -> bool) {
     assert!(poll(is_done), "timed out waiting for {what}");
 }

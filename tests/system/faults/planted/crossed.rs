@@ -1,4 +1,4 @@
-//! Violations of the rules for lost writes, `TOKEN`, `WATCHDOG`, leases and counters.
+//! Tests of the checker's rules for lost writes, `TOKEN`, `WATCHDOG`, leases and counters, on synthetic histories.
 
 use super::{Script, TTL, script};
 use crate::faults::check::Rule;
@@ -6,7 +6,7 @@ use crate::faults::history::{Kind, Loss, MS, NEVER, Outcome};
 
 const MAX_TTL: u64 = 2 * TTL;
 
-/// These helpers record all requests for owner 1.
+/// More helpers for building histories. Every request that they add belongs to owner 1.
 impl Script {
     fn loss(&mut self, from: u64, to: u64) -> &mut Self {
         self.0.losses.push(Loss {
@@ -51,7 +51,7 @@ impl Script {
     }
 }
 
-/// Owner 1 has held the lock since 0 ms, under the token 10.
+/// Starts a history in which owner 1 acquires the lock at 0 ms and gets token 10.
 fn held() -> Script {
     let mut script = script();
     script.alone(1, 0, 10);

@@ -63,7 +63,7 @@ impl Script {
         self.op(owner, keys, kind)
     }
 
-    /// Records a `QUEUE` request for lock 0 that is queued.
+    /// Records an acquire of lock 0 with `QUEUE keep`, whose reply says that it was queued.
     fn question(&mut self, owner: &str, request: usize, keep: i64) -> usize {
         let kind = Kind::Acquire {
             mode: Mode::Exclusive,
@@ -78,7 +78,8 @@ impl Script {
         op
     }
 
-    /// Records that `owner` releases lock 0 to the queued request `next`, whose client is not told. Returns the token.
+    /// Records that `owner` releases lock 0, and that the lock is granted to the queued request `next`, whose client
+    /// gets no reply for it. Returns the new token.
     fn pass_to(&mut self, owner: &str, next: usize) -> i64 {
         let token = self.mint();
         self.release_and(owner, &[0], |script| {
@@ -87,7 +88,7 @@ impl Script {
         token
     }
 
-    /// Records a release that can be retried, identified by `ends`.
+    /// Records a release of lock 0 that gets the reply `answer`. `ends` is its `TOKEN` or `REQID` option.
     fn release_by(&mut self, owner: &str, request: usize, ends: Named, answer: i64) -> usize {
         let op = self.op(owner, &[0], Kind::Release);
         (self.history.ops[op].request, self.history.ops[op].ends) = (Some(request), Some(ends));
@@ -95,7 +96,7 @@ impl Script {
         op
     }
 
-    /// Writes a grant of these locks.
+    /// Adds the replication events that grant `keys` to the request `op`.
     fn write(&mut self, op: usize, keys: &[usize], token: i64, deadline: i64) {
         let Op {
             owner,
@@ -154,7 +155,7 @@ impl Script {
         op
     }
 
-    /// Runs a release, in which `during` happens.
+    /// Records a successful release. `during` adds the events that the release causes.
     fn release_and(
         &mut self,
         owner: &str,
@@ -175,7 +176,7 @@ impl Script {
         })
     }
 
-    /// Records the release of a share that is not the last.
+    /// Records that `owner` releases its share of a lock that still has other holders.
     fn unshare(&mut self, owner: &str, key: usize) -> usize {
         let owner = owner.to_owned();
         self.release_and(&owner.clone(), &[key], |script| {
@@ -192,7 +193,8 @@ impl Script {
         self.told(op, Outcome::Error("UNBLOCKED".to_owned()));
     }
 
-    /// Records a time mark with a snapshot of the queues, each ordered as in `queue`.
+    /// Records a snapshot of all queues at the current time. `queue` lists the waiting requests in order, and each is
+    /// put in the queue of every lock that it requests.
     fn look(&mut self, queue: &[usize], is_quiet: bool) {
         let mark = self.history.marks.len();
         self.history.marks.push((self.now, self.now));

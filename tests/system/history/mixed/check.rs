@@ -16,7 +16,8 @@
 //!
 //! [`requests`] covers retried requests.
 //!
-//! A re-entry is not a new grant and overtakes nobody. An owner's requests may be granted together with its first one.
+//! A re-entry is not a new grant, so the queue order does not apply to it. When an owner gets a lock, its other waiting
+//! reentrant requests may be granted at the same time.
 
 mod requests;
 
@@ -34,29 +35,30 @@ pub(super) enum Rule {
     OverLimit,
     /// A multi-key request was granted partly, or not atomically.
     InPart,
-    /// A later request was granted first.
+    /// A request was granted while an earlier one was waiting for the same lock.
     Overtaken,
     /// A token is not higher than those before it.
     Token,
-    /// No client received a grant, and it was not explained by a disconnect or was not undone.
+    /// A grant reached no client. Either no disconnect or unblock explains that, or the server failed to undo the
+    /// grant.
     Untold,
-    /// A client received a grant that is not in the stream.
+    /// A client received a grant that is not in the replication stream.
     Unfounded,
     /// A grant went to two requests, or a request got two.
     Twice,
-    /// A lease is not as long as was asked for.
+    /// A lease is longer or shorter than requested.
     Lease,
     /// A hold ended or changed without a valid cause.
     Lost,
-    /// A reply contradicts the stream.
+    /// A reply contradicts the replication stream, or the options of its request.
     Answer,
     /// A queue has the wrong waiters or the wrong order.
     Queue,
     /// A waiter could be granted the lock, but was not woken.
     Asleep,
-    /// A request was granted after its kept place had expired.
+    /// A `QUEUE` request was granted after its place in the queue had expired for lack of retries.
     Abandoned,
-    /// A request never ended.
+    /// A request never got a reply.
     Open,
     /// A hold remains at the end of the run.
     LeftBehind,
@@ -77,21 +79,21 @@ pub(super) struct Counts {
     pub(super) grants: usize,
     /// Grants to requests that had waited.
     pub(super) waited: usize,
-    /// Grants in `waited` of a share next to existing shares.
+    /// Those grants in `waited` that added a holder to a lock that was already shared.
     pub(super) shared: usize,
-    /// Grants in `waited` to multi-key requests.
+    /// Those grants in `waited` that went to multi-key requests.
     pub(super) several: usize,
-    /// Grants that came when a lease had expired.
+    /// Grants that followed the expiry of the previous holder's lease.
     pub(super) expired: usize,
-    /// Grants that nobody was told of.
+    /// Grants whose reply did not reach the client.
     pub(super) untold: usize,
-    /// Order comparisons between a grant and another waiting request.
+    /// How often the checker compared the arrival order of a granted request with that of another waiter.
     pub(super) compared: usize,
-    /// Requests that left without a grant.
+    /// Blocking acquires that ended without a grant.
     pub(super) left: usize,
-    /// Grants to requests whose place was kept.
+    /// Those grants in `waited` that went to requests with a `REQID`, most of which use `QUEUE`.
     pub(super) kept: usize,
-    /// Late duplicates that got `ENDED`.
+    /// Duplicates that arrived after their request had finished, and got the `ENDED` error.
     pub(super) late: usize,
 }
 
@@ -173,9 +175,10 @@ struct Grant {
     /// The request that got the grant. The others in `told` and `untold` are re-entries or retries.
     first: usize,
     told: Vec<usize>,
-    /// Requests that may have missed that they were granted.
+    /// The requests that are assumed to have got this grant without receiving the reply.
     untold: Vec<usize>,
-    /// The candidates for `untold` when the choice is ambiguous. Checks must not rely on any one of them.
+    /// All requests that could belong in `untold`, if the history allows several choices. Checks must not assume that a
+    /// particular one of them was granted.
     maybe: Vec<usize>,
 }
 
@@ -193,7 +196,8 @@ struct Hold {
 /// The request that the server is executing, and its effects so far.
 struct Running {
     op: usize,
-    /// The locks that it changed, each with whether the change could also have another cause, such as expiry.
+    /// The locks that the request changed. The value is true if the change could also have another cause, such as
+    /// expiry.
     did: BTreeMap<usize, bool>,
 }
 
@@ -205,17 +209,19 @@ struct Checker<'h> {
     grants: BTreeMap<i64, Grant>,
     /// The token that each request was granted.
     tokens: Vec<Option<i64>>,
-    /// For each ambiguous candidate, the first event at which it may have been granted.
+    /// For each request that is listed in a `Grant::maybe`, the index of the first event at which it may have been
+    /// granted.
     perhaps_granted: BTreeMap<usize, usize>,
-    /// For each request id, the arrival event and index of every operation that uses it, in order.
+    /// For each request id, the operations that use it, as `(arrival event index, operation index)` in arrival order.
     copies: BTreeMap<usize, Vec<(usize, usize)>>,
     /// For each request id, the acquire attempts that can create or keep a place in the queue.
     questions: BTreeMap<usize, Vec<Question>>,
-    /// For each attempt that created a place, the event until which the place definitely exists.
+    /// For each acquire attempt that put a request in a queue, the index of the event until which the request
+    /// definitely stayed queued.
     stays: BTreeMap<usize, usize>,
-    /// For each request id, the event at which it was released or withdrawn.
+    /// For each request id, the index of the event at which its lock was released or it left the queue with `QUEUE 0`.
     over: BTreeMap<usize, usize>,
-    /// For each retryable release, the event at which it ended a hold.
+    /// For each release with a `TOKEN` or `REQID`, the index of the event at which it ended a hold.
     ended: BTreeMap<Named, usize>,
     /// Lower and upper bounds of the server's time at each event.
     low: Vec<i64>,
@@ -434,13 +440,14 @@ impl<'h> Checker<'h> {
         keys.len() == grant.holds.len() && keys.iter().all(|key| grant.holds.contains_key(key))
     }
 
-    /// Whether a request came before a grant.
+    /// Whether the request `op` reached the server before `grant` was made.
     fn came_before(&self, grant: &Grant, op: usize) -> bool {
         self.began[op].is_some_and(|began| began < grant.at)
     }
 
-    /// Attributes a grant's unexplained holds to requests in `missed`. Returns the chosen requests, and all candidates
-    /// of any ambiguous choice.
+    /// Handles a grant that has more holds than clients received replies for. Assigns each extra hold to a request from
+    /// `missed`, the owner's requests whose reply was lost. Returns the chosen requests, and all candidates of the
+    /// choices in which several requests fitted.
     fn find_untold(
         &self,
         grant: &Grant,
@@ -470,10 +477,12 @@ impl<'h> Checker<'h> {
                 }
                 let holders = || grant.told.iter().chain(&untold);
                 let is_reentrant = |op: &usize| ops[*op].mode() == Some(Mode::Reentrant);
-                // The original request may itself be a `LOCK.RACQUIRE`.
+                // Whether a request that could have created the grant is known already. Its mode does not matter, since
+                // `LOCK.RACQUIRE` can create a grant too.
                 let has_first = holders().any(|op| is_for_all(op) && came_before(op));
                 let other = holders().find(|op| !is_reentrant(op)).copied();
-                // A non-reentrant request must be the original, so it arrived before all others.
+                // A non-reentrant request cannot join an existing grant. So it must have arrived before all other
+                // requests that share this grant.
                 let is_behind =
                     |op: &usize| other.is_none_or(|other| self.began[other] < self.began[*op]);
                 let is_before_all =
@@ -549,7 +558,8 @@ impl<'h> Checker<'h> {
                     ..
                 } => {
                     let grant = &self.grants[token];
-                    // Use only a hold's first record, since a re-entry may have extended later ones.
+                    // Use only the write that created the grant, since a re-entry may have extended the deadline in
+                    // later writes.
                     let is_first = grant.unit == event.unit;
                     if is_first && grant.maybe.is_empty() && grant.request.is_none() {
                         made.push((at, deadline - self.ttl_of(grant)));
@@ -572,7 +582,8 @@ impl<'h> Checker<'h> {
             if made < low || made > high {
                 return self.wrong(Rule::Lease, at, "a lease that is too short or too long");
             }
-            // The server's clock can run `ahead` milliseconds fast and then step back.
+            // Widen the bounds by `ahead`, since the server's clock can be that many milliseconds ahead and then step
+            // back.
             self.low[at] = low.max(made - ahead);
             self.high[at] = high.min(made + ahead);
         }
@@ -592,7 +603,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// The ttl that a grant was asked for with.
+    /// The ttl of the request that created `grant`.
     fn ttl_of(&self, grant: &Grant) -> i64 {
         match self.ops()[grant.first].kind {
             Kind::Acquire { ttl, .. } => ttl,
@@ -600,7 +611,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// The event until which a request is known to be waiting.
+    /// The index of the event until which the request `op` is known to have been waiting in a queue.
     fn waits_until(&self, op: usize) -> Option<usize> {
         let began = self.began[op]?;
         let asked = &self.ops()[op];
@@ -745,7 +756,8 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // A release ends one hold per lock. An earlier end that has another possible cause does not count.
+            // One release can explain the end of only one hold per lock. If it was already matched to a hold that may
+            // have ended for another reason, such as expiry, it can still explain this one.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);
@@ -788,7 +800,8 @@ impl<'h> Checker<'h> {
         if grant.unit != self.history.events[at].unit {
             return self.wrong(Rule::Lost, at, "a hold that had ended is back");
         }
-        // A grant replaces any exclusive hold, which must end validly, for example by the running release.
+        // The new grant overwrites any exclusive hold. Check that the old hold had a valid reason to end, such as the
+        // release that is being executed.
         let before = holds.len();
         for hold in holds.extract_if(.., |hold| !hold.is_shared) {
             self.check_end(at, key, &hold, running.as_deref_mut(), Rule::Beside)?;
@@ -1056,8 +1069,8 @@ impl<'h> Checker<'h> {
         if let Some(op) = asleep(self.ops(), &snapshot.queues, &rooms) {
             return self.wrong_of(Rule::Asleep, op, &format!("not granted at {at}"));
         }
-        // Undelivered grants must have been undone by now. Skip owners that lost a connection, since the server may
-        // have considered their reply delivered.
+        // Grants that reached no client must have been undone by now. Skip owners that lost a connection, since the
+        // server may have sent their reply before it noticed.
         let kept = holds.iter().flatten().find(|hold| {
             let is_unsure = |op: &Op| op.owner == hold.owner && op.outcome == Outcome::Gone;
             let grant = &self.grants[&hold.token];

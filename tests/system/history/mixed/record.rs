@@ -18,7 +18,7 @@ pub(super) const KEYS: [&str; 4] = ["k0", "k1", "k2", "k3"];
 /// The channels of the messages that mark the start and the end of a request in the stream.
 pub(super) const BEGAN: &str = "history.began";
 pub(super) const ENDED: &str = "history.ended";
-/// The channel for time marks.
+/// The channel for time marks, which are messages that relate a position in the replication stream to the clock.
 pub(super) const MARK: &str = "history.mark";
 
 /// How a request wants to hold its locks.
@@ -77,13 +77,13 @@ pub(super) enum Outcome {
     Gone,
     /// The locks were granted with this token.
     Granted(i64),
-    /// The request has a kept place in the queue.
+    /// The reply was 0: the `QUEUE` request is waiting in the queue.
     Queued,
     /// The locks were not granted.
     Nil,
     /// An error with this code.
     Error(String),
-    /// 1, 0 or -1 for each key.
+    /// The integer replies of a command other than an acquire. A release or renewal has 1, 0 or -1 for each key.
     Answers(Vec<i64>),
 }
 
@@ -120,11 +120,12 @@ pub(super) struct Op {
     /// An upper bound of the round trip, in milliseconds.
     pub(super) took: i64,
     pub(super) outcome: Outcome,
-    /// The last mark at which the request cannot have timed out or disconnected yet.
+    /// The index of the last time mark (see [`MARK`]) at which this blocking request had certainly neither timed out
+    /// nor lost its connection.
     pub(super) stayed: Option<usize>,
     /// The operation that unblocked or killed this request, and its form: `ERROR`, `TIMEOUT` or `KILL`.
     pub(super) sent_away: Option<(usize, &'static str)>,
-    /// Whether it was seen in a queue.
+    /// Whether `LOCK.QUEUE` ever listed this request.
     pub(super) was_seen: bool,
 }
 
@@ -134,12 +135,13 @@ impl Op {
         self.keys.iter().any(|key| other.keys.contains(key))
     }
 
-    /// Whether a release can end the hold under this token.
+    /// Whether this operation can apply to the hold with `token`. False only for a release that names a different
+    /// `TOKEN`.
     pub(super) fn is_about(&self, token: i64) -> bool {
         !matches!(self.ends, Some(Named::Token(named)) if named != token)
     }
 
-    /// The mode of a request for locks.
+    /// The lock mode if this operation is an acquire, and `None` otherwise.
     pub(super) fn mode(&self) -> Option<Mode> {
         match self.kind {
             Kind::Acquire { mode, .. } => Some(mode),
@@ -147,7 +149,7 @@ impl Op {
         }
     }
 
-    /// Whether the request may have been granted without its client receiving the token.
+    /// Whether this is an acquire without a `REQID` that may have been granted without its client receiving the token.
     pub(super) fn may_have_missed_a_grant(&self) -> bool {
         self.mode().is_some()
             && self.request.is_none()
@@ -162,11 +164,11 @@ impl Op {
 /// An event in the replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum What {
-    /// A request has arrived and is run next.
+    /// The server is about to execute the operation with this index.
     Began(usize),
-    /// A request that does not wait has been run.
+    /// The server has finished the non-blocking operation with this index.
     Ended(usize),
-    /// A time mark.
+    /// A time mark, by its index in `History::marks`.
     Mark(usize),
     /// An exclusive lock was written.
     Record {
@@ -195,7 +197,7 @@ pub(super) enum What {
     KeyDeadline { key: usize, deadline: i64 },
     /// A share was removed.
     Unshared { key: usize, owner: String },
-    /// A key is gone.
+    /// A lock's key was deleted or has expired.
     Deleted { key: usize },
 }
 
@@ -211,11 +213,11 @@ pub(super) struct Event {
 pub(super) struct Snapshot {
     pub(super) mark: usize,
     pub(super) queues: [Vec<usize>; KEYS.len()],
-    /// Whether the test had waited for all pending hand-overs first.
+    /// Whether the server had settled when the snapshot was taken, so that no waiter should be able to get its lock.
     pub(super) is_quiet: bool,
 }
 
-/// A whole run.
+/// Everything that was recorded during one run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) ops: Vec<Op>,
@@ -223,7 +225,8 @@ pub(super) struct History {
     pub(super) snapshots: Vec<Snapshot>,
     /// For each mark, the times just before sending and after the reply, in Unix milliseconds.
     pub(super) marks: Vec<(i64, i64)>,
-    /// See [`Flavour::clock_ahead_ms`](testkit::Flavour::clock_ahead_ms).
+    /// How many milliseconds the server's clock can be ahead of the test's. See
+    /// [`Flavour::clock_ahead_ms`](testkit::Flavour::clock_ahead_ms).
     pub(super) clock_ahead_ms: i64,
 }
 

@@ -12,19 +12,20 @@ use testkit::random::Random;
 use testkit::waiters::LONG;
 use testkit::{Raw, Reply, Server, ToWords};
 
-/// How many visitors there are.
+/// The number of visitors, which are the simulated clients that share the connection pool.
 const VISITORS: usize = 10;
 
 /// The number of pooled connections.
 const LINES: usize = 4;
 
-/// Where grants are published.
+/// The `NOTIFY` channel, on which the server announces grants to queued requests.
 const CHANNEL: &str = "history.grants";
 
-/// The `QUEUE` time in milliseconds for visitors that never abandon their request.
+/// The long `QUEUE` time, in milliseconds. A client that uses it does not abandon its request before the run ends.
 const KEEP: i64 = 1_000;
 
-/// The maximum delay of a duplicate. The server remembers ended requests for longer than this.
+/// The longest time for which the test holds back a duplicate request. The server remembers finished requests for
+/// longer, so it must still recognise the duplicate.
 const OLDEST: Duration = Duration::from_secs(10);
 
 /// A pooled connection.
@@ -38,7 +39,8 @@ struct Line {
 struct Sent {
     op: usize,
     at: Instant,
-    /// The number of replies expected, including those to `PUBLISH`. The second is the request's own.
+    /// The number of replies expected, including those to the surrounding `PUBLISH` commands. The second reply is that
+    /// of the lock command.
     replies: usize,
     read: usize,
 }
@@ -55,7 +57,7 @@ struct Letter {
     options: String,
 }
 
-/// A visitor's current lock request and its progress.
+/// The lock request that a [`Visitor`] is currently working on, and its progress.
 #[derive(Clone, Copy)]
 struct Wish {
     request: usize,
@@ -64,9 +66,9 @@ struct Wish {
     ttl: i64,
     /// The `QUEUE` time, or `None` to wait with `BLOCK` only.
     keep: Option<i64>,
-    /// The token, once it has the lock.
+    /// The fencing token, once the client has received its grant.
     token: Option<i64>,
-    /// Whether the visitor has started to withdraw the request.
+    /// Whether the client has started to withdraw the request with `QUEUE 0`.
     is_leaving: bool,
 }
 
@@ -75,7 +77,7 @@ struct Visitor {
     wish: Option<Wish>,
 }
 
-/// All visitors of a run.
+/// The simulated clients that share a connection pool ("visitors"), together with that pool.
 pub(super) struct Visitors {
     lines: Vec<Line>,
     /// The subscriber for grant messages.
@@ -83,7 +85,7 @@ pub(super) struct Visitors {
     all: Vec<Visitor>,
     /// Duplicates that are held back to be sent late.
     late: Vec<(Instant, Letter)>,
-    /// For each owner, an operation of its latest request.
+    /// For each owner, the index in the history of an operation that belongs to its latest request id.
     last_of: HashMap<String, usize>,
     /// A number that makes this run's owner names unique.
     run: i64,
@@ -129,17 +131,18 @@ impl Visitors {
         format!("visitor-{}-{}", self.run, self.names)
     }
 
-    /// An operation of the owner's latest request, or `None` if the owner is not a visitor.
+    /// The index of an operation that belongs to the latest request of `owner`. `None` if `owner` has never used the
+    /// connection pool.
     pub(super) fn op_of(&self, owner: &str) -> Option<usize> {
         self.last_of.get(owner).copied()
     }
 
-    /// Whether `owner` is one of the current visitors.
+    /// Whether one of the pooled clients still uses the name `owner`.
     pub(super) fn is_alive(&self, owner: &str) -> bool {
         self.all.iter().any(|visitor| visitor.owner == owner)
     }
 
-    /// Whether all that was sent has been answered.
+    /// Whether every request on the pooled connections has got its reply.
     pub(super) fn are_idle(&self) -> bool {
         self.lines.iter().all(|line| line.sent.is_empty())
     }
@@ -152,7 +155,7 @@ impl Visitors {
         }
     }
 
-    /// Abandons a visitor's request and gives the visitor a new owner name.
+    /// Makes the client at `index` forget its request without telling the server, and gives it a new owner name.
     fn go_away(&mut self, index: usize) {
         let owner = self.new_name();
         self.all[index] = Visitor { owner, wish: None };
@@ -236,7 +239,8 @@ impl Wish {
 }
 
 impl Run<'_> {
-    /// Performs a random visitor action, or injects a fault.
+    /// Performs one random action on the pooled clients: drops a connection, replaces the subscriber, sends a delayed
+    /// duplicate, or lets one client take its next step.
     pub(super) fn visit(&mut self) {
         match self.random.below(100) {
             0..4 => self.cut_line(),
@@ -255,7 +259,8 @@ impl Run<'_> {
         }
     }
 
-    /// Takes a visitor's next step: acquire, retry, withdraw, abandon or release.
+    /// Lets the pooled client at `index` take a random next step: acquire, retry, withdraw, abandon its request or
+    /// release.
     fn go_on(&mut self, index: usize) {
         let wish = self.visitors.all[index].wish;
         let has_asked = wish.is_some();
@@ -263,13 +268,13 @@ impl Run<'_> {
         let owner = self.visitors.all[index].owner.clone();
         let letter = match (wish.token, self.random.below(100)) {
             (Some(token), 0..70) => wish.release(&owner, token),
-            // Never abandon a long-lived place, since it would stall the queue.
+            // Do not abandon a request with the long `QUEUE` time, since it would block the queue until it expires.
             (None, 0..6) if wish.keep != Some(KEEP) => return self.visitors.go_away(index),
             (None, 6..12) if wish.keep.is_some() => {
                 wish.is_leaving = true;
                 wish.question(&owner, self.random)
             }
-            // Mostly wait for a message, and retry only occasionally.
+            // Usually keep waiting for the `NOTIFY` message instead of retrying.
             (None, 12..70) if has_asked => return,
             (None, _) => wish.question(&owner, self.random),
             (Some(_), _) => return,
@@ -298,7 +303,8 @@ impl Run<'_> {
         if self.history.ops[*last].request <= Some(letter.request) {
             *last = op;
         }
-        // A visitor can hold a lock without having received the token.
+        // A pooled client can hold a lock without having received the token, so `rest` must not wait for such a grant
+        // to be undone.
         self.unsure.insert(owner.clone());
         let command = format!(
             "{} {}",
@@ -367,7 +373,8 @@ impl Run<'_> {
         }
     }
 
-    /// Handles a grant message: the visitor that it names retries to claim the lock.
+    /// Handles a `NOTIFY` message, which contains the id of a granted request. If a client is still waiting for that
+    /// request, it sends the acquire again to fetch its token.
     fn heard(&mut self, message: &Reply) {
         let id = message.items()[2].as_text();
         let is_meant = |visitor: &Visitor| {
@@ -383,7 +390,7 @@ impl Run<'_> {
         }
     }
 
-    /// Applies a reply to its visitor, unless the visitor has moved on to another request.
+    /// Updates the client that sent `op` from the reply, unless that client has moved on to another request.
     fn visitor_told(&mut self, op: usize) {
         let asked = &self.history.ops[op];
         let is_present = |visitor: &Visitor| {
@@ -397,11 +404,12 @@ impl Run<'_> {
                     wish.token = Some(*token);
                 }
             }
-            // The request has ended, so the visitor can start a new one.
+            // The request was withdrawn, rejected or released, so the client can start a new one.
             (Outcome::Nil, Some(visitor)) if is_last(asked.kind) => visitor.wish = None,
             (Outcome::Error(_), Some(visitor)) => visitor.wish = None,
             (Outcome::Answers(answers), Some(visitor)) if *answers == [1] => visitor.wish = None,
-            // The lock was lost. Change the owner, since a delayed duplicate could still acquire it again.
+            // The release failed, so the lock was already lost. Switch to a new owner name, since a delayed duplicate
+            // of the acquire could still get the lock under the old name.
             (Outcome::Answers(_), Some(_)) => {
                 self.visitors.go_away(present.unwrap_or_default());
             }

@@ -14,11 +14,11 @@ use super::{Checked, Checker, Grant, Hold, Rule, Running};
 use crate::history::mixed::record::{KEYS, Kind, Named, Op, Outcome, What};
 use std::collections::BTreeMap;
 
-/// For how long a server remembers that a request is over, in milliseconds.
+/// How long the server remembers a finished request in order to recognise its duplicates, in milliseconds.
 const REMEMBERED: i64 = 30_000;
 
-/// By how much the server's monotonic clock and the wall clock can differ over a short time, as both are read in
-/// whole milliseconds.
+/// The tolerance in milliseconds for comparing short durations on the server's monotonic clock and on the wall clock.
+/// Both clocks are read in whole milliseconds.
 const SLACK: i64 = 2;
 
 /// One attempt of an acquire request.
@@ -27,14 +27,15 @@ pub(super) struct Question {
     op: usize,
     /// The event at which the attempt arrived.
     began: usize,
-    /// The event until which this attempt definitely keeps the request queued.
+    /// The index of the event until which the request is definitely queued because of this attempt.
     stays: usize,
-    /// The event from which this attempt definitely no longer keeps the place.
+    /// The index of the first event at which this attempt's `QUEUE` time has definitely run out.
     gone: usize,
 }
 
 impl Checker<'_> {
-    /// Determines when each request was queued, and which attempt created the place behind each grant.
+    /// Works out when each request with a `REQID` was in a queue, and links each of its grants to the attempt that
+    /// queued it. Fails if a request was granted after its place in the queue had expired.
     pub(super) fn find_places(&mut self) -> Checked {
         let mut granted: BTreeMap<usize, Vec<(usize, i64)>> = BTreeMap::new();
         for (token, grant) in &self.grants {
@@ -46,7 +47,7 @@ impl Checker<'_> {
             let grants = granted.get(request).map_or(&[][..], |grants| grants);
             let questions = copies.iter().filter_map(|(began, op)| {
                 let asked = &self.ops()[*op];
-                // An attempt after the grant only claims the lock, and creates no place.
+                // Skip a retry that arrived after the grant. It only fetches the token, and does not enter the queue.
                 let is_claim = matches!(asked.outcome, Outcome::Granted(token)
                     if grants.iter().any(|(at, other)| *other == token && at < began));
                 (asked.mode().is_some() && !is_claim).then(|| self.question(*op, *began, grants))
@@ -68,7 +69,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Computes how long an attempt keeps its request's place.
+    /// Computes the bounds on how long the acquire attempt `op` keeps its request in the queue.
     fn question(&self, op: usize, began: usize, grants: &[(usize, i64)]) -> Question {
         let asked = &self.ops()[op];
         let Kind::Acquire { block, keep, .. } = asked.kind else {
@@ -102,7 +103,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Merges the overlapping intervals in which successive attempts definitely kept a place.
+    /// Fills `self.stays`. A `QUEUE` retry that arrives while its request is definitely still queued extends the
+    /// interval of the attempt that queued it. Any other attempt starts a new interval.
     fn find_stays(&mut self) {
         for questions in self.questions.values() {
             let mut first: Option<(usize, usize)> = None;
@@ -120,13 +122,13 @@ impl Checker<'_> {
         }
     }
 
-    /// Whether the attempt uses `QUEUE`, so that retries share its place.
+    /// Whether the attempt `op` uses `QUEUE`, with which retries keep the request's position in the queue.
     fn is_kept(&self, op: usize) -> bool {
         matches!(self.ops()[op].kind, Kind::Acquire { keep: Some(_), .. })
     }
 
-    /// The earliest attempt that can have created the request's place at event `at`, and the event from which that
-    /// place is definitely gone.
+    /// Considers the queue entry that `request` has at event `at`. Returns the earliest attempt that can have created
+    /// the entry, and the index of the event by which the entry has definitely expired.
     fn first_question(&self, request: usize, at: usize) -> Option<(usize, usize)> {
         let is_before = |grant: &&Grant| grant.request == Some(request) && grant.at < at;
         let granted = self.grants.values().filter(is_before).map(|grant| grant.at);
@@ -148,8 +150,8 @@ impl Checker<'_> {
         first.map(|first| (first, gone))
     }
 
-    /// The earliest and latest event at which `op` can have got the place that it has at event `at`. `None` if it had
-    /// not arrived yet.
+    /// For a request `op` that is seen in a queue at event `at`, returns the earliest and the latest event at which it
+    /// can have joined that queue. Returns `None` if it had not arrived yet.
     pub(super) fn arrival(&self, op: usize, at: usize) -> Option<(usize, usize)> {
         let began = self.began[op];
         let Some(request) = self.ops()[op].request else {
@@ -157,17 +159,19 @@ impl Checker<'_> {
         };
         let questions = self.questions.get(&request)?;
         let before = || questions.iter().filter(|question| question.began < at);
-        // Without `QUEUE`, each duplicate has its own place.
+        // Only a `QUEUE` attempt fixes the position of later retries. Without `QUEUE`, each duplicate joins the queue
+        // separately.
         let is_sure = |question: &&Question| {
             self.is_kept(question.op) && self.stays.get(&question.op) > Some(&at)
         };
         let last = before().find(is_sure).or_else(|| before().next_back())?;
-        // An expired place stays visible until the server's timer fires.
+        // Ignore whether the queue entry has expired, since it stays visible until the server's timer removes it.
         let (first, _) = self.first_question(request, at)?;
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether `of` has ended so recently that the server must still remember it at event `at`.
+    /// Whether the request or release `of` ended less than `REMEMBERED` ms before event `at`, so the server must still
+    /// remember it. `ends` gives the event at which each one ended.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
@@ -178,13 +182,13 @@ impl Checker<'_> {
             .is_some_and(|end| self.high[at] - self.low[*end] < REMEMBERED)
     }
 
-    /// Whether a request has ended, so that the server must reject its duplicates.
+    /// Whether a request ended within the last `REMEMBERED` ms, so the server must still reject its duplicates.
     fn is_over(&self, op: &Op, at: usize) -> bool {
         op.request
             .is_some_and(|request| self.is_remembered(&self.over, &request, at))
     }
 
-    /// Checks that a duplicate of an ended request gets `ENDED`.
+    /// Checks that a duplicate acquire gets the `ENDED` error if its request was recently released or withdrawn.
     pub(super) fn check_copy(&self, at: usize, op: usize) -> Checked {
         let asked = &self.ops()[op];
         let is_told = match &asked.outcome {
@@ -197,7 +201,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Handles a finished non-blocking request: checks a granted lease, or records that the request has ended.
+    /// Handles the completion of a non-blocking operation that has a request id. After a grant, checks that the lease
+    /// lasts at least its ttl. After a release or a withdrawal (`QUEUE 0`), records that the request has ended.
     pub(super) fn copy_done(
         &mut self,
         at: usize,
@@ -241,7 +246,7 @@ impl Checker<'_> {
         copies.iter().map(|(began, op)| (*began, &self.ops()[*op]))
     }
 
-    /// Whether a release duplicates an earlier one, and so gets the same reply.
+    /// Whether the release `op` has the same `REQID` as an earlier release, and so gets the same reply.
     pub(super) fn is_repeated(&self, op: usize) -> bool {
         let release = &self.ops()[op];
         matches!(release.ends, Some(Named::Request(_)))
@@ -251,7 +256,8 @@ impl Checker<'_> {
                 .any(|(_, copy)| copy.ends == release.ends)
     }
 
-    /// Whether an earlier release or withdrawal may have ended the request.
+    /// Whether a release or a withdrawal (`QUEUE 0`) for the same request arrived before `op`, and so may have ended
+    /// that request.
     pub(super) fn may_be_over(&self, op: usize) -> bool {
         let mut earlier = self
             .copies_of(op)
@@ -287,14 +293,15 @@ impl Checker<'_> {
             })
     }
 
-    /// Whether an attempt that arrived before event `before` received `token`. Only the first claim of a kept place may
-    /// shorten its lease.
+    /// Whether an attempt that arrived before event `before` got `token` in its reply. Only the first retry that
+    /// fetches the token of a `QUEUE` request may shorten the lease.
     fn was_told(&self, token: i64, before: usize) -> bool {
         let mut told = self.grants[&token].told.iter();
         told.any(|op| self.began[*op] < Some(before))
     }
 
-    /// Checks that a granted request had not ended, and that its lease is no longer than requested.
+    /// Checks that a granted request with a `REQID` had not recently ended, and that its lease does not exceed the
+    /// longer of its ttl and its `QUEUE` time.
     pub(super) fn check_granted_request(&self, at: usize, first: &Op, deadline: i64) -> Checked {
         let Kind::Acquire { ttl, keep, .. } = first.kind else {
             return Ok(());
@@ -319,7 +326,8 @@ impl Checker<'_> {
             Outcome::Granted(_) | Outcome::Gone => true,
             Outcome::Queued => keep.is_some_and(|keep| keep > 0),
             Outcome::Nil => match keep {
-                // A withdrawal also ends the waits of all duplicates.
+                // A `QUEUE` request may get nil only if it was withdrawn with `QUEUE 0`, which also unblocks all its
+                // duplicates.
                 Some(_) => self.copies_of(op).any(|(_, copy)| is_last(copy)),
                 None => block.is_none_or(|ms| ms > 0 && asked.took + 1 >= ms),
             },
