@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Keeps sums of durations and instants far from overflowing.
+/// The longest accepted duration, about ten years. The limit ensures that adding durations to an `Instant` cannot
+/// overflow.
 const MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 
 /// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. Rejects a bare number, which
@@ -22,13 +23,14 @@ pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Whether the unit `M` is ambiguous. Next to hours or seconds, as in `1H30M`, it means minutes.
+/// Whether `text` has a unit `M` that could mean either minutes or months. Next to hours or seconds, as in `1H30M`, it
+/// clearly means minutes.
 fn may_mean_months(text: &str) -> bool {
     let units: Vec<&str> = text.split(|char: char| !char.is_alphabetic()).collect();
     units.contains(&"M") && !["h", "H", "s", "S"].iter().any(|unit| units.contains(unit))
 }
 
-/// Also accepts a bare number of seconds, as `flock -w` does.
+/// Parses a duration like [`with_unit`], but also accepts a bare number as seconds, as `flock -w` does.
 pub(crate) fn seconds_by_default(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok() {
         // The leading zero turns `.5` into `0.5`.

@@ -6,7 +6,8 @@ use redis::{ErrorKind, RedisError};
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 
-/// Exit statuses. Most are those of `sysexits.h`, which few jobs use for themselves.
+/// The exit statuses of `redis-lock`. Most come from `sysexits.h`, so they rarely collide with the exit status of a
+/// user's job.
 pub(crate) mod status {
     pub(crate) const OK: u8 = 0;
     pub(crate) const FAILED: u8 = 1;
@@ -29,7 +30,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// The message may quote a server or a user, so it is made safe for a terminal here.
+    /// Creates a failure. Control characters in `message` are escaped, since it may contain text from a server or a
+    /// user.
     pub(crate) fn new(status: u8, message: impl Display) -> Self {
         let message = printable(&message.to_string());
         Self { status, message }

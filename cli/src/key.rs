@@ -8,8 +8,8 @@ use redis::cmd;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-/// Connects, and resolves the key argument. An ambiguous argument such as `App\tasks` is unescaped,
-/// unless the literal key is held and the unescaped key is not.
+/// Connects, and determines which key `argument` means. An argument such as `App\tasks` could be literal, or contain
+/// the escape `\t`. The unescaped key is chosen, unless only the literal key is currently locked.
 pub(crate) fn connect(
     target: &Target,
     argument: &OsStr,
@@ -24,7 +24,7 @@ pub(crate) fn connect(
         (target.connect()?, "LOCK.INFO")
     };
     let mut is_held = |key: &[u8]| match cluster::route(&mut server, cmd(command).arg(key)) {
-        // The user's ACL may allow only one of the two candidate keys.
+        // Treat a refusal as "not held": the user's ACL may allow only the literal key, or only the unescaped one.
         Err(failure) if failure.status == status::REFUSED => Ok(false),
         info => info.map(|info| text_field(&info, "state").as_deref() == Some("held")),
     };

@@ -30,9 +30,9 @@ pub(crate) fn run(target: &Target) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Detects that this host's coordinator passwords differ from the other hosts', as after a restart
-/// that undid a password rotation. Nodes that are merely down or not voting yet do not fail the
-/// check, or the first host to start would never be ready.
+/// Returns an error message if this host's password for coordinator logins differs from the other hosts', for example
+/// after a restart has undone a password rotation. Nodes that are merely down or not voting yet do not fail the check,
+/// because the first host to start would then never become ready.
 fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     if !coordinator::has_nodes(info) {
         return None;

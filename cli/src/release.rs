@@ -1,4 +1,5 @@
-//! `redis-lock release`. Every request carries the token, so a later holder never loses its lock.
+//! `redis-lock release`: frees a lock whose holder is gone. Every release request carries the fencing token, so it
+//! cannot release the lock of a later holder.
 
 use crate::connect::{Connection, Target, cluster};
 use crate::failure::{Failure, Result, status};
@@ -12,7 +13,7 @@ use serde_json::json;
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 
-/// The highest `COUNT` that every release of the module accepts.
+/// The highest `COUNT` for `LOCK.INFO` that every version of the module accepts.
 const PORTABLE_COUNT: i64 = 1_000;
 
 #[derive(Args)]
@@ -58,8 +59,8 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Fails on a quorum node. A vote is stored like an ordinary lock, but deleting one node's vote
-/// does not free the quorum's lock.
+/// Fails if the server is a quorum node. Each node stores its vote for a quorum lock like an ordinary lock, but
+/// releasing that on one node would not free the quorum lock.
 fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
     let info = server.send(cmd("INFO").arg("lock"))?;
     if info_field(&info, "lock_votes").is_some_and(|votes| votes != "0") {
@@ -72,7 +73,8 @@ fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Releases a grant with all its re-entries, and returns its owner.
+/// Releases the grant that has `token`, once for each time that its owner acquired it. Returns the owner, or `None` if
+/// nothing was released.
 fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
     let Some((owner, holds)) = find_grant(server, key, token)? else {
         return Ok(None);
@@ -120,7 +122,8 @@ fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<
         .and_then(|(_, (owner, holds))| Some((bytes(owner)?.to_vec(), number(holds)?))))
 }
 
-/// Tries the release with each owner, because `LOCK.QINFO` does not map owners to tokens.
+/// Releases the quorum grant that has `token`, and returns its owner. Tries each owner in turn, because `LOCK.QINFO`
+/// does not show which owner has which token.
 fn release_over_quorum(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
     if field(&info, "state").and_then(bytes) == Some(b"unknown") {

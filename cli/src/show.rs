@@ -110,7 +110,8 @@ impl Vote {
 
 fn show_quorum(mut server: Connection, key: &[u8], options: &Options) -> Result<u8> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
-    // Show the coordinator's reply even if the user has no access to the nodes.
+    // Read the waiters and the slow log from a node. If that fails, for example because the user has no access to the
+    // nodes, still show the coordinator's reply.
     let (lock, slowlog) = quorum::connect_to_node(server, &coordinator::listed(&info))
         .and_then(|mut node| read(&mut node, key, options))
         .inspect_err(|failure| report(format!("cannot tell who waits: {failure}")))

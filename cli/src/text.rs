@@ -51,7 +51,8 @@ pub(crate) fn unescape(text: &str) -> Option<Vec<u8>> {
     (escape(&bytes) == text).then_some(bytes)
 }
 
-/// Like [`escape`], for a message whose parts may be escaped already.
+/// Like [`escape`], but leaves backslashes unchanged, so that parts of `message` that are already escaped are not
+/// escaped twice.
 pub(crate) fn printable(message: &str) -> String {
     let parts: Vec<String> = message
         .split('\\')

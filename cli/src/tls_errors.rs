@@ -65,7 +65,7 @@ const CAUSES: &[(&str, &str)] = &[
     ("received corrupt message", NOT_TLS),
 ];
 
-/// Returns `None` for an error that is not about TLS.
+/// Returns a readable explanation of a TLS error, or `None` if `error` is not a recognised TLS error.
 pub(crate) fn explain(error: &str) -> Option<String> {
     if error.contains(OWN_FILES) {
         let cause = if error.contains("UnsupportedCertVersion") {

@@ -1,4 +1,5 @@
-//! Turns `tools/servers.toml` into a table, and into the macro that makes one test for each server.
+//! Generates two things from `tools/servers.toml`: the table of server versions, and the macro that declares one test
+//! per version.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -57,7 +58,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     )?)
 }
 
-/// The source of a test that calls `BODY` with one server.
+/// Returns the source code of a `#[test]` function that calls the test body, `BODY`, with one server version.
 fn test(name: &str, constructor: &str, is_optional: bool) -> String {
     let ignore = if is_optional {
         "#[ignore = \"runs when the server is named\"]"

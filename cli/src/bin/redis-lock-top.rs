@@ -1,4 +1,5 @@
-//! `redis-lock top` as a program of its own. The packages have a link to `redis-lock` instead.
+//! Builds `redis-lock top` as the separate program `redis-lock-top`. The release packages install a symbolic link to
+//! `redis-lock` under that name instead.
 
 fn main() -> std::process::ExitCode {
     redis_lock_cli::top_main()

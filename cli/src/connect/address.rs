@@ -1,5 +1,5 @@
-//! Reads addresses as redis-cli and the client libraries write them. No message quotes a value,
-//! which might be a password.
+//! Parses server addresses in the formats of redis-cli and the client libraries. Error messages never quote a value
+//! from an address, because it might be a password.
 
 use crate::failure::{Failure, Result};
 use percent_encoding::percent_decode_str;
@@ -39,7 +39,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// Adds URLs, `host:port` or the path of a socket, separated by commas.
+    /// Parses a comma-separated list and adds its addresses. Each is a URL, `host:port` or the path of a Unix socket.
     pub(super) fn add_list(&mut self, list: &str) -> Result<()> {
         split(list).iter().try_for_each(|text| self.add(text))
     }

@@ -1,4 +1,5 @@
-//! The nodes of a cluster, and its redirections. A single server counts as a cluster of one.
+//! Lists the nodes of a cluster, and follows `MOVED` and `ASK` redirections. A standalone server is treated as a
+//! cluster with one node.
 
 use super::node::{Address, Connection, Mode, Node};
 use crate::failure::{Failure, Result, status};
@@ -13,7 +14,8 @@ pub(crate) struct Member {
     /// The node's IP address with its plain and TLS ports. Replicas connect to one of these, even
     /// if the node announces another endpoint to clients.
     pub(crate) ip_addresses: Vec<Address>,
-    /// Whether the locks of a shard are on this node.
+    /// Whether this node stores its shard's locks: it is a primary that is online, or that has failed and has not been
+    /// replaced yet.
     pub(crate) has_locks: bool,
     /// Whether the node is a primary that owns slots, and so votes in failover elections.
     pub(crate) is_voter: bool,
@@ -22,15 +24,15 @@ pub(crate) struct Member {
     pub(crate) shard: usize,
 }
 
-/// The command that reads the slot map. The documented ACL grants jobs `CLUSTER SLOTS`, and the other roles
-/// `CLUSTER SHARDS`.
+/// Which command to read the slot map with. The ACL rules in the manual allow `CLUSTER SLOTS` for the user that runs
+/// jobs, and `CLUSTER SHARDS` for the other users.
 #[derive(Clone, Copy)]
 pub(super) enum SlotQuery {
     Slots,
     Shards,
 }
 
-/// Fails if the node's slot map is empty. A node that refuses the query passes.
+/// Fails if the node's slot map is empty. If the node replies with an error, the check is skipped.
 pub(super) fn ensure_slots(server: &mut Connection, query: SlotQuery) -> Result<()> {
     let subcommand = match query {
         SlotQuery::Slots => "SLOTS",
@@ -52,7 +54,8 @@ pub(crate) fn no_slots(node: &Node) -> Failure {
     Failure::new(status::UNREACHABLE, message)
 }
 
-/// Lists all nodes. `CLUSTER SLOTS` would miss the locks on a node that is importing its first slot.
+/// Lists all nodes of the cluster, or just `server` if it is standalone. Uses `CLUSTER SHARDS`, because `CLUSTER SLOTS`
+/// omits a node that is importing its first slot, although that node may already store locks.
 pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     if server.mode != Mode::Cluster {
         let node = server.node.clone();
@@ -72,7 +75,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     let shards = server.call(cmd("CLUSTER").arg("SHARDS"))?;
     for (number, shard) in items(&shards).iter().enumerate() {
         let nodes = list_field(shard, "nodes");
-        // A failed primary stays in the list after its replica has taken over.
+        // A failed primary stays in the list after its replica has taken over. So a failed primary counts as storing
+        // locks only if its shard has slots but no online primary.
         let has_slots = !list_field(shard, "slots").is_empty();
         let is_down = has_slots && !nodes.iter().any(|node| is_primary(node) && is_online(node));
         for node in nodes {
@@ -88,7 +92,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
             }));
         }
     }
-    // The address that the user gave is known to work, also behind a port mapping.
+    // In a one-node cluster, use the address that we are connected to. Unlike the announced address, it is known to
+    // work, even behind a port mapping.
     if let [only] = members.as_mut_slice() {
         only.node = server.node.clone();
     }

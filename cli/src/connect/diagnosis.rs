@@ -19,8 +19,8 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
     let password = server.redis_settings().password().unwrap_or_default();
     let needs_login = failure.status == status::REFUSED && password.is_empty();
     let hint = match server.addr() {
-        // The line ending is reported but not stripped: the server may have read its password from
-        // the same file.
+        // Point out a line ending in the password, but do not strip it. The server may have read its password from the
+        // same file, including that line ending.
         _ if failure.status == status::REFUSED && password.ends_with('\r') => {
             "the password ends with a carriage return, as from a file with Windows line endings"
         }

@@ -38,7 +38,7 @@ fn shared_password() -> Result<Option<String>> {
     Ok(variable("REDISCLI_AUTH")?.or(variable("VALKEYCLI_AUTH")?))
 }
 
-/// An empty variable counts as not set.
+/// Reads an environment variable. Returns `None` if it is unset or empty.
 pub(super) fn variable(name: &str) -> Result<Option<String>> {
     match env::var(name) {
         Err(env::VarError::NotUnicode(_)) => Err(Failure::usage(format!("{name} is not UTF-8"))),

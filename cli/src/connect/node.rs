@@ -164,7 +164,7 @@ impl Node {
     }
 }
 
-/// Shows the address, and never the password.
+/// Formats the node as its address, without the password.
 impl Display for Node {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&escape(self.0.addr().to_string().as_bytes()))

@@ -1,4 +1,4 @@
-//! The options and variables that say where to connect.
+//! The connection options and their environment variables, and their conversion to a `Target`.
 
 use super::address::{Addresses, Parts, Seed, host_and_port};
 use super::environment::{self, trimmed, trimmed_path, variable};
@@ -285,6 +285,6 @@ fn log_in(
     if let Some(user) = user {
         login = login.set_username(user);
     }
-    // CLIENT SETINFO would fill the ACL log for users with few rights.
+    // Do not send CLIENT SETINFO. For a user that may not run it, every connection would be recorded in the ACL log.
     login.set_skip_set_lib_name()
 }

@@ -24,7 +24,8 @@ impl Target {
         self.connect_with(SlotQuery::Shards)
     }
 
-    /// Like [`Self::connect`], but needs only the ACL rights of a job.
+    /// Like [`Self::connect`], but reads a cluster's slot map with `CLUSTER SLOTS`, which the documented ACL user for
+    /// `redis-lock run` is allowed to send.
     pub(crate) fn connect_as_job(&self) -> Result<Connection> {
         self.connect_with(SlotQuery::Slots)
     }
@@ -36,7 +37,8 @@ impl Target {
         })
     }
 
-    /// The primary that a Sentinel names, whether or not it is up.
+    /// Asks the Sentinels for the current primary, without checking that it is up. Returns `None` if the target does
+    /// not use Sentinel, or if no Sentinel gives an address.
     pub(crate) fn named_primary(&self) -> Option<Node> {
         let service = self.service.clone()?;
         let named = move |target: &Self, seed: &Node| target.ask_for_primary(seed, &service);
@@ -83,13 +85,13 @@ impl Target {
             Mode::Sentinel => Err(Failure::usage(format!(
                 "{seed} is a Sentinel: name its primary with --sentinel"
             ))),
-            // Two callers that chose different servers would both get the lock.
+            // Reject a list of independent servers: two callers could pick different ones, and both would get the lock.
             Mode::Standalone if self.seeds.len() > 1 => Err(Failure::usage(
                 "several URLs name independent servers: give one at a time, \
                  or add --quorum to run, show or release if they are a quorum's coordinators",
             )),
-            // A node that was removed from the cluster keeps running, and often replies first
-            // because it is idle.
+            // Skip a node whose slot map is empty. A node that was removed from the cluster keeps running, and often
+            // replies first because it is idle.
             Mode::Cluster if self.seeds.len() > 1 => {
                 cluster::ensure_slots(&mut server, query)?;
                 Ok(server)
@@ -135,8 +137,8 @@ impl Target {
         Ok(primary)
     }
 
-    /// Tries all seeds in parallel and returns the first success, so that an unresponsive seed
-    /// causes no delay.
+    /// Runs `open` on all of the user's addresses (`seeds`) in parallel, and returns the first success. An unresponsive
+    /// server therefore does not delay the connection to a working one.
     fn first_to_succeed<T: Send + 'static>(
         &self,
         open: impl Fn(&Self, &Node) -> Result<T> + Clone + Send + 'static,

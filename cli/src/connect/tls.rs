@@ -5,7 +5,8 @@ use redis::{ClientTlsConfig, TlsCertificates};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Returns `None` if no file is named.
+/// Loads the CA certificates, and the client certificate with its key. Returns `None` if none of the three paths is
+/// given.
 pub(super) fn certificates(
     cacert: Option<PathBuf>,
     cert: Option<PathBuf>,

@@ -5,8 +5,8 @@ use crate::reply::info_field;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// With more clock skew than this, a new primary rejects the old primary's failover proof, and ends
-/// inherited leases noticeably early.
+/// The largest acceptable difference between two servers' clocks. Beyond it, a new primary ends inherited leases
+/// noticeably early. It also rejects the old primary's timestamped proof that no lock is missing (`LOCK.QUIET PROOF`).
 const MAX_SKEW_MS: i64 = 500;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -20,7 +20,8 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Uses `INFO`, since the documented users may not send `TIME`.
+    /// Reads the server's clock. Uses `INFO`, because the ACL users that the manual recommends are not allowed to send
+    /// `TIME`.
     pub(crate) fn read(server: &mut Server) -> Option<Self> {
         let elapsed = || i64::try_from(START.elapsed().as_millis()).ok();
         let sent = elapsed()?;
@@ -33,8 +34,8 @@ impl Clock {
         })
     }
 
-    /// Returns the smallest possible skew in milliseconds, if it exceeds [`MAX_SKEW_MS`]. A slow
-    /// reply only widens the bounds, so it is never mistaken for skew.
+    /// Returns the minimum difference between the two clocks in milliseconds, if it exceeds [`MAX_SKEW_MS`]. A slow
+    /// reply only moves `earliest` and `latest` further apart, so latency is never mistaken for skew.
     pub(crate) fn skew(self, other: Self) -> Option<i64> {
         let ms = (self.earliest - other.latest).max(other.earliest - self.latest);
         (ms > MAX_SKEW_MS).then_some(ms)

@@ -6,15 +6,17 @@ use crate::failure::Result;
 use crate::reply::{info_field, list_field, number_field, text_field};
 use redis::Value;
 
-/// Any key will do, since `LOCK.QINFO` changes nothing.
+/// The key to pass to `LOCK.QINFO` when only the nodes' health is of interest. Any key works, since the command changes
+/// nothing.
 const PROBE_KEY: &str = "redis-lock:doctor";
 
-/// A node in the coordinator's list.
+/// One of the nodes in `quorum.nodes`, with its health as the coordinator reports it.
 pub(crate) struct Listed {
     pub(crate) address: Address,
     /// The error that keeps this node from voting, if any.
     pub(crate) fault: Option<String>,
-    /// The duration of the node's last slow vote. `None` unless the coordinator considers it slow.
+    /// How long the node took for its last slow reply to a vote request. `None` unless the coordinator currently
+    /// considers the node slow.
     pub(crate) slow_vote_ms: Option<i64>,
 }
 

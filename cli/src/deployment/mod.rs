@@ -18,8 +18,8 @@ use std::net::{SocketAddr, ToSocketAddrs};
 /// The prefix of a `LOCK.DOCTOR` line that is a note rather than a problem.
 pub(crate) const NOTE: &str = "Note: ";
 
-/// The start of the `LOCK.DOCTOR` note for a server that could not restart after `CONFIG REWRITE`,
-/// which a failover runs.
+/// The prefix of the `LOCK.DOCTOR` note that says that the server would fail to start after `CONFIG REWRITE`. This
+/// matters because a failover runs `CONFIG REWRITE`.
 pub(crate) const REWRITE_BREAKS_START: &str = "CONFIG REWRITE would keep this server from starting";
 
 /// Whether two addresses are equal, or resolve to a common IP address and port.

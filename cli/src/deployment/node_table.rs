@@ -15,7 +15,8 @@ pub(crate) struct NodeTable {
 
 pub(crate) struct Line {
     pub(crate) id: String,
-    /// Uses the node's announced host name, if it has one and we connected by host name too.
+    /// The node's address. The host is its announced host name if it has one and we connected by host name too.
+    /// Otherwise it is the IP address.
     address: Option<Address>,
     flags: String,
     /// The id of this node's primary, or `-` if it has none.
@@ -25,7 +26,7 @@ pub(crate) struct Line {
     pub(crate) open_slots: Vec<OpenSlot>,
 }
 
-/// A slot whose keys are being moved one by one.
+/// A slot in the migrating or importing state, whose keys are moved one by one.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct OpenSlot {
     pub(crate) number: u16,
@@ -88,7 +89,8 @@ impl Line {
 impl NodeTable {
     pub(crate) fn read(server: &mut Server) -> Result<Self> {
         let reply = server.call_idempotent(("CLUSTER", "NODES"))?;
-        // A cluster that sends its clients to IP addresses may announce names that do not resolve.
+        // Use announced host names only if we connected by host name. A cluster that redirects its clients to IP
+        // addresses may announce names that do not resolve.
         let address = server.node.address();
         let uses_names = address.is_some_and(|address| address.host.parse::<IpAddr>().is_err());
         Self::parse(bytes(&reply).unwrap_or_default(), uses_names).ok_or_else(|| {
@@ -119,8 +121,8 @@ impl NodeTable {
         self.find(|line| line.id == node.primary).unwrap_or(node)
     }
 
-    /// Returns instructions for closing one of this node's open slots. The steps are ordered so
-    /// that no lock is ever served by two nodes.
+    /// Returns instructions for finishing the migration of `slot`, which this node lists as migrating or importing. The
+    /// steps are ordered so that no lock is ever served by two nodes.
     pub(crate) fn remedy(&self, slot: &OpenSlot) -> String {
         let number = slot.number;
         let source = self.find(|line| line.slots.iter().any(|range| range.contains(&number)));

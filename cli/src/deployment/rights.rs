@@ -33,12 +33,13 @@ pub(crate) const KILL: Probe = Probe::new("client|kill", &["CLIENT", "KILL", "TY
 pub(crate) const REPLCONF: Probe = Probe::new("replconf", &["REPLCONF", "-"]);
 pub(crate) const PSYNC: Probe = Probe::new("psync", &["PSYNC", "?", "-"]);
 
-// These commands take no arguments, so sending them would run them. Use them only with `denied_to`.
+// These two commands take no arguments that could be made invalid, so sending them would really run them. Check them
+// only with `denied_to`, which uses ACL DRYRUN.
 pub(crate) const REWRITE: Probe = Probe::new("config|rewrite", &["CONFIG", "REWRITE"]);
 pub(crate) const UNPAUSE: Probe = Probe::new("client|unpause", &["CLIENT", "UNPAUSE"]);
 
-/// Sends the probes. Returns a failure that names the commands that our user may not run, or a
-/// command that is disabled.
+/// Checks whether our user can run each command in `probes`. Returns `None` if it can. Otherwise returns a failure that
+/// names the missing ACL rules, or a command that is disabled or renamed.
 pub(crate) fn lack(server: &mut Server, probes: &[Probe]) -> Result<Option<Failure>> {
     let mut denied = Vec::new();
     for probe in probes {

@@ -8,7 +8,8 @@ use crate::failure::{Failure, Result};
 use crate::reply::{bytes, error};
 use std::collections::BTreeSet;
 
-/// The transaction that promotes a replica. The server discards all of it if it refuses one command.
+/// The commands of the transaction with which Sentinel promotes a replica. If the server refuses one of them, it
+/// discards the whole transaction.
 pub(crate) const PROMOTION: [Probe; 4] = [
     Probe::new("exec", &["EXEC"]),
     Probe::new("slaveof", &["SLAVEOF", "NO", "ONE"]),
@@ -16,7 +17,7 @@ pub(crate) const PROMOTION: [Probe; 4] = [
     KILL,
 ];
 
-/// The other commands that Sentinel needs in every failover.
+/// The commands that Sentinel needs in every failover, in addition to [`PROMOTION`].
 pub(crate) const SUPERVISION: [Probe; 4] = [
     Probe::new("multi", &["MULTI"]),
     Probe::new("info", &["INFO"]),

@@ -6,7 +6,8 @@ use crate::failure::{Failure, Result};
 use crate::reply::{items, number_field, text, text_field};
 use redis::{Value, cmd};
 
-/// Every Sentinel subscribes to this on the servers that it monitors, and announces itself there.
+/// The Pub/Sub channel on which Sentinels announce themselves. Each Sentinel subscribes to it on every server that it
+/// monitors.
 pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 
 /// If `last-ping-reply` and `last-ok-ping-reply` differ by at most this, they refer to the same

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Reconnects after a failure, since Sentinel closes the connections of servers that it reconfigures.
+/// A server connection that is opened on demand, and reopened after a failure. That is needed because Sentinel closes
+/// all client connections of a server that it reconfigures.
 pub(crate) struct Server {
     pub(crate) node: Node,
     connection: Option<Connection>,
@@ -79,7 +80,8 @@ impl Info {
         info_lines(&self.0).any(|(name, _)| name.starts_with("lock_"))
     }
 
-    /// The version of a module, if it is loaded and the section `modules` was asked for.
+    /// Returns the version of the module `name`. `None` if it is not loaded, or if this reply lacks the `modules`
+    /// section.
     pub(crate) fn module_version(&self, name: &str) -> Option<&str> {
         let start = format!("name={name},ver=");
         let modules = info_lines(&self.0).filter(|(field, _)| *field == "module");
@@ -87,8 +89,8 @@ impl Info {
         versions.next()?.split(',').next()
     }
 
-    /// Whether the module supports failover proofs. `lock_quiet_reason` was added together with
-    /// them.
+    /// Whether the module supports `LOCK.QUIET PROOF`, which lets a new primary grant locks right after a planned
+    /// failover. The `INFO` field `lock_quiet_reason` was added at the same time, so its presence shows that.
     pub(crate) fn knows_proofs(&self) -> bool {
         !self.field("lock_quiet_reason").is_empty()
     }
@@ -106,7 +108,8 @@ impl Info {
         Address::new(self.field("master_host"), self.field("master_port"))
     }
 
-    /// Reads lines such as `slave0:ip=127.0.0.1,port=6380,state=online`.
+    /// Returns the addresses of the connected replicas, from lines such as
+    /// `slave0:ip=127.0.0.1,port=6380,state=online`.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Address> {
         let lines = info_lines(&self.0).filter(|(name, _)| name.starts_with("slave"));
         lines.filter_map(|(_, line)| {
@@ -117,7 +120,8 @@ impl Info {
     }
 }
 
-/// Polls until there is a value. Lost connections and transient errors count as "not yet".
+/// Calls `poll` until it returns a value, and fails after `timeout`. Lost connections and other transient errors
+/// (status `UNREACHABLE`) are retried. Any other error is returned at once.
 pub(crate) fn wait_for<T>(
     what: &str,
     timeout: Duration,

@@ -5,8 +5,8 @@ use super::member::Member;
 use crate::deployment::discovery::{Electorate, Link};
 use crate::deployment::node_table::{Line, NodeTable};
 
-/// Reports chained replicas, and returns how the primary would be replaced. The first member is the
-/// primary.
+/// Reports each replica that follows another replica, and returns how a crashed primary would be replaced. The first of
+/// `members` is the primary.
 pub(super) fn judge(members: &mut [Member], electorate: &Electorate) -> Replacement {
     let Some((primary, replicas)) = members.split_first_mut() else {
         return Replacement::ByHand;

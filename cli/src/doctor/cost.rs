@@ -11,10 +11,11 @@ const UNSAVED: &str = "A restart would undo";
 
 #[derive(Serialize)]
 pub(super) struct Cost {
-    /// Whether a crash could give a lock two holders. `None` if no fault was found, but checks were
-    /// skipped or replicas form a chain.
+    /// Whether a crash could give a lock two holders. `None` means unknown: no fault was found, but some checks were
+    /// skipped or a replica follows another replica.
     pub(super) two_holders: Option<bool>,
-    /// How long no locks are granted, not counting the time for a restart or a manual step.
+    /// For how long no locks would be granted after a crash, if that is known. Excludes the time that a restart or a
+    /// manual step takes.
     no_grants_ms: Option<u64>,
     pub(super) summary: Vec<String>,
 }
@@ -27,7 +28,7 @@ pub(super) struct Pause {
 }
 
 impl Cost {
-    /// `victim` names the server that is assumed to crash.
+    /// Builds the result and its summary sentence. `victim` names the server that is assumed to crash.
     pub(super) fn new(
         victim: &str,
         members: &[Member],

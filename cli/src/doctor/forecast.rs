@@ -21,11 +21,12 @@ pub(super) enum Replacement {
         /// on Sentinel's `rename-command` settings, which cannot be read.
         can_promote: Option<bool>,
     },
-    /// There may be Sentinels, which could not be asked.
+    /// Sentinels may be monitoring the primary, but finding or querying them failed.
     Unknown,
 }
 
-/// The quiet time of this server, as docs/guarantees.md gives it.
+/// Computes this server's quiet time, in which it grants no locks after a restart or promotion. The formula is in
+/// docs/guarantees.md. Returns `None` if a setting is unknown.
 fn quiet_ms(member: &Member) -> Option<u64> {
     let max_ttl = member.number(MAX_TTL)?;
     if max_ttl == 0 {
@@ -118,7 +119,8 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
     let node_timeout = alive
         .iter()
         .find_map(|replica| replica.number("cluster-node-timeout"));
-    // If the primary is already down, no replica is in sync, so do not require that.
+    // Look for a replica that could be promoted automatically. It must be in sync, unless the primary is already down,
+    // in which case no replica can be.
     let has_candidate = alive.iter().any(|replica| {
         !replica.is_barred
             && (primary.is_down || replica.is_in_sync() && replica.link != Link::Indirect)

@@ -9,13 +9,15 @@ use crate::failure::{Result, status};
 use crate::reply::{items, text, text_field};
 use redis::Value;
 
-/// This `LOCK.DOCTOR` line is ignored, since the doctor also examines the replica's primary.
+/// The prefix of the `LOCK.DOCTOR` line that every replica reports. The line is ignored, since the doctor also examines
+/// the replica's primary.
 const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 
-/// Older modules do not mark this line as a note.
+/// The prefix of a `LOCK.DOCTOR` line that is only a note, although older modules do not mark it with `Note:`.
 const OLD_VALKEY: &str = "This version of Valkey";
 
-/// Advice from older modules that omits the safety checks. It is replaced with [`CHECKED_ADVICE`].
+/// Older modules advise enabling the append-only file with these words, without first checking that this is safe. The
+/// doctor replaces them with [`CHECKED_ADVICE`].
 const UNCHECKED_ADVICE: &str = "Send CONFIG SET appendonly yes";
 const CHECKED_ADVICE: &str = "Run the first block of step 2 in the manual's setup.md. Only if it succeeds, set appendonly yes";
 
@@ -48,7 +50,8 @@ pub(super) struct Member {
     pub(super) is_down: bool,
     /// Whether this replica is configured never to be promoted by Sentinel or the cluster.
     pub(super) is_barred: bool,
-    /// Slots whose migration away from this primary is stuck, and unknown to at least one replica.
+    /// The slots whose migration away from this primary is stuck, and which at least one replica does not list as
+    /// migrating.
     pub(super) unshared_moves: Vec<u16>,
     settings: Value,
     /// Whether the server's module supports `LOCK.DOCTOR SETTINGS`.
@@ -227,8 +230,8 @@ impl Member {
         )
     }
 
-    /// Reports a problem that asks for these setting values. Drops the module's own advice on the
-    /// first setting, because the module does not know the other servers' values.
+    /// Reports a problem that tells the operator to apply `settings`. Removes any `LOCK.DOCTOR` advice on the first of
+    /// these settings, because the module gave it without knowing the other servers' values.
     pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
         if let Some((first, _)) = settings.first() {
             let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 const NODES: &str = "quorum.nodes";
 const MAX_TTL: &str = "lock.quorum-max-ttl";
 
-/// Returns the nodes and the cost of a crash, if this server is the coordinator of a quorum.
+/// Examines all nodes of the coordinator's quorum. Returns them with the consequences of one node's crash, or `None` if
+/// this server does not coordinate a quorum.
 pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     let listed = list(coordinator);
     if listed.is_empty() {
@@ -74,8 +75,9 @@ fn no_vote(address: &Address, fault: &str) -> String {
     format!("This coordinator gets no vote from {address}: {fault}{remedy}")
 }
 
-/// Checks a node that is also a coordinator, since it has its own credentials and network path to
-/// the other nodes. Skips nodes that already have a fault in `known`.
+/// If `node` is also a coordinator, reports the nodes from which it gets slow votes or none. Each coordinator has its
+/// own credentials and network path, so its results can differ. Failures of nodes that already have a fault in `known`
+/// are not reported again.
 fn check_as_coordinator(node: &mut Member, known: &[Listed]) {
     let listed = list(node);
     check_speed(node, &listed);
@@ -115,12 +117,11 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
     }));
 }
 
-/// Warns if this node started recently, and returns the milliseconds until another node may be
-/// stopped.
+/// Warns if this node started recently, and returns the milliseconds until another node may be stopped.
 ///
-/// The wait is twice the maximum lease, plus the runbook's margin. In the first half, all leases
-/// that the node reloaded or forgot expire. In the second half, every holder renews, which restores
-/// its lock on this node.
+/// The wait is twice the maximum lease, plus the same safety margin as in the runbook. During the first maximum lease,
+/// all leases from before the restart expire, whether the node reloaded or forgot them. During the second, every holder
+/// renews its lock, which restores the lock on this node.
 fn note_recent_start(node: &mut Member) -> Option<u64> {
     let wait_s = node.number(MAX_TTL)?.saturating_mul(2) / 990 + 2;
     let uptime_s: u64 = node.field("uptime_in_seconds").parse().ok()?;

@@ -21,14 +21,15 @@ pub(super) enum NextStart {
 pub(super) struct Report {
     pub(super) node: String,
     pub(super) problems: Vec<String>,
-    /// Warnings do not affect the exit status.
+    /// Findings that are printed but do not affect the exit status.
     pub(super) warnings: Vec<String>,
     /// Why the node could not be examined.
     pub(super) error: Option<String>,
     /// Whether the checks ran. A node that the user may not examine is not reported as healthy.
     #[serde(skip)]
     pub(super) was_examined: bool,
-    /// `None` for a Sentinel, and for a replica that may be gone for good.
+    /// Whether the server would restart with its data after `CONFIG REWRITE`. `None` for a Sentinel, and for an
+    /// unreachable replica that may have been removed permanently.
     #[serde(skip)]
     pub(super) next_start: Option<NextStart>,
 }

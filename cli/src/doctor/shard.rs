@@ -21,8 +21,8 @@ pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
 
-/// Examines every server of the group. Returns the members, primary first, and the group's
-/// supervisor.
+/// Examines every server of the group. Returns the results, with the primary first, and the group's failover mechanism
+/// (such as Sentinel or the cluster).
 pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
     // Expect the credentials to work on every cluster node, since nodes redirect clients to each
     // other.
@@ -33,7 +33,8 @@ pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
     let examine_all =
         |found| in_parallel(&group.servers, |known| Member::examine_known(known, found));
     let mut members = examine_all(found);
-    // Denied access to some servers is a warning. If no server could be examined, make it an error.
+    // With `Found::Discovered`, denied access is only a warning. If no server at all could be examined, repeat with
+    // `Found::Named`, which makes it an error.
     if found == Found::Discovered && members.iter().all(|member| !member.report.was_examined) {
         members = examine_all(Found::Named);
     }
@@ -51,8 +52,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
             known => known.map(|_| true),
         };
         has_fault |= is_safe == Some(false);
-        // A server that syncs every write trusts its append-only file, and restarts without a quiet
-        // time. It could then at once grant a lock that the restart lost.
+        // A server that syncs every write trusts its append-only file, and grants locks immediately after a restart. If
+        // the restart lost a lock, the server could grant it to a second holder.
         has_fault |= only.restart_loses_data() && only.is_durable() == Some(true);
         is_complete &= is_safe.is_some();
         restart_pause(only)
@@ -120,8 +121,8 @@ fn check_links(members: &mut [Member]) {
     }
 }
 
-/// Checks that all servers have the same non-zero `lock.max-ttl`. A new primary bases its quiet
-/// time on its own value, which must cover the old primary's leases.
+/// Checks that all servers have the same non-zero `lock.max-ttl`. After a failover, the new primary pauses grants until
+/// the old primary's leases have expired, and it computes that pause from its own value.
 fn check_max_ttl(members: &mut [Member]) -> bool {
     let why = "A promoted replica may lack recent locks, and grant them a second time, unless all servers have the \
                same lock.max-ttl. Longer leases are then refused.";
@@ -168,7 +169,8 @@ fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool 
             Some((_, lag)) if lag != wanted_lag => why_lag.to_owned(),
             _ => continue,
         };
-        // Keep a higher value: it is safe, and may allow for replicas that are down.
+        // Do not advise lowering `min-replicas-to-write`. A higher value is safe, and the operator may have counted
+        // replicas that are down now.
         let needed = half.max(member.number(MIN_REPLICAS).unwrap_or(0));
         member.demand(&why, &[(MIN_REPLICAS, needed), (MAX_LAG, wanted_lag)]);
         is_safe = false;

@@ -8,19 +8,20 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A running reshard closes a slot, or moves more of its keys, within this time.
+/// How long to watch a migrating slot before reporting it as stuck. Within this time, a running reshard either finishes
+/// the slot or moves more of its keys.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The slots that stayed open on one node for as long as it was watched.
+/// The slots that stayed in the migrating or importing state on one node for the whole [`PROGRESS_TIMEOUT`].
 struct Kept {
     table: NodeTable,
     slots: Vec<OpenSlot>,
     has_moved_keys: bool,
 }
 
-/// Reports each open slot once, although both its source and its destination list it. The first
-/// member of each shard is its primary.
+/// Reports the slots that stay in the migrating or importing state. Each is reported once, although both its source and
+/// its destination list it. The first member of each shard is its primary.
 pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
     let kept = in_parallel(&mut shards, |members| watch(members.first_mut()?));
     let moving = kept.iter().flatten().filter(|kept| kept.has_moved_keys);
@@ -63,7 +64,8 @@ pub(super) fn judge(mut shards: Vec<&mut Vec<Member>>) {
     }
 }
 
-/// Valkey applies `CLUSTER SETSLOT` on the replicas first, so an interrupted move can leave a slot open only there.
+/// Reports slots that are migrating or importing on `replica` but not on its primary. Valkey applies `CLUSTER SETSLOT`
+/// on the replicas first, so an interrupted migration can leave that state.
 fn judge_replica(primary: &mut Member, replica: &mut Member, named: &mut BTreeSet<u16>) {
     let Some(table) = open_only_on_replica(primary, replica, named) else {
         return;
@@ -78,8 +80,8 @@ fn judge_replica(primary: &mut Member, replica: &mut Member, named: &mut BTreeSe
     }
 }
 
-/// Returns the replica's node table, keeping only the open slots that are not yet reported
-/// (`named`) and that replication will not close.
+/// Returns a Valkey replica's node table, with `open_slots` reduced to the slots that are stuck migrating or importing
+/// on the replica alone. Slots in `named` are left out, since they have been reported already.
 fn open_only_on_replica(
     primary: &mut Member,
     replica: &mut Member,
@@ -139,8 +141,8 @@ fn read_table(member: &mut Member) -> Option<NodeTable> {
     table.ok()
 }
 
-/// Whether the replica also has `slot` open. Returns `true` if the replica cannot be queried, which
-/// is reported separately.
+/// Whether the replica also lists `slot` as migrating or importing. Returns `true` if the replica cannot be queried,
+/// since that failure is reported separately.
 fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
     read_table(replica).is_none_or(|table| table.own.open_slots.contains(slot))
 }

@@ -19,8 +19,11 @@ pub(super) fn unknown(members: &mut [Member], failure: &Failure) -> Replacement 
     Replacement::Unknown
 }
 
-/// Checks the Sentinels, and removes lost replicas from `members`. Returns how the primary would be
-/// replaced, and the reports on the Sentinels and the removed replicas.
+/// Checks whether the Sentinels could replace a crashed primary, and returns that verdict with a report for each
+/// Sentinel.
+///
+/// Replicas that Sentinel remembers, but that are unreachable and disconnected, are removed from `members`. Their
+/// reports are returned too.
 pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Vec<Report>) {
     let Watch { service, sentinels } = watch;
     let named = match sentinels.first() {
@@ -29,8 +32,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
         None => return (Replacement::Unknown, Vec::new()),
     };
     let lags = members.iter().filter_map(|member| member.number(MAX_LAG));
-    // Cap the lag at the usual value. A longer lag is reported on the servers, not on the
-    // Sentinels.
+    // Check the Sentinels against a `min-replicas-max-lag` of at most `USUAL_LAG_S`. If a higher value is unsafe, that
+    // is reported as a problem of the servers, not of the Sentinels.
     let lag_s = lags.filter(|lag| *lag > 0).fold(USUAL_LAG_S, u64::min);
 
     let (mut reports, mut times, mut can_promote) = (Vec::new(), Vec::new(), false);
@@ -49,7 +52,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
                 times.push(view.down_after_ms());
                 can_promote |= view.knows_replica() && view.lack_of_peers().is_none();
             }
-            // Only a warning: the other Sentinels' views show whether enough of them remain.
+            // An unreachable Sentinel is only a warning. The checks of the other Sentinels show whether enough remain
+            // for a failover.
             Err(failure) => report.skip("examine this Sentinel", failure),
         }
         reports.push(report);
@@ -70,7 +74,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
             };
         }
     }
-    // Sentinel runs CONFIG REWRITE in every failover, so this warning becomes a problem.
+    // Sentinel runs CONFIG REWRITE in every failover. So the warning that a server would not start after a rewrite
+    // counts as a problem here.
     for Member { report, .. } in members {
         let is_fatal = |line: &mut String| line.starts_with(REWRITE_BREAKS_START);
         report

@@ -1,4 +1,4 @@
-//! Failovers with `FAILOVER` or `CLUSTER FAILOVER`. Neither is forced, so no write is lost.
+//! Promotes a replica with `FAILOVER` or `CLUSTER FAILOVER`. The `FORCE` option is never used, so no write is lost.
 
 use super::shard::Shard;
 use crate::connect::Address;

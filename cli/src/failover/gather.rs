@@ -11,8 +11,8 @@ use crate::failure::{Failure, Result, report, status};
 use crate::reply::{error, text};
 use std::time::Duration;
 
-/// How long a replica gets to switch by itself. Most do, and a needless `CLUSTER REPLICATE` can
-/// cause a full resync.
+/// How long to wait for a replica to follow the new primary by itself. Most replicas do, and an unnecessary
+/// `CLUSTER REPLICATE` can cause a full resync.
 const GRACE: Duration = Duration::from_secs(2);
 
 pub(super) fn gather(shard: &mut Shard, new: &Address) {

@@ -1,6 +1,6 @@
-//! Tries the logins with which the servers will replicate after the failover.
+//! Tests in advance the credentials with which the servers will replicate after the failover.
 //!
-//! A primary finds out that it cannot log in to its successor only after it has stepped down.
+//! Without this check, a primary would find out that it cannot log in to its successor only after it has stepped down.
 
 use super::checks::Checks;
 use super::shard::Shard;
@@ -31,8 +31,8 @@ pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Chec
     for new in candidates.iter().map(|address| old.at(address)) {
         let successor = logins.iter().find(|login| is_at(login, &new));
         for login in &logins {
-            // Test the successor's login on the old primary too, since a failback needs it. Its
-            // current link proves nothing, as it may predate a password change.
+            // Test the future primary's credentials against the old primary, since a later failover back will need
+            // them. Its working replication link proves nothing, because the link may predate a password change.
             let primary = if is_at(login, &new) { old } else { &new };
             login.try_at(primary, checks)?;
             if !login.uses_tls && successor.is_some_and(|successor| successor.uses_tls) {

@@ -1,8 +1,8 @@
 //! `redis-lock failover`: a planned switch of the primary.
 //!
-//! A new primary normally grants no locks during a quiet time. This command ends that time early by
-//! passing on the old primary's proof (`LOCK.QUIET PROOF`). The servers verify the proof, and
-//! nothing here ends a quiet time without one.
+//! A new primary normally grants no locks for a while (the quiet time), because it may not know all locks that are
+//! held. This command ends that time early by passing on the old primary's proof that no lock is missing
+//! (`LOCK.QUIET PROOF`). The servers verify the proof, and the command never ends a quiet time without one.
 
 mod before_stop;
 mod checks;

@@ -1,4 +1,5 @@
-//! The steps of a failover: check, promote, pass on the proof, and save the roles.
+//! The steps of a failover: run the checks, promote a replica, let it grant locks at once by passing on the old
+//! primary's `LOCK.QUIET PROOF`, and save the new roles to the configuration files.
 
 use super::checks::Checks;
 use super::options::{Options, SENTINEL_CHOOSES};
@@ -36,7 +37,7 @@ impl Checked {
         ));
     }
 
-    /// Repeats the check for open slots, since a reshard may have begun while the caller waited.
+    /// Repeats the check for slot migrations, since a reshard may have begun while the caller waited.
     pub(super) fn check_slots_again(&mut self) -> Result<()> {
         let mut checks = Checks::default();
         if let Plan::Cluster(new) = &self.plan {
@@ -56,7 +57,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     let group = find(target, options, &mut checks)?;
     let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
     let mut shard = Shard::new(group.servers, options.timeout, &mut checks)?;
-    // A cluster saves the roles by itself.
+    // A cluster persists its nodes' roles itself, so it needs no CONFIG REWRITE.
     let saves_roles = !is_cluster && !options.no_rewrite;
 
     let (plan, candidates) = plan(group.supervisor, options, &mut shard, &mut checks)?;
@@ -71,7 +72,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     if saves_roles {
         saving::check_right(&mut shard, options.dry_run, &mut checks)?;
     }
-    // This comes last, since a reshard can begin at any time.
+    // Check for slot migrations last, so that the result is as fresh as possible: a reshard can begin at any time.
     if let Plan::Cluster(new) = &plan {
         slots::check(&mut shard, new, &mut checks);
     }

@@ -1,4 +1,5 @@
-//! Passes the old primary's proof (`LOCK.QUIET PROOF`) to the new primary, to end its quiet time.
+//! Lets the new primary grant locks right after a failover. It would normally pause grants (the quiet time), but ends
+//! that pause when it gets the old primary's proof that no lock is missing (`LOCK.QUIET PROOF`).
 
 use super::checks::Checks;
 use super::shard::{Shard, announce};
@@ -15,7 +16,8 @@ const MAX_TTL: &str = "lock.max-ttl";
 const GIVE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "PROOF"]);
 const TAKE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "END", "PROOF", "-"]);
 
-/// Refuses if a replica that may be promoted would have a quiet time that no proof can end.
+/// Refuses the failover if one of `candidates` would have to pause grants after its promotion (the quiet time), and
+/// `LOCK.QUIET PROOF` could not end that pause early.
 pub(super) fn check(
     shard: &mut Shard,
     candidates: &[Address],
@@ -45,7 +47,7 @@ fn has_no_quiet_time(server: &mut Server) -> Result<bool> {
     Ok(text_field(&settings, MAX_TTL).as_deref() == Some("0"))
 }
 
-/// Returns the reason why `new` would get no valid proof from `old`, if any, with the fix.
+/// Checks that `old` could issue a `LOCK.QUIET PROOF` that `new` would accept. If not, returns the reason and its fix.
 fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Option<Failure>> {
     for (server, probe) in [(&mut *old, GIVE), (&mut *new, TAKE)] {
         if !server.info()?.knows_proofs() {
@@ -54,7 +56,8 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
                 server.node
             ))));
         }
-        // Cluster nodes exchange the proof themselves, so our user needs no rights for it.
+        // Cluster nodes exchange the result of `LOCK.QUIET PROOF` among themselves, so in a cluster our user needs no
+        // permission for that command.
         if !is_cluster && let Some(lack) = rights::lack(server, &[probe])? {
             return Ok(Some(lack));
         }
@@ -76,12 +79,13 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
     }))
 }
 
-/// Passes the proof to the new primary. Fails with the status `BUSY` if its quiet time continues.
+/// Ends the new primary's pause in grants (the quiet time) by passing it the old primary's `LOCK.QUIET PROOF`. Fails
+/// with the status `BUSY` if the pause continues.
 pub(super) fn carry(shard: &mut Shard, address: &Address) -> Result<()> {
     let mut new = shard.server_at(address);
     let outcome = wait_for("the proof to be accepted", shard.timeout, || {
         if new.info()?.quiet_ms() > 0 {
-            // A proof contains a timestamp, so each attempt needs a new one.
+            // The reply of `LOCK.QUIET PROOF` is valid only briefly, so fetch a new one for each attempt.
             let proof = exchange(&mut shard.old, ("LOCK.QUIET", "PROOF"))?;
             exchange(&mut new, ("LOCK.QUIET", "END", "PROOF", bytes(&proof)))?;
         }

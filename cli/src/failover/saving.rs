@@ -1,4 +1,5 @@
-//! Saves the roles with `CONFIG REWRITE`, and makes sure beforehand that the servers will start with the result.
+//! Saves the servers' new replication roles with `CONFIG REWRITE`. Also checks, before the failover, that each server
+//! can rewrite its configuration file and would start from the result.
 
 use super::checks::Checks;
 use super::shard::{Shard, announce};
@@ -54,8 +55,8 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
     Ok(())
 }
 
-/// Checks the right to run `CONFIG REWRITE`. If the check is impossible, only a dry run warns,
-/// since a real run finds out in [`rehearse`].
+/// Checks that our user may run `CONFIG REWRITE` on each server. If `ACL DRYRUN` is unavailable, a dry run warns about
+/// that. A real run does not, since [`rehearse`] tries the command anyway.
 pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Checks) -> Result<()> {
     for server in shard.servers() {
         if !has_file(server)? {

@@ -1,4 +1,5 @@
-//! A primary and its replicas: which of them may take over, and the steps after a failover.
+//! The primary and replicas that take part in a failover. Chooses the replica to promote, and points the other replicas
+//! at it afterwards.
 
 use super::checks::Checks;
 use crate::connect::Address;
@@ -30,7 +31,7 @@ impl Replica {
         Err(Failure::failed(format!("{} {problem}", self.address)))
     }
 
-    /// A priority of 0 is how operators say that a replica is not to be promoted.
+    /// Whether this replica may be promoted. Operators forbid that by setting its `replica-priority` to 0.
     pub(super) fn is_candidate(&self) -> bool {
         self.info.field("slave_priority") != "0"
     }
@@ -40,14 +41,16 @@ pub(super) struct Shard {
     /// The primary before the failover.
     pub(super) old: Server,
     pub(super) replicas: Vec<Replica>,
-    /// The servers that reply, but are not connected to the primary itself.
+    /// The reachable servers that do not replicate directly from the primary: they are disconnected, or follow another
+    /// replica.
     pub(super) others: Vec<Server>,
     pub(super) timeout: Duration,
     pub(super) has_failed_steps: bool,
 }
 
 impl Shard {
-    /// The first server is the primary. Every replica that is connected to it has to reply.
+    /// Builds the shard from the discovered `servers`, of which the first is the primary. Fails if the primary or one
+    /// of its directly connected replicas could not be queried.
     pub(super) fn new(servers: Vec<Known>, timeout: Duration, checks: &mut Checks) -> Result<Self> {
         let mut servers = servers.into_iter();
         let primary = servers.next().ok_or_else(|| Failure::failed("no server"))?;
@@ -166,8 +169,8 @@ impl Shard {
         Server::new(self.old.node.at(address))
     }
 
-    /// Warns if a failed failover has left the old primary in a quiet time. A primary that steps
-    /// down and then resumes its role counts as newly promoted.
+    /// Warns if a failed failover has left the old primary in a quiet time, in which it grants no locks. That happens
+    /// if it stepped down and then resumed its role, which the module treats as a new promotion.
     pub(super) fn report_quiet_time(&mut self) {
         if let Ok(info) = self.old.info()
             && info.is_primary()
@@ -201,7 +204,8 @@ impl Shard {
         }
     }
 
-    /// Reports the failure of a step that must not stop the next one.
+    /// If `outcome` is an error, prints it and sets `has_failed_steps`, so that the caller can go on with the remaining
+    /// steps.
     pub(super) fn note<T>(&mut self, outcome: Result<T>) {
         if let Err(failure) = outcome {
             report(failure);
@@ -210,7 +214,7 @@ impl Shard {
     }
 }
 
-/// Prints a finished step. A closed output must not interrupt a failover.
+/// Prints a progress message. Write errors are ignored, because a closed standard output must not interrupt a failover.
 pub(super) fn announce(line: String) {
     let _ = print([line]);
 }

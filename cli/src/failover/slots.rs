@@ -11,7 +11,8 @@ use crate::failure::{Failure, Result};
 use std::thread;
 use std::time::Duration;
 
-/// How many times to poll. A reshard opens one slot after another, so a single poll can miss it.
+/// The maximum number of times to poll for migrating slots. A reshard migrates one slot after another, so a single poll
+/// can fall between two migrations.
 const MAX_POLLS: usize = 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,10 +32,11 @@ pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks)
     }
 }
 
-/// The primary's open slots that the replica does not know of, each with its remedy.
+/// Returns the slots that are migrating or importing on `primary` but not on `replica`, each with instructions for
+/// finishing the migration.
 fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, String)>> {
-    // Valkey replicates slot migrations, with a small delay. So on Valkey, a slot counts only if
-    // the replica lacks it in every poll.
+    // Valkey replicates a slot's migration state, with a small delay. So on Valkey, report a slot only if the replica
+    // lacks that state in every poll.
     let tells_replicas = !primary.info()?.field("valkey_version").is_empty();
     let (mut table, mut unknown) = poll(replica, primary)?;
     for _ in 1..MAX_POLLS {

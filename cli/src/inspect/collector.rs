@@ -13,8 +13,8 @@ pub(crate) struct Collector {
     search: Search,
     /// The connection used to discover the other nodes.
     entry: Option<Connection>,
-    /// Whether the entry server is a coordinator without the lock module. If so, the locks are read
-    /// from one of its nodes.
+    /// Whether the server behind `entry` is a quorum coordinator without the lock module. If so, the locks are read
+    /// from one of the quorum's nodes.
     is_coordinator: bool,
     /// One scanner per node, keyed by address.
     scanners: BTreeMap<String, Scanner>,
@@ -31,7 +31,8 @@ impl Collector {
         }
     }
 
-    /// Fails only if no node replies. Other failures are among the snapshot's problems.
+    /// Takes a snapshot of each node, and merges them. Fails if the nodes cannot be discovered, or if none of them
+    /// replies. The failures of individual nodes are listed in the snapshot's `problems`.
     pub(crate) fn collect(&mut self) -> Result<Snapshot> {
         let mut failures = Vec::new();
         let nodes = self.find_nodes(&mut failures)?;
@@ -79,7 +80,8 @@ impl Collector {
             return Ok(vec![node]);
         }
         let nodes = match cluster::members(&mut entry) {
-            // The connection is not kept, so the next refresh tries the other known nodes.
+            // This node knows of no primary with slots. Drop its connection, so that the next refresh tries the other
+            // known nodes.
             Ok(members) if !members.iter().any(|member| member.is_voter) => {
                 failures.push(cluster::no_slots(&entry.node));
                 return Ok(vec![entry.node]);

@@ -1,4 +1,4 @@
-//! One lock, as its server describes it. All texts are escaped.
+//! The state of one lock, parsed from the server's replies. All strings are escaped for a terminal.
 
 use crate::connect::Node;
 use crate::reply::{bytes, field, items, number, pairs, text};
@@ -7,7 +7,7 @@ use redis::Value;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A lock that is held, waited for or watched.
+/// A lock that has holders, waiters or a watchdog (server-side automatic renewal).
 #[derive(Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Lock {
@@ -102,7 +102,8 @@ impl Lock {
         self.waiters > Some(0)
     }
 
-    /// Marks a waiter count of 0 as unknown. Used for nodes that may not see the quorum's waiters.
+    /// Changes a waiter count of 0 to unknown. Used for a quorum node that may not know about all clients that are
+    /// waiting.
     pub(crate) fn doubt_waiters(&mut self) {
         self.waiters = self.waiters.filter(|count| *count > 0);
     }

@@ -11,12 +11,14 @@ use std::collections::BTreeMap;
 /// The start of the line in which `LOCK.DOCTOR` reports an outage.
 const PREFIX: &str = "This server grants no locks now: ";
 
-/// The cause that a replica reports. Replicas never grant locks, so this is not an outage.
+/// The reason that `LOCK.DOCTOR` gives on a replica for not granting locks. That is normal for a replica, so it is not
+/// reported as an outage.
 const REPLICA: &str = "it is a replica";
 
 #[derive(Default)]
 pub(super) struct OutageCheck {
-    /// Set after `NOPERM`, so that each refresh does not add to the ACL log.
+    /// Whether `LOCK.DOCTOR` has failed with `NOPERM`. It is then not sent again, so that refreshes do not fill the ACL
+    /// log.
     is_denied: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Finds a node from which to read a quorum's locks. Every voting node has all wait queues, so one
-//! node is enough.
+//! Determines a server's role in a quorum, and finds a node from which to read the quorum's locks. Every voting node
+//! has all wait queues, so one node is enough.
 
 use crate::connect::{Address, Connection, Node};
 use crate::deployment::Server;
@@ -11,7 +11,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long to wait for a node. A firewall may silently drop all traffic except the coordinators'.
+/// How long to wait for a quorum node to reply. A firewall may let only the coordinators reach the nodes, and silently
+/// drop our packets.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The `INFO` sections that [`Part::of`] needs.
@@ -23,7 +24,7 @@ const NO_MAJORITY: &str =
 /// A server's role in a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// The server has never been asked for a vote, or its `INFO` does not show it.
+    /// Not a quorum node, as far as `INFO` shows: no coordinator has asked this server to vote on a lock.
     #[default]
     None,
     Node,
@@ -31,7 +32,7 @@ pub(crate) enum Part {
     OldNode,
     /// A node that does not vote yet, and so sees no new grants or waiters.
     StartingNode,
-    /// A node whose own coordinator finds no majority.
+    /// A node that also runs a coordinator, which currently cannot get votes from a majority of the nodes.
     CutOffNode,
     /// A coordinator without the lock module.
     OnlyCoordinator,
@@ -51,8 +52,8 @@ impl Part {
     pub(super) fn of(info: &Value) -> Self {
         let number = |name| info_field(info, name)?.parse::<usize>().ok();
         let is_set = |name| number(name) > Some(0);
-        // Any server that starts without a complete append-only file delays its votes, even outside
-        // a quorum. So the delay counts only if `quorum.nodes` is set too.
+        // `lock_quorum_votes_in_ms` is positive on any server that has just started without a complete append-only
+        // file, even outside a quorum. So it indicates a starting node only if `quorum.nodes` is set too.
         if is_set("quorum_nodes") && is_set("lock_quorum_votes_in_ms") {
             Self::StartingNode
         } else if !is_set("lock_votes") && !is_set("lock_refused_votes") {
@@ -91,7 +92,8 @@ fn node_at(coordinator: &Node, address: &Address) -> Node {
     Node(node.set_redis_settings(login))
 }
 
-/// Returns the nodes that vote, and so have the wait queues. Fails unless they are a majority.
+/// Returns the nodes that currently vote, since those store the wait queues. Fails if they are not a majority of
+/// `listed`.
 fn voters(coordinator: &Node, listed: &[Listed]) -> Result<Vec<Node>> {
     let voters = listed.iter().filter(|node| node.fault.is_none());
     let voters: Vec<Node> = voters
@@ -110,8 +112,8 @@ pub(super) fn first_voter(coordinator: &Node) -> Result<Node> {
     voters.next().ok_or_else(|| Failure::failed(NO_MAJORITY))
 }
 
-/// Connects to a node that knows the quorum's waiters: the coordinator itself if it is also such a
-/// node, or else the first voting node to reply.
+/// Connects to a node that can list the quorum's waiters. Reuses the connection to `coordinator` if that server is also
+/// a working node and database 0 is selected. Otherwise uses the first suitable voting node that replies.
 pub(crate) fn connect_to_node(
     mut coordinator: Connection,
     listed: &[Listed],

@@ -168,7 +168,7 @@ struct Pass<'a> {
     snapshot: Snapshot,
     watches: BTreeMap<Key, Vec<Watch>>,
     locks: BTreeMap<Key, Lock>,
-    /// The first error of each command.
+    /// For each command name, the first error reply that the command got.
     refusals: BTreeMap<&'static str, String>,
 }
 

@@ -33,12 +33,12 @@ pub(crate) struct Entry {
     owner: Option<String>,
     token: Option<i64>,
     duration: Option<i64>,
-    /// The owner that made a request wait.
+    /// For an entry about a wait, the owner of the lock that the request waited for.
     holder: Option<String>,
 }
 
 impl SlowLog {
-    /// Reads the entries of one key, or of all.
+    /// Reads the newest slow log entries: those for `key`, or those for all keys if it is `None`.
     pub(crate) fn read(server: &mut Connection, key: Option<&[u8]>) -> Result<Self> {
         let filter = key.map(|key| ("KEY", key));
         let reply = server.send(cmd("LOCK.SLOWLOG").arg(filter).arg("COUNT").arg(COUNT))?;
@@ -97,7 +97,7 @@ impl Entry {
     }
 }
 
-/// A table of entries, or nothing if there are none.
+/// Formats slow log entries as the lines of a table. Returns no lines if there are no entries.
 pub(crate) fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<String> {
     let rows: Vec<_> = entries.map(Entry::row).collect();
     if rows.is_empty() {

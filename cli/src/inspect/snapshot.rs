@@ -17,7 +17,7 @@ pub(crate) struct Snapshot {
     pub(crate) figures: BTreeMap<String, u64>,
     /// The increase per second of each field in `figures`. Empty in the first snapshot.
     pub(crate) rates: BTreeMap<String, f64>,
-    /// Sorted by number of waiters, highest first, and then by key.
+    /// The locks, sorted by number of waiters (highest first) and then by key.
     pub(crate) locks: Vec<Lock>,
     /// Errors from failed commands and unreachable nodes.
     pub(crate) problems: Vec<String>,
@@ -70,14 +70,15 @@ impl Snapshot {
         self
     }
 
-    /// Records why locks may be missing.
+    /// Marks the snapshot as incomplete, and records `problem` as the reason why locks may be missing.
     pub(super) fn add_gap(&mut self, problem: String) {
         self.scan.is_complete = false;
         self.scan.has_gaps = true;
         self.problems.push(problem);
     }
 
-    /// Marks waiter counts of 0 as unknown if this node may not see the quorum's waiters.
+    /// If this quorum node may not know about all waiting clients, changes waiter counts of 0 to unknown. If the node
+    /// does not vote yet, also marks the list of locks as incomplete.
     pub(super) fn apply_doubt(&mut self) {
         if self.part.doubt().is_none() {
             return;

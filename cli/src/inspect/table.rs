@@ -17,7 +17,7 @@ const NAMES: usize = 3;
 /// Shown in place of an unknown number.
 const UNKNOWN: &str = "?";
 
-/// A number, or a question mark.
+/// Formats a count, or returns `?` if it is unknown.
 pub(crate) fn count(count: Option<impl Display>) -> String {
     count.map_or_else(|| UNKNOWN.to_owned(), |count| count.to_string())
 }
@@ -114,7 +114,7 @@ pub(crate) fn summary(snapshot: &Snapshot) -> String {
     )
 }
 
-/// A row for each lock, with its node if there are several.
+/// Formats the table of locks, with one row per lock. Adds a `NODE` column if the snapshot covers several nodes.
 pub(crate) fn rows(snapshot: &Snapshot) -> Vec<String> {
     let mut rows = columns(HEADINGS, snapshot.locks.iter().map(line));
     if snapshot.nodes.len() <= 1 {
@@ -128,7 +128,8 @@ pub(crate) fn rows(snapshot: &Snapshot) -> Vec<String> {
     )
 }
 
-/// One lock with its holders and waiters. Owners come last in a row, since they can be long.
+/// Formats the details of one lock, with tables of its holders and waiters. The owner is the last column, since it can
+/// be long.
 pub(crate) fn details(lock: &Lock) -> Vec<String> {
     let mut lines = vec![
         format!("key      {}", lock.key),
@@ -158,7 +159,7 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
     lines
 }
 
-/// An empty line and a table of the waiters, or nothing if there are none.
+/// Formats the table of a lock's waiters, preceded by an empty line. Returns no lines if the queue is empty.
 pub(crate) fn queue(lock: &Lock) -> Vec<String> {
     if lock.queue.is_empty() {
         return Vec::new();

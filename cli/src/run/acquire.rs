@@ -40,8 +40,8 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     }
 }
 
-/// Returns the lock and the end of its lease, or `None` if the lock is busy. Users take "busy" to
-/// mean that another machine runs the job, so an outage must be an error instead.
+/// Acquires the lock. Returns its guard and the end of its lease, or `None` if the lock is busy. An outage is an error,
+/// never `None`, because users take "busy" to mean that another machine runs the job.
 pub(super) async fn acquire(
     target: &Target,
     locks: &Locks,
@@ -66,7 +66,8 @@ pub(super) async fn acquire(
         let since = *first_refusal.get_or_insert_with(Instant::now);
         match client::probe(target, options).await {
             Ok(client::Probe::Busy) => return Ok(None),
-            // Other machines may have skipped the job while the probe held the lock, so retry here.
+            // The probe itself got the lock for 1 ms. Other machines may have seen it as busy and skipped the job, so
+            // this machine must try again.
             Ok(client::Probe::Granted) => {}
             Err(failure) => {
                 if failure.status != status::UNREACHABLE
@@ -80,8 +81,8 @@ pub(super) async fn acquire(
     }
 }
 
-/// Returns once the target has been a replica for longer than `--failover-timeout`. The client
-/// library would wait indefinitely for a promotion, while cron starts more and more jobs.
+/// Completes with an error once the target has been a replica for longer than `--failover-timeout`. Without this limit,
+/// the client library would wait indefinitely for a promotion, while cron starts more and more jobs.
 async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {
@@ -97,8 +98,8 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
     }
 }
 
-/// Waits until the lease is long enough to stop a job in time. A lock granted from the queue starts
-/// with a short lease, which the client library then extends to the full TTL.
+/// Waits until enough of the lease remains to start a job and still stop it before the lease ends. A lock granted from
+/// the queue starts with a short lease, which the client library then extends to the full TTL.
 async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)> {
     loop {
         let end = lock.expires_at().ok_or_else(expired)?;

@@ -53,8 +53,8 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     })
 }
 
-/// Warns of a single-server lock on a quorum host, since each host would grant that lock
-/// independently. A user without `+info` gets no warning.
+/// Warns if the server belongs to a quorum although `--quorum` was not given. Each host would then grant the lock
+/// independently. The check is skipped if the ACL user may not run `INFO`.
 fn warn_of_quorum(server: &mut Connection) {
     if server.is_coordinator
         && let Ok(info) = server.call(cmd("INFO").arg("quorum"))
@@ -83,11 +83,11 @@ pub(super) enum Probe {
     Granted,
 }
 
-/// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy, and fails if the server
-/// grants no locks at all.
+/// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy. Fails if the server is refusing all locks.
 ///
-/// The client library cannot tell the difference: its last request, which leaves the queue, also
-/// gets nil during a quiet time. A plain request gets the error.
+/// The client library reports "busy" in the quiet time too, when the server pauses grants after a restart or failover.
+/// That is because its last request, which leaves the queue, gets nil in both cases. A plain request gets an error in
+/// the quiet time.
 pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     let mut request = cmd("LOCK.ACQUIRE");
     request

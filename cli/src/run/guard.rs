@@ -53,14 +53,14 @@ impl Order {
     }
 }
 
-/// The wrapper's end of the pipe.
+/// The handle through which `redis-lock run` sends deadlines to the guard process. It holds the write end of the pipe.
 #[derive(Clone)]
 pub(super) struct Guard(Arc<PipeWriter>);
 
 impl Guard {
     pub(super) fn start() -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
-        // This path still works after an upgrade has replaced the program.
+        // `/proc/self/exe` still works after an upgrade has replaced the executable on disk.
         let program = if cfg!(target_os = "linux") {
             "/proc/self/exe".into()
         } else {

@@ -1,4 +1,4 @@
-//! A job: a command, and everything in its process group.
+//! Starts, signals and reaps a job: the user's command, and all other processes in its process group.
 
 use super::guard::Guard;
 use super::signals::{TERMINATING, USER, exit_status, ignore, restore_default};
@@ -37,23 +37,23 @@ pub(super) struct Job {
     /// The id of the command's process, and of its group.
     group: Pid,
     guard: Guard,
-    /// When the guard kills the job.
+    /// The time at which the guard process kills the job, unless a renewal of the lease postpones it.
     deadline: Instant,
     /// The command's exit status. Its children may outlive it.
     status: Option<u8>,
     wants_terminal: bool,
     terminal: Option<Loan>,
-    /// Detects signals sent to the job's group. It is a member of that group, so it is killed when
-    /// the command exits, or the group would never become empty.
+    /// A helper process that detects signals sent to the job's process group. It belongs to that group, so it is killed
+    /// when the command exits. Otherwise the group would never become empty.
     witness: Option<Witness>,
-    /// When each signal was last seen to reach the job directly, rather than through the wrapper.
+    /// When each signal was last seen to reach the job directly, rather than being forwarded by this process.
     direct: HashMap<Signal, Instant>,
     got_interrupt: bool,
 }
 
 impl Job {
-    /// Starts the job and its guard. Must be called on the main thread, because Linux sends the
-    /// parent-death signal when the spawning thread exits.
+    /// Starts the job, and the guard process that kills it at `deadline`. Must be called on the main thread, because
+    /// Linux sends the parent-death signal when the spawning thread exits.
     pub(super) fn start(mut command: Command, deadline: Instant) -> Result<Self> {
         // Adopt and reap the job's orphans. Many containers have no init process to do that, and
         // zombies would keep the process group alive.
@@ -62,7 +62,8 @@ impl Job {
         let guard = Guard::start()
             .map_err(|error| Failure::from(error).context("cannot start the job's guard"))?;
 
-        // The child registers with the guard before `exec`, so that the job never runs unguarded.
+        // The child sends its process group and the deadline to the guard process before `exec`, so the guard can kill
+        // the job from its first instruction.
         let inherited = guard.clone();
         let prepare = move || {
             #[cfg(target_os = "linux")]
@@ -86,8 +87,8 @@ impl Job {
                 Failure::new(status, error).context(command.get_program().display())
             })?;
 
-        // Ignore stop signals, since a suspended wrapper cannot renew the lease. Do so only after
-        // the spawn, or the job would inherit the setting.
+        // Ignore stop signals, since this process cannot renew the lease while it is suspended. Do so only after the
+        // spawn, or the job would ignore them too.
         for signal in [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU] {
             ignore(signal)?;
         }
@@ -112,17 +113,17 @@ impl Job {
     pub(super) fn set_deadline(&mut self, deadline: Instant) {
         if deadline != self.deadline {
             self.deadline = deadline;
-            // If the guard has died, the wrapper still enforces the deadline itself.
+            // Ignore errors. If the guard process has died, this process still enforces the deadline itself.
             let _ = self.guard.kill_at(self.group, deadline);
         }
     }
 
     pub(super) fn signal(&mut self, signal: Signal) {
-        // The group may have just ended.
+        // Ignore errors, since all processes of the group may have just exited.
         let _ = killpg(self.group, signal);
         self.got_interrupt |= signal == Signal::SIGINT && !self.has_command_ended();
         self.ask_witness(Some(signal));
-        // A stopped process would not run its handler.
+        // Also resume the job, because a stopped process would not run its signal handler.
         if TERMINATING.contains(&signal) {
             self.signal(Signal::SIGCONT);
         }
@@ -135,8 +136,9 @@ impl Job {
         self.direct.remove(&signal).is_some_and(|at| at >= since)
     }
 
-    /// Records the signals that the job's group has received, except `own`, which the wrapper sent.
-    /// The witness's pending signals cannot be cleared, so it is replaced with a new process.
+    /// Records in `direct` the signals that the job's process group has received, except `own`, which this process
+    /// sent. They show as pending signals of the `witness` process. Those cannot be cleared, so the witness is then
+    /// replaced with a new one.
     fn ask_witness(&mut self, own: Option<Signal>) {
         let seen = |witness: &Witness| witness.seen(TERMINATING.into_iter().chain(USER));
         let Some(witness) = self.witness.take_if(|witness| !seen(witness).is_empty()) else {
@@ -160,7 +162,8 @@ impl Job {
         self.status.is_some()
     }
 
-    /// Returns the command's exit status once the whole group has ended.
+    /// Handles children that have exited or stopped, without blocking. Returns the command's exit status once its whole
+    /// process group has exited.
     pub(super) fn poll(&mut self) -> Option<Ending> {
         while let Some((process, change)) = next_child_event() {
             match change.stopped_signal() {
@@ -206,8 +209,8 @@ impl Job {
     }
 }
 
-/// Returns a child that has ended or stopped. The `waitpid` of nix loses the status of a child that
-/// a real-time signal has killed.
+/// Returns a child that has exited or stopped, without blocking. Calls libc directly, because nix's `waitpid` loses the
+/// status of a child that was killed by a real-time signal.
 fn next_child_event() -> Option<(Pid, ExitStatus)> {
     let mut status = 0;
     // SAFETY: the pointer is to a live integer.

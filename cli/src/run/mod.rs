@@ -41,12 +41,12 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         let start = Instant::now();
         let locks = acquire::connect(target, options).await?;
         let outcome = run_locked(target, &locks, options, timing, start, &mut signals).await;
-        // If `run_locked` returned early, this leaves the queue or releases the lock.
+        // If `run_locked` returned early, `close` removes our request from the wait queue, or releases the lock.
         locks.close().await;
         signals.note_arrivals().await;
         outcome
     });
-    // A name lookup that hangs must not delay the exit.
+    // Do not wait for blocking tasks, since a hanging DNS lookup would delay the exit.
     runtime.shutdown_background();
     let ending = outcome.map_err(|failure| failure.context(&options.key));
     let ending = ending.unwrap_or_else(|failure| {
@@ -83,7 +83,7 @@ async fn run_locked(
         outcome = acquire::acquire(target, locks, options, timing, start) => outcome?,
     };
     let Some((lock, lease_end)) = outcome else {
-        // Silent by default, since cron mails all output.
+        // Report a busy lock only with `--verbose`, since cron sends an email for any output.
         if options.verbose {
             report(format!("{}: the lock is busy", options.key));
         }

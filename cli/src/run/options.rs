@@ -11,7 +11,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 use std::{env, fs};
 
-/// The same as the client library's default lease.
+/// The lease if `--ttl` is not given. It equals the client library's default.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -143,7 +143,8 @@ impl Options {
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
         let mut lock = Lock::new(&self.key).failover_timeout(self.failover_timeout);
-        // Set a TTL only when needed. Without one, the client library adapts to the server's limit.
+        // Set a TTL only if `--ttl` or `--at-least` requires one. Otherwise the client library uses its default, and
+        // lowers that to the server's maximum lease if necessary.
         if self.ttl.is_some() || self.lease() > DEFAULT_TTL {
             lock = lock.ttl(self.lease());
         }
@@ -163,7 +164,7 @@ impl Options {
         }
     }
 
-    /// Returns the lease to request. It covers `--at-least`, so that the minimum hold applies even
+    /// Returns the lease to request. It is no shorter than `--at-least`, so that the lock stays held for that long even
     /// if this machine crashes.
     fn lease(&self) -> Duration {
         self.ttl

@@ -1,4 +1,4 @@
-//! The signals that the wrapper receives.
+//! Signal handling for the `redis-lock run` process: receiving, ignoring and re-raising signals.
 
 use crate::failure::Result;
 use nix::sys::signal::{self, SigHandler, Signal};
@@ -29,7 +29,7 @@ pub(super) struct Signals {
 impl Signals {
     pub(super) fn listen(&mut self, signals: &[Signal]) -> Result<()> {
         for &signal in signals {
-            // Under nohup, HUP stays ignored, and the job inherits that.
+            // If HUP was ignored at startup, as under nohup, install no handler. It then stays ignored for the job too.
             if signal == Signal::SIGHUP && ignore(signal)? {
                 continue;
             }
@@ -87,7 +87,7 @@ pub(super) fn die_of(signal: Signal) {
     let _ = restore_default(signal).and_then(|()| signal::raise(signal));
 }
 
-/// The exit status by which shells report a signal.
+/// Returns the exit status that shells report for a process killed by `signal`.
 pub(super) fn exit_status(signal: i32) -> u8 {
     u8::try_from(128 + signal).unwrap_or(u8::MAX)
 }

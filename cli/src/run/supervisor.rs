@@ -10,18 +10,19 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
-/// Polling is needed because no event reports a renewal, or the exit of a process that is not our
-/// child.
+/// The longest interval between checks of the lease and the job. Polling is needed because no event reports a renewal,
+/// or the exit of a process that is not our child.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a signal waits before it is forwarded. Its sender may be about to signal the job too.
+/// How long to wait before forwarding a signal to the job. The sender may be about to signal the job directly too, and
+/// the job should not get the signal twice.
 const FORWARDING_DELAY: Duration = Duration::from_millis(200);
 
-/// A signal is not forwarded if the job received it directly up to this long before the wrapper
-/// did.
+/// The time window for detecting duplicate signals. A signal is not forwarded if the job received it directly at most
+/// this long before this process did.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// How long after KILL the wrapper warns that the job is still running.
+/// If the job is still running this long after KILL, a warning is printed.
 const SURVIVAL_WARNING: Duration = Duration::from_secs(5);
 
 pub(super) struct Supervisor<'a> {
@@ -33,9 +34,9 @@ pub(super) struct Supervisor<'a> {
     limit: Option<Instant>,
     /// The signals that are yet to be forwarded, and when they came.
     arrivals: VecDeque<(Signal, Instant)>,
-    /// Whether a terminating signal has reached both the wrapper and the job.
+    /// Whether this process has received a terminating signal, and the job has received it too, forwarded or directly.
     is_interrupted: bool,
-    /// Whether TERM has reached both the wrapper and the job.
+    /// Whether this process has received TERM, and the job has received it too, forwarded or directly.
     has_got_term: bool,
 }
 
@@ -57,7 +58,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Returns the job's exit status, or why the lock was lost. The job has ended in either case.
+    /// Supervises the job until it has ended. Returns its exit status, or an error if the lock was lost, in which case
+    /// the job is stopped first.
     pub(super) async fn run(mut self, signals: &mut Signals) -> Result<Ending> {
         loop {
             let status = self.job.poll();
@@ -78,7 +80,8 @@ impl<'a> Supervisor<'a> {
             if let Some(status) = status {
                 return Ok(status);
             }
-            // The background processes of a shell ignore INT, and would keep the lock for ever.
+            // The command has exited after a terminating signal, so stop the rest of its process group. A shell's
+            // background processes ignore INT, and would keep the lock for ever.
             if self.is_interrupted && self.job.has_command_ended() {
                 return Ok(self.stop(signals).await);
             }
@@ -90,18 +93,19 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Moves the job's deadline along with the lease, and returns when TERM is due.
+    /// Updates the job's kill deadline from the current end of the lease. Returns the time at which to send TERM, or an
+    /// error with the reason if the job must be stopped now.
     fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
         let now = Instant::now();
-        // Allow a margin: the client library's `--at-most` deadline is slightly earlier than ours,
-        // especially with a quorum.
+        // Decide whether `--at-most` is the reason why the lease ends. Allow a margin, because the client library's
+        // deadline for it is slightly earlier than ours, especially with a quorum.
         let is_over = |limit| now + self.timing.margin >= self.timing.term_at(limit);
         let not_renewed = if self.limit.is_some_and(is_over) {
             "the time of --at-most is over"
         } else {
             "the lease could not be renewed in time"
         };
-        // Past the deadline, the guard kills the job, even if a renewal has succeeded since.
+        // Once the job's deadline has passed, the guard process kills the job, even if a renewal has succeeded since.
         if now >= self.job.deadline() {
             return Err(not_renewed);
         }

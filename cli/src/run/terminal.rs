@@ -9,17 +9,18 @@ use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use std::env;
 use std::fs::File;
 
-/// The variable that passes the process groups of enclosing wrappers to a nested `redis-lock run`.
+/// The environment variable that tells a nested `redis-lock run` the process groups of the `redis-lock run` processes
+/// around it.
 pub(super) const LENDERS: &str = "REDIS_LOCK_TERMINAL_GROUPS";
 
-/// Lists the process groups from which the job may borrow the terminal: this wrapper's, and those
-/// of all enclosing wrappers.
+/// Lists the process groups from which the job may take over the terminal: that of this process, and those of all
+/// enclosing `redis-lock run` processes.
 pub(super) fn lenders() -> String {
     format!("{} {}", getpgrp(), env::var(LENDERS).unwrap_or_default())
 }
 
-/// Keeps the job in the terminal's foreground, and restores the previous group when dropped. TTOU
-/// must be ignored during both switches.
+/// Keeps the job's process group in the terminal's foreground, and restores the previous group when dropped. This
+/// process must be ignoring `SIGTTOU` when it creates or drops a `Loan`.
 pub(super) struct Loan {
     terminal: File,
     lender: Pid,
@@ -27,8 +28,8 @@ pub(super) struct Loan {
 }
 
 impl Loan {
-    /// Moves `borrower` to the foreground. Returns `None` unless one of the job's wrappers is in
-    /// the foreground now.
+    /// Moves the process group `borrower` to the terminal's foreground. Returns `None` if that fails, or if the current
+    /// foreground group is not one of [`lenders`].
     pub(super) fn to(borrower: Pid) -> Option<Self> {
         let terminal = File::open("/dev/tty").ok()?;
         let lender = tcgetpgrp(&terminal).ok()?;

@@ -17,14 +17,16 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    /// `option` names the command-line option that set `ttl`, for error messages.
+    /// Computes the grace period and the margin for a lease of `ttl`, and validates `ttl` and `grace`. `option` names
+    /// the command-line option that set `ttl`, for error messages.
     pub(super) fn new(ttl: Duration, option: &str, grace: Option<Duration>) -> Result<Self> {
         if ttl < MIN_TTL {
             return Err(Failure::usage(format!("{option} must be at least 100ms")));
         }
         let is_grace_chosen = grace.is_some();
         let grace = grace.unwrap_or(MAX_DEFAULT_GRACE.min(ttl / 5));
-        // A renewal starts with two thirds of the lease left, and needs time before TERM is due.
+        // Limit the grace period, so that a renewal has time to finish before TERM is due. A renewal starts when two
+        // thirds of the lease are left.
         if grace > ttl / 3 {
             return Err(Failure::usage(format!(
                 "--grace must be at most a third of {option}"
@@ -37,8 +39,8 @@ impl Timing {
         })
     }
 
-    /// Shrinks the grace period and the margin to fit a lease that the server has capped. They
-    /// never grow back, since the current lease may still be a short one.
+    /// Shrinks the grace period and the margin to fit `ttl`, for when the server has capped the lease. A larger `ttl`
+    /// never increases them again, since the lease that is running may still be a short one.
     pub(super) fn within(self, ttl: Duration) -> Self {
         if ttl / 10 >= self.margin {
             return self;

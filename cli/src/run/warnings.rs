@@ -12,8 +12,8 @@ struct Warnings;
 impl Log for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target();
-        // Drop quiet-time warnings, which would repeat on every retry. `run` reports the quiet time
-        // itself, once.
+        // Drop the warnings about the server's quiet time (its pause in grants after a restart or failover). They would
+        // repeat on every retry, and `run` reports that pause once itself.
         target.starts_with("redis_lock_client") && target != "redis_lock_client::quiet"
     }
 
@@ -45,7 +45,8 @@ pub(super) fn report_endless_key(warning: impl Display) {
 /// Rewords the client library's "cannot reach the server" warning if its cause is an error reply.
 fn as_refusal(warning: &str) -> Option<String> {
     let (label, detail) = warning.strip_prefix(OUTAGE)?.split_once(": ")?;
-    // redis-rs prints its own name for a code that it knows, and quotes any other code.
+    // Recover the server's error code. redis-rs prints its own name for a code that it knows, and prints any other code
+    // in quotes.
     let code = match label {
         "BusyLoading" => "LOADING",
         "ClusterDown" => "CLUSTERDOWN",

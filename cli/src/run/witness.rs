@@ -12,7 +12,8 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
-/// The `cat` process. `Job::poll` reaps it along with all other children.
+/// An idle `cat` process in the job's process group, whose pending signals show what the group has received.
+/// `Job::poll` reaps it along with all other children.
 pub(super) struct Witness(Child);
 
 impl Witness {
@@ -33,7 +34,7 @@ impl Witness {
         Pid::from_raw(self.0.id().cast_signed())
     }
 
-    /// Returns those of `signals` that the witness has received.
+    /// Returns those of `signals` that are pending in the `cat` process, and so have been sent to it.
     pub(super) fn seen(&self, signals: impl IntoIterator<Item = Signal>) -> Vec<Signal> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
@@ -42,8 +43,7 @@ impl Witness {
         signals.into_iter().filter(is_pending).collect()
     }
 
-    /// Kills the witness. Must not be called after it was reaped, since its process id can be
-    /// reused.
+    /// Kills the `cat` process. Must not be called after it was reaped, since its process id can be reused.
     pub(super) fn dismiss(mut self) {
         let _ = self.0.kill();
     }

@@ -1,4 +1,4 @@
-//! Fits text to the width of the screen, and marks what it leaves out.
+//! Fits text to the width of the screen, by wrapping it or by truncating it with `…`.
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 

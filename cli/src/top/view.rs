@@ -28,8 +28,8 @@ const RATES: [&str; 9] = [
     "lost",
 ];
 
-/// The counters shown for a quorum node. `stale_releases` is left out, because it also rises on the
-/// normal release of a lock that only the other nodes had granted.
+/// The counters shown for a quorum node. `stale_releases` is left out because it would mislead: it also counts the
+/// normal release of a quorum lock that this node had not voted for.
 const RATES_OF_NODE: [&str; 4] = ["votes", "refused_votes", "releases", "renewals"];
 
 /// Which locks are shown.
@@ -53,7 +53,7 @@ impl Filter {
 /// The content of the screen's main area.
 enum Page {
     Locks,
-    /// The lock with this key, in full.
+    /// The details of the lock with this key.
     Details(String),
     SlowLog,
 }
@@ -276,7 +276,7 @@ fn counters(snapshot: &Snapshot) -> Vec<&'static str> {
     RATES_OF_NODE.into_iter().chain(own).collect()
 }
 
-/// A lock in full, and its recent entries in the slow log.
+/// Formats the details page for `key`: the lock's holders and waiters, and its recent slow log entries.
 fn describe(snapshot: &Snapshot, key: &str) -> Vec<String> {
     let mut lines = match snapshot.locks.iter().find(|lock| lock.key == key) {
         Some(lock) => details(lock),

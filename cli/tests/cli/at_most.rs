@@ -4,7 +4,7 @@ use crate::support::{Expect, Wrapper, redis_lock};
 use nix::sys::signal::Signal;
 use testkit::{Quorum, Server, on_servers, unix_millis, wait_until};
 
-/// Ignores TERM, and prints the time for as long as it lives.
+/// A job that never exits. It prints its token and then the time in a loop. On TERM, it only prints `stopping`.
 const HANGS: &str =
     "trap 'echo stopping' TERM; echo $LOCK_TOKEN; while :; do date +%s%3N; sleep 0.05; done";
 

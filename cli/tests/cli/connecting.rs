@@ -51,7 +51,8 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
     }
 }
 
-/// A job keeps its lock through `failover`, and releases it on the new primary.
+/// Runs `redis-lock failover` while a job holds a lock. Asserts that the job keeps the lock, and releases it on the new
+/// primary.
 fn fail_over_under_a_job(new: &Server, connect: impl Fn(&str) -> Command) {
     let mut holder = Wrapper::holding(connect("run --ttl 10m job:1 --").envs(login("job")));
     connect("failover --timeout 30s")
@@ -82,7 +83,7 @@ on_servers! {
         assert!(cluster.nodes.iter().all(|node| report.contains(&address(node))), "{report}");
         assert!(!report.contains("it is a replica"), "{report}");
 
-        // These keys are on three nodes.
+        // These three keys hash to three different primaries.
         let homes = ["a", "b", "c"].map(|key| (key, &cluster.nodes[cluster.slot_of(key).1]));
         for (key, node) in homes {
             node.call(("LOCK.ACQUIRE", key, "alice", 600_000));

@@ -1,4 +1,5 @@
-//! `doctor` and `failover` find the same servers from any address. The tests of the runbooks cover clusters.
+//! Tests that `doctor` and `failover` discover the same servers from any starting address. Clusters are covered in
+//! `tests/runbooks`.
 
 use crate::support::{
     Expect, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
@@ -163,8 +164,8 @@ on_servers! {
         assert!(has_line(&text, &[&address(&closed), "Sentinel cannot promote this replica, unless"]), "{text}");
         assert!(!text.contains("has promoted"), "{text}");
 
-        // Without named Sentinel connections, the doctor cannot tell a missing permission from a
-        // server that has just started, so it mentions both.
+        // Keep the Sentinels from naming their connections. The doctor cannot tell whether the names are missing
+        // because of the ACL or because the server has just started, so it must mention both causes.
         replicas[0].call("ACL SETUSER default -client|setname");
         replicas[0].call("CLIENT KILL TYPE normal");
         let text = doctor();

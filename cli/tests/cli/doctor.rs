@@ -1,4 +1,5 @@
-//! `redis-lock doctor` on several servers. The tests of the runbooks follow its advice in every layout.
+//! Tests `redis-lock doctor` on deployments with several servers. The tests in `tests/runbooks` also apply its advice,
+//! in every kind of deployment.
 
 #[path = "../../../tests/server/quorum/relay.rs"]
 mod relay;
@@ -137,7 +138,7 @@ on_servers! {
         last.call("SENTINEL RESET locks");
         wait_until("only the replica to be found", || {
             let has_replica = !last.call("SENTINEL REPLICAS locks").items().is_empty();
-            // A late hello message can add a stopped Sentinel again, which needs another reset.
+            // A delayed hello message can make this Sentinel rediscover a stopped peer. If so, reset it again.
             let has_peers = !last.call("SENTINEL SENTINELS locks").items().is_empty();
             if has_peers {
                 last.call("SENTINEL RESET locks");

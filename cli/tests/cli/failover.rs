@@ -1,11 +1,13 @@
-//! `redis-lock failover`, and its refusals. The tests of the runbooks run it under load, in every layout.
+//! Tests `redis-lock failover`, including the cases in which it refuses to act. The tests in `tests/runbooks` run it
+//! under load, in every kind of deployment.
 
 use crate::support::{Expect, add_documented_user, login, redis_lock, redis_lock_at};
 use std::fs;
 use std::process::Command;
 use testkit::{Flavour, Server, SetClock, address, cli, on_servers, wait_until};
 
-/// A primary and two replicas, whose quiet time would outlast the test.
+/// Starts a primary and two replicas. Their `lock.max-ttl` is so high that the pause in grants after a failover (the
+/// quiet time) would outlast the test, unless it is ended early.
 fn protected(flavour: Flavour) -> [Server; 3] {
     let build = || {
         Server::build(flavour)
@@ -145,15 +147,17 @@ on_servers! {
         redis_lock(&primary, "failover").fails(1, "has not loaded");
         redis_lock(&primary, "failover --to").arg(address(&primary)).fails(1, "is not a replica");
         redis_lock(&bare, "failover").fails(1, &format!("its primary is {}", address(&primary)));
-        // Just after a failover, Sentinels may be subscribed only on the replicas.
+        // Imitate a Sentinel that is subscribed only on a replica, as can happen just after a failover. The command
+        // must still detect it.
         let mut sentinel = bare.raw();
         sentinel.call("SUBSCRIBE __sentinel__:hello");
         redis_lock(&primary, "failover").fails(64, "--sentinel");
         assert_eq!(primary.call("SET a 1"), "OK");
     }
 
-    /// The primary without the module stands in for an old release: neither can issue the proof
-    /// that ends a quiet time.
+    /// If the new primary would have to pause grants (the quiet time), `failover` requires `--accept-quiet-time`. A
+    /// primary without the module stands in for an old release: neither supports `LOCK.QUIET PROOF`, which ends that
+    /// pause early.
     fn a_foreseeable_quiet_time_has_to_be_accepted(flavour) needs(replicaof, own_config) {
         let old = Server::build(flavour).without_module().without_follower().start();
         let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();

@@ -1,4 +1,4 @@
-//! Options and URLs that users bring from redis-cli, flock and the client libraries.
+//! Tests options and URL formats that users know from redis-cli, flock and the client libraries.
 
 use crate::support::{Expect, Wrapper, redis_lock, redis_lock_at};
 use std::os::unix::net::UnixListener;

@@ -1,4 +1,5 @@
-//! Starts real servers with the Docker images' entry point and configuration, without a container.
+//! Tests the Docker and Kubernetes packaging. Checks the manifests, and starts real servers with the images' entry
+//! point and configuration, without a container.
 
 use crate::support::{Expect, Wrapper, redis_lock_at, urls};
 use std::fs;
@@ -321,8 +322,8 @@ on_servers! {
         becomes(saved, 0);
         becomes(other, 0);
 
-        // Fix only the outgoing password. The stale host's coordinator then reaches a majority, but
-        // its node still rejects every coordinator.
+        // On the host with the old password, update only the password that its coordinator sends. That coordinator then
+        // reaches a majority, but the host's own node still rejects every coordinator's login.
         call(stale.port, "CONFIG SET quorum.password new");
         wait_until("a majority", || call(stale.port, "LOCK.QINFO job").field("voting").as_int() == 2);
         stale.readiness().fails(1, &format!("{} refuses the login", stale.port));

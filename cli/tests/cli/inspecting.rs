@@ -103,15 +103,14 @@ on_servers! {
                 }
                 asked.call("LOCK.QRENEW k alice 60000");
                 asked.call("LOCK.QACQUIRE k alice 60000 BLOCK 5000");
-                // Wait for the pause to end, by sending a write that it blocks.
+                // Wait for `CLIENT PAUSE` to end on each slow node, by sending a write, which blocks until then.
                 for node in slow {
                     node.call("DEL none");
                 }
                 asked.info_number("quorum", "quorum_slow_nodes") == slow.len() as u64
             });
             wait_until("all nodes to vote", || *asked.call("LOCK.QINFO k").field("voting") == 3);
-            // Start from a coordinator that saw no slow votes, to show that the doctor asks all of
-            // them.
+            // Start from a coordinator that saw no slow votes, to show that the doctor queries every coordinator.
             let (text, _) = redis_lock(&quorum[1], "doctor").exits(status);
             for node in slow {
                 let finding = format!("slow votes from {}", address(node));

@@ -1,4 +1,4 @@
-//! The manual page and the completions match the command line.
+//! Tests that the man page and the shell completions match the program's options.
 
 use crate::support::Expect;
 use clap::CommandFactory;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::{env, fs};
 use testkit::{cli, root};
 
-/// The long options that the section with this heading explains.
+/// Returns the long options that the man page documents in the section `heading`.
 fn explained<'p>(page: &'p str, heading: &str) -> BTreeSet<&'p str> {
     let (_, rest) = page.split_once(&format!("\n{heading}\n")).expect(heading);
     let section = rest.split("\n.S").next().unwrap();
@@ -43,14 +43,15 @@ fn the_manual_has_every_option_and_no_other() {
     }
 }
 
-/// The completions are checked in, because a cross-compiled program cannot be run to generate them.
+/// The checked-in shell completions match those that clap generates. They are checked in because a cross-compiled
+/// program cannot be run to generate them.
 #[test]
 fn the_completions_are_current() {
     for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut Arguments::command(), "redis-lock", &mut script);
-        // In the bash script, clap_complete encodes the hyphen of `redis-lock` inconsistently, so
-        // no subcommand would match.
+        // Work around clap_complete, whose bash script encodes the hyphen of `redis-lock` in two different ways, so
+        // that no subcommand would be completed.
         let script = String::from_utf8(script)
             .unwrap()
             .replace("redis__subcmd__lock", "redis__lock");

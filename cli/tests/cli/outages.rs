@@ -10,7 +10,8 @@ use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 on_servers! {
     [redis_8_8]
 
-    /// If an outage counted as a busy lock, `-E 0` would silently skip the job on every machine.
+    /// `run` reports a server that refuses all locks as an error, not as a busy lock. Otherwise `-E 0` would silently
+    /// skip the job on every machine.
     fn an_outage_does_not_pass_for_busy(flavour) needs(own_config) {
         thread::scope(|scope| {
             for (setting, value, cause) in [
@@ -55,7 +56,7 @@ on_servers! {
         for (role, arguments) in [("job", "run -n job:1 echo alice"), ("viewer", "list"), ("viewer", "show job:held")] {
             add_documented_user(&removed, role);
             add_documented_user(&member, role);
-            // Pause the member, so that the removed node replies first.
+            // Pause the node that is still in the cluster, so that the removed node replies first.
             member.call("CLIENT PAUSE 300");
             assert!(redis_lock_at(&both, arguments).envs(login(role)).succeeds().contains("alice"));
         }
@@ -156,8 +157,9 @@ on_servers! {
         assert_eq!(job.status(), Some(3));
     }
 
-    /// The first request reaches a server in its quiet time. The probe that follows finds the lock
-    /// free.
+    /// `run -n` still runs the job if its first request is refused, but the `LOCK.ACQUIRE` that it sends to confirm
+    /// that the lock is busy (the probe) succeeds. The proxy sends the first request to a server that is not granting
+    /// locks yet, and the probe to one where the lock is free.
     fn a_granted_probe_does_not_skip_the_job(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
         let free = Server::start(flavour);

@@ -1,15 +1,16 @@
-//! No two jobs overlap, under `redis-lock run` and under the example `with-lock`.
+//! Tests that two jobs with the same lock never run at the same time, under `redis-lock run` and under the example
+//! script `with-lock`.
 //!
-//! The kernel detects any overlap: all processes of a job inherit an `flock` on one file, so the
-//! next job cannot lock that file while any of them is alive.
+//! The kernel detects any overlap: all processes of a job inherit an `flock` on one file, so the next job cannot lock
+//! that file while any of them is alive.
 
 use crate::support::{Wrapper, redis_lock_at, urls, wait_for_waiters};
 use nix::sys::signal::Signal::{self, SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM};
 use std::thread;
 use testkit::{Flavour, Proxy, Server, cli, on_servers, root};
 
-/// The lease. A tenth of it is the margin after KILL, which must cover the delays of a busy
-/// machine.
+/// The jobs' lease. KILL is sent a tenth of the lease before it ends, and that tenth must be long enough for the delays
+/// of a busy machine.
 const TTL_MS: u32 = 10_000;
 
 /// A job whose child ignores TERM and INT.
@@ -52,8 +53,8 @@ impl Scene {
         self.start_via(self.server.port(), script)
     }
 
-    /// Injects `fault` while one job runs and a second waits, and asserts that they do not overlap.
-    /// Returns the first job's wrapper.
+    /// Injects `fault` while one job runs and a second waits, and asserts that they do not overlap. Returns the
+    /// `redis-lock run` or `with-lock` process of the first job.
     fn hand_over(&self, fault: impl FnOnce(&Wrapper, &Proxy)) -> Wrapper {
         let network = Proxy::start();
         network.lead_to(self.server.port());
@@ -68,7 +69,8 @@ impl Scene {
     }
 }
 
-/// Runs a test for both tools and all cases at once, since each mostly waits.
+/// Runs `test` for each case, with both `redis-lock run` and `with-lock`. The runs are parallel, since they spend most
+/// of their time waiting.
 fn for_each<T: Copy + Send + std::fmt::Debug>(flavour: Flavour, cases: &[T], test: fn(&Scene, T)) {
     thread::scope(|scope| {
         for tool in [Tool::Run, Tool::WithLock] {

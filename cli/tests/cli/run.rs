@@ -12,7 +12,8 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 
-/// Starts a job that waits without a limit, and returns it with its first warning.
+/// Starts a job that waits for its lock without a timeout. Returns the process and the first line of its standard
+/// error.
 fn wait_for_warning(server: &Server) -> (Wrapper, String) {
     let (reader, writer) = UnixStream::pair().unwrap();
     reader
@@ -174,8 +175,8 @@ on_servers! {
         redis_lock(&server, "run --ttl 30s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 20s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 10s other -- true").succeeds();
-        // The grace period and margin of a 30 s lease add up to 9 s. Unless they shrink with the
-        // limit, an 8 s lease would trigger TERM at once.
+        // With the default 30 s lease, TERM is due 9 s before the lease ends. That time must shrink when `lock.max-ttl`
+        // is lowered, or an 8 s lease would trigger TERM at once.
         let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
         server.call("CONFIG SET lock.max-ttl 8000");
         let renewals = || server.info_number("lock", "lock_renewals");
@@ -192,8 +193,8 @@ on_servers! {
         }
     }
 
-    /// A lock granted from the queue starts with a short lease, far below the safety margin of
-    /// `--ttl 1h`.
+    /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue starts with a
+    /// short lease, which `run` must not mistake for a one-hour lease that is about to expire.
     fn a_long_lease_can_be_granted_from_the_queue(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE job other 600000");

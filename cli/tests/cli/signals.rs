@@ -8,12 +8,13 @@ use nix::sys::signal::killpg;
 use nix::unistd::Pid;
 use testkit::{Server, cli, on_servers};
 
-/// Prints its process id, and then the signals that it gets, until USR2.
+/// A job that prints its process id, and then the name of each signal that it receives. It exits on USR2.
 const LISTENER: &str =
     "for s in TERM INT HUP USR1 WINCH; do trap \"echo $s\" $s; done; trap exit USR2
     echo $$; while :; do read -r _; done";
 
-/// Runs `step` in a script in a terminal. The shell of the terminal outlives Ctrl-C.
+/// Opens a terminal and runs a script that executes `step` and then prints `went on`. The terminal's outer shell
+/// survives Ctrl-C.
 fn script(server: &Server, shell: &str, step: &str) -> Terminal {
     let url = format!("REDIS_URL={}", cli::url(server));
     let lines = format!("{step}; echo went on");
@@ -109,7 +110,8 @@ on_servers! {
         assert_eq!(wrapper.status(), None);
     }
 
-    /// systemd treats death by TERM as a clean stop, and any non-zero exit status as a failure.
+    /// After TERM, `redis-lock run` cleans up and then dies of that signal, instead of exiting with a status. systemd
+    /// treats death by TERM as a clean stop, but any non-zero exit status as a failure.
     fn term_ends_the_wrapper_as_it_ends_a_program(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
@@ -133,7 +135,7 @@ on_servers! {
     fn a_failure_is_no_clean_stop(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);
-        // Only the job gets TERM, so the wrapper exits with 143 instead of dying of the signal.
+        // Only the job gets TERM, so `redis-lock run` exits with 143 instead of dying of the signal.
         assert_eq!(start("kill $$").status(), Some(143));
 
         let mut wrapper = start("echo started; exec sleep 90");

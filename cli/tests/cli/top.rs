@@ -261,8 +261,8 @@ on_every_server! {
         assert_eq!(json["problems"], Value::Array(Vec::new()));
     }
 
-    /// The summary shows the remaining quiet time before the counts, and omits it once it has
-    /// ended.
+    /// The summary line shows the remaining quiet time (the pause in grants after a start) before the lock counts, and
+    /// omits it once it has ended.
     fn the_quiet_time_is_shown(flavour) {
         let server = Server::build(flavour).config("lock.max-ttl", "3600000").start();
         let text = printed(&server, &["--once"]);

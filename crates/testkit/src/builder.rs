@@ -55,7 +55,7 @@ impl ServerBuilder {
             ("loglevel", "notice"),
             ("save", ""),
             ("appendonly", "no"),
-            // The memory test after a crash keeps the process alive for seconds on a busy machine.
+            // Skip the memory test after a crash, which would keep the process alive for seconds on a busy machine.
             ("crash-memcheck-enabled", "no"),
             // Start a replica's first sync without delay.
             ("repl-diskless-sync-delay", "0"),
@@ -81,13 +81,13 @@ impl ServerBuilder {
         self
     }
 
-    /// The arguments on the `loadmodule` line.
+    /// Sets the arguments with which the lock module is loaded.
     pub fn module_args(mut self, args: &[&str]) -> Self {
         self.module = Some(args.iter().map(|arg| (*arg).to_owned()).collect());
         self
     }
 
-    /// A server that loads neither module.
+    /// Omits both the lock module and the coordinator module.
     pub fn without_module(self) -> Self {
         Self {
             module: None,
@@ -101,7 +101,7 @@ impl ServerBuilder {
         self
     }
 
-    /// A server with the coordinator alone.
+    /// Omits the lock module, so that only the coordinator module is loaded.
     pub fn coordinator_only(mut self) -> Self {
         self.module = None;
         self
@@ -185,7 +185,7 @@ impl ServerBuilder {
         panic!("no free port for the server");
     }
 
-    /// The directory to start in.
+    /// Returns the directory that was given to `dir_of`, or else a new temporary one.
     fn take_dir(&mut self) -> TempDir {
         self.dir.take().unwrap_or_else(|| {
             tempfile::Builder::new()
@@ -201,7 +201,8 @@ impl ServerBuilder {
         if env::var_os("REDIS_LOCK_IO_THREADS").is_some() {
             lines.push("io-threads 4".to_owned());
         }
-        // Settings for every server of the run. The test's own settings come later and override them.
+        // `REDIS_LOCK_CONFIG` holds settings for every test server. The test's own settings come later in the file, and
+        // override them.
         let common = env::var("REDIS_LOCK_CONFIG").unwrap_or_default();
         lines.extend(common.split(';').map(str::to_owned));
         for (name, value) in &self.settings {
@@ -247,13 +248,13 @@ impl ServerBuilder {
                 && !has("cluster-enabled"),
             dir,
         };
-        // A new directory has no log yet.
+        // Ignore the error, since a new directory has no log to remove.
         let _ = fs::remove_file(home.log_path());
         home
     }
 }
 
-/// Ports to try, one after the other.
+/// Yields up to 20 free ports to try, since another process can take one before the server binds it.
 fn free_ports() -> impl Iterator<Item = u16> {
     iter::repeat_with(free_port).take(20)
 }

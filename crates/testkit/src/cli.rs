@@ -24,7 +24,8 @@ pub fn url(server: &Server) -> String {
     format!("redis://127.0.0.1:{}", server.port())
 }
 
-/// A command with both programs on its `PATH`, and without the developer's own servers and passwords.
+/// Builds a command that has `redis-lock` and `redis-lock-top` on its `PATH`. All `REDIS*` environment variables are
+/// removed, so that the developer's own URLs and passwords are not used.
 pub fn command(name: impl AsRef<OsStr>) -> Command {
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = [program().with_file_name("")]

@@ -1,11 +1,11 @@
-//! The machine's wall clock, which the test servers share.
+//! Reads the machine's wall clock, which the test servers share, and checks the expiry times of keys against it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::server::Server;
 use super::words::ToWord;
 
-/// Now, in microseconds since the Unix epoch: the unit of tokens.
+/// The current Unix time in microseconds. Fencing tokens are timestamps in this unit.
 pub fn unix_micros() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     i64::try_from(now.as_micros()).unwrap()
@@ -17,7 +17,7 @@ pub fn latest_server_micros() -> i64 {
     unix_micros() + 1_000
 }
 
-/// Now, in milliseconds since the Unix epoch: the unit of deadlines.
+/// The current Unix time in milliseconds, the unit in which keys' expiry times are given.
 pub fn unix_millis() -> i64 {
     unix_micros() / 1_000
 }

@@ -12,7 +12,8 @@ pub const MASTERS: usize = 3;
 /// Slots per primary. The last primary also gets the remainder.
 const SHARE: usize = 5_461;
 
-/// A cluster with [`MASTERS`] primaries, followed in `nodes` by one replica each. Automatic failover is disabled.
+/// A cluster of [`MASTERS`] primaries with one replica each. `nodes` lists the primaries first, and then their replicas
+/// in the same order. Automatic failover is disabled.
 pub struct Cluster {
     pub nodes: Vec<Server>,
     pub ids: Vec<String>,
@@ -32,8 +33,8 @@ impl Cluster {
                     .config("cluster-port", &bus)
                     .config("cluster-allow-replica-migration", "no")
                     .config("cluster-require-full-coverage", "no")
-                    // Load must not trigger a failover. The timeout is short, because primaries wait twice this long
-                    // before they vote for another failover of the same shard.
+                    // Automatic failover is off, so that a busy machine cannot trigger one. The node timeout is short,
+                    // because primaries wait twice this long before they vote for another failover of the same shard.
                     .config("cluster-node-timeout", "2000")
                     .config("cluster-replica-no-failover", "yes");
                 thread::spawn(|| (builder.start(), bus))
@@ -96,7 +97,7 @@ impl Cluster {
         });
     }
 
-    /// The slot of a key, and which of the masters had it when the cluster was made.
+    /// Returns the slot of `key`, and the index of the primary to which that slot was originally assigned.
     pub fn slot_of(&self, key: &str) -> (i64, usize) {
         let slot = self.nodes[0].call(("CLUSTER", "KEYSLOT", key)).as_int();
         let master = usize::try_from(slot).unwrap() / SHARE;
@@ -117,14 +118,15 @@ impl Cluster {
 }
 
 impl Server {
-    /// False if the server is a cluster and the semicolon-separated `commands` need several databases. Table-driven
-    /// tests use this to skip such rows in cluster mode.
+    /// Whether the server can run the semicolon-separated `commands`. It cannot if they need several databases and
+    /// `REDIS_LOCK_CLUSTER` has made it a cluster. Table-driven tests use this to skip such rows.
     pub fn has_databases_for(&self, commands: &str) -> bool {
         let mut words = commands.split([' ', ';']);
         !self.is_whole_cluster() || !words.any(|word| ["MOVE", "SELECT", "SWAPDB"].contains(&word))
     }
 
-    /// Makes the server a one-node cluster. A restarted server already has its slots.
+    /// Assigns all slots to this server, and waits until the one-node cluster is up. The assignment is skipped if the
+    /// server already has slots, as after a restart.
     pub fn take_all_slots(&self) {
         let is_up = || {
             let info = self.call("CLUSTER INFO");

@@ -1,4 +1,4 @@
-//! The table of commands, for tests that go through all of them.
+//! The expected metadata of every module command, for tests that iterate over all commands.
 
 use crate::Flavour;
 

@@ -1,4 +1,5 @@
-//! The deprecated names. They have tests of their own, and tests that go through all names leave them out.
+//! Identifies deprecated commands, settings and `INFO` fields. Tests that iterate over all names skip these, since they
+//! are tested separately.
 
 /// Whether `docs/compatibility.md` lists a command, a setting or an `INFO` field as deprecated.
 pub fn is_deprecated(name: &str) -> bool {

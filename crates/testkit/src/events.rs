@@ -4,16 +4,16 @@ use super::raw::Raw;
 use super::server::Server;
 use super::words::Words;
 
-/// A subscription to all keyspace events of all databases. An event is the words
-/// `<database> <event> <key>`: `assert_eq!(events.so_far(), ["0 set k", "0 del k"])`.
+/// A subscription to the keyspace events of all databases. Each event is represented as `<database> <event> <key>`, for
+/// example: `assert_eq!(events.so_far(), ["0 set k", "0 del k"])`.
 pub struct Events {
     connection: Raw,
-    /// A counter that makes each end marker unique.
+    /// Numbers the `PING` messages with which `so_far` marks the end of the events, so that each is unique.
     marks: u32,
 }
 
 impl Events {
-    /// Switches events on and subscribes.
+    /// Enables keyspace notifications on `server`, and subscribes to them.
     pub(super) fn of(server: &Server) -> Self {
         assert_eq!(server.call("CONFIG SET notify-keyspace-events AE"), "OK");
         let mut connection = server.raw();
@@ -41,15 +41,15 @@ impl Events {
         }
     }
 
-    /// The next event. It waits until there is one.
+    /// Waits for the next event, and returns it.
     pub fn read(&mut self) -> Words {
         event(&self.connection.read().to_words())
     }
 }
 
-/// The event in a message of the subscription.
+/// Converts a Pub/Sub message to `<database> <event> <key>`.
 fn event(message: &Words) -> Words {
-    // `pmessage <pattern> __keyevent@<database>__:<event> <key>`
+    // The message has the form `pmessage <pattern> __keyevent@<database>__:<event> <key>`.
     let (database, name) = message
         .text(2)
         .strip_prefix("__keyevent@")

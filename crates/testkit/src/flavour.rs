@@ -1,4 +1,4 @@
-//! The servers of `tools/servers.toml`, and how they differ.
+//! The Redis and Valkey versions in `tools/servers.toml`, and the differences between them that matter to tests.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -7,13 +7,13 @@ use std::sync::LazyLock;
 
 use crate::paths::root;
 
-// `LISTED` has the name and the role of each server.
+// This generated file defines `LISTED`: the name and the `role` field of each entry in `tools/servers.toml`.
 include!(concat!(env!("OUT_DIR"), "/servers.rs"));
 
 const NO_SERVER_ADVICE: &str =
     "run `make test`, which can use the system's server, or `make servers`, which needs micromamba";
 
-/// The name and the program of the server in `REDIS_LOCK_SERVER`.
+/// The name (such as `redis-8.8.0`) and the path of the server executable in `REDIS_LOCK_SERVER`, if that is set.
 static BY_PATH: LazyLock<Option<(String, PathBuf)>> = LazyLock::new(|| {
     let program = PathBuf::from(env::var_os("REDIS_LOCK_SERVER")?);
     let output = Command::new(&program).arg("--version").output();
@@ -29,7 +29,7 @@ static BY_PATH: LazyLock<Option<(String, PathBuf)>> = LazyLock::new(|| {
     Some((format!("{product}-{version}"), program))
 });
 
-/// A server that tests run on.
+/// A version of Redis or Valkey that tests run on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flavour {
     name: &'static str,
@@ -44,7 +44,7 @@ impl Flavour {
             .map(move |&(name, role)| (Self { name, is_listed }, role))
     }
 
-    /// The first server of the list in a series, such as `valkey-9.1`.
+    /// Returns the first server in `tools/servers.toml` that belongs to `series`, such as `valkey-9.1`.
     pub fn named(series: &str) -> Self {
         let found = Self::listed().find(|(flavour, _)| flavour.is(series));
         found
@@ -61,7 +61,8 @@ impl Flavour {
         })
     }
 
-    /// The supported servers that are installed, except the optional ones, and the one named by its path.
+    /// Returns the supported, non-optional servers that are installed. Also includes the server in `REDIS_LOCK_SERVER`,
+    /// if that is set.
     pub fn all() -> Vec<Self> {
         let by_path = Self::by_path();
         let all: Vec<Self> = Self::listed()
@@ -79,34 +80,35 @@ impl Flavour {
         self.name
     }
 
-    /// Whether it belongs to a series, such as `redis-7` or `redis-7.0`.
+    /// Whether this server's version belongs to `series`, such as `redis-7` or `redis-7.0`.
     pub fn is(self, series: &str) -> bool {
         let rest = self.name.strip_prefix(series);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '.']))
     }
 
-    /// Whether it is the same product as `oldest`, such as `redis-8.4`, and no older.
+    /// Whether this server is the same product as `oldest` (such as `redis-8.4`), in that version or a newer one.
     pub fn at_least(self, oldest: &str) -> bool {
         let ((product, version), (wanted, oldest)) = (parse(self.name), parse(oldest));
         product == wanted && version >= oldest
     }
 
-    /// Whether it is Redis and not Valkey.
+    /// Whether this server is Redis rather than Valkey.
     pub fn is_redis(self) -> bool {
         self.is("redis")
     }
 
-    /// Whether its module API is that of Redis 7.2 or newer, as that of every Valkey is.
+    /// Whether this server has at least the module API of Redis 7.2. Every Valkey version does.
     pub fn at_least_7_2(self) -> bool {
         !self.is_redis() || self.at_least("redis-7.2")
     }
 
-    /// Whether a module can add an ACL category, here `@lock`.
+    /// Whether this server lets modules add ACL categories, and so has the `@lock` category.
     pub fn has_lock_category(self) -> bool {
         !self.is_redis() || self.at_least("redis-7.4")
     }
 
-    /// The command that lists `@lock`. Before Redis 8, `ACL CAT` omits the commands of modules.
+    /// Returns the command that lists the members of the ACL category `@lock`. Before Redis 8, `ACL CAT` omits module
+    /// commands.
     pub fn list_lock_category(self) -> &'static str {
         if self.is("redis-7.4") {
             "COMMAND LIST FILTERBY ACLCAT lock"
@@ -115,8 +117,9 @@ impl Flavour {
         }
     }
 
-    /// Whether notifying a module of a keyspace event leaves the client in that event's database (valkey#4024). On
-    /// these servers the module sees only removals and overwrites of keys, not TTL changes.
+    /// Whether this server has the bug valkey#4024: notifying a module of a keyspace event switches the current client
+    /// to that event's database. On these servers the module sees only removals and overwrites of keys, not TTL
+    /// changes.
     pub fn misleads_clients(self) -> bool {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }
@@ -154,7 +157,7 @@ impl Flavour {
     }
 }
 
-/// The executable of the server `name` in the folder `servers`, or a line that says how to get it.
+/// Returns the executable of the server `name` in the directory `servers`, or an error that says how to install it.
 pub fn find_server(servers: &Path, name: &str) -> Result<PathBuf, String> {
     let binary = servers.join(name).join("server");
     if binary.is_file() {
@@ -167,12 +170,12 @@ pub fn find_server(servers: &Path, name: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// The folder of the fetched servers.
+/// The directory that holds the downloaded Redis and Valkey servers.
 fn servers() -> PathBuf {
     env::var_os("REDIS_LOCK_SERVERS").map_or_else(|| root().join(".servers"), PathBuf::from)
 }
 
-/// Splits `redis-8.4` into the product and the numbers.
+/// Splits a name such as `redis-8.4` into the product and the parts of the version number.
 fn parse(name: &str) -> (&str, Vec<u32>) {
     let (product, version) = name.split_once('-').expect("product-version");
     let numbers = version

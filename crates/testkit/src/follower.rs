@@ -1,8 +1,8 @@
-//! Detects unreplicated writes by giving every test server a replica.
+//! Detects unreplicated writes by giving test servers a replica.
 //!
-//! With `REDIS_LOCK_REPLICAS=1`, each server with the module gets a replica without it. If the server is still a
-//! reachable primary at the end of the test, both must have the same data. Cluster nodes and a test's own replicas get
-//! none.
+//! With `REDIS_LOCK_REPLICAS=1`, each server that loads the module gets a replica that does not load it. If the server
+//! is still a reachable primary at the end of the test, both must have the same data. No replica is added to cluster
+//! nodes, to servers that are replicas themselves, or after `without_follower`.
 
 use std::env;
 use std::thread;
@@ -18,7 +18,7 @@ pub(super) fn is_on() -> bool {
     env::var_os("REDIS_LOCK_REPLICAS").is_some_and(|value| value == "1")
 }
 
-/// The replica of one server.
+/// The replica that is added to a test server. When dropped, it asserts that both have the same data.
 pub(super) struct Follower {
     replica: Box<Server>,
     primary: u16,

@@ -1,4 +1,4 @@
-//! Helpers for guarded commands, scripts and ACL users.
+//! Helpers for running commands through `LOCK.GUARD`, in scripts, and as restricted ACL users.
 
 use crate::{Flavour, Raw, Reply, Server, ToWord, ToWords, Words};
 
@@ -9,8 +9,8 @@ pub fn guard(lock: impl ToWord, token: impl ToWord, command: impl ToWords) -> Wo
     words
 }
 
-/// Wraps `command` in an `EVAL` that declares no keys. `call` is `"call"` or `"pcall"`, whose errors are returned as
-/// strings.
+/// Wraps `command` in an `EVAL` that declares no keys. `call` selects the Lua function: `"call"` or `"pcall"`. With
+/// `"pcall"`, the script returns an error as a plain string.
 pub fn scripted(call: &str, command: &Words) -> Words {
     let script = format!(
         "local reply = redis.{call}(unpack(ARGV)) \
@@ -21,7 +21,7 @@ pub fn scripted(call: &str, command: &Words) -> Words {
     words
 }
 
-/// Makes a user with these rules and no password, and logs in.
+/// Creates an ACL user with these rules and no password, and returns a connection that is logged in as that user.
 pub fn login(server: &Server, name: &str, rules: &str) -> Raw {
     let rules = format!("ACL SETUSER {name} reset on nopass -@all {rules}");
     assert_eq!(server.call(rules), "OK");

@@ -10,16 +10,16 @@ use super::snapshot::Snapshot;
 use super::wait::{wait_for, wait_until};
 use super::words::Words;
 
-/// The counters that a server has for a command.
+/// One command's counters from `INFO commandstats`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommandStats {
-    /// How often it ran.
+    /// The number of times that the command ran.
     pub calls: u64,
-    /// How long it ran in all, in microseconds.
+    /// The command's total run time, in microseconds.
     pub usec: u64,
-    /// How often it was refused before it ran, such as for a wrong number of arguments.
+    /// The number of calls that were rejected before they ran, for example for a wrong number of arguments.
     pub rejected: u64,
-    /// How often it ran and answered with an error.
+    /// The number of calls that ran and replied with an error.
     pub failed: u64,
 }
 
@@ -83,12 +83,12 @@ impl Server {
         }
     }
 
-    /// Every command that the server sends to replicas from now on.
+    /// Connects as a fake replica, to capture every command that the server replicates from now on.
     pub fn replication_stream(&self) -> ReplicationStream {
         ReplicationStream::of(self)
     }
 
-    /// Every keyspace event from now on.
+    /// Subscribes to the server's keyspace events.
     pub fn events(&self) -> Events {
         Events::of(self)
     }
@@ -106,7 +106,7 @@ impl Server {
         Snapshot::of(self)
     }
 
-    /// Waits until this replica has all that `primary` had written when this was called.
+    /// Waits until this replica has reached the replication offset that `primary` has at the time of the call.
     pub fn wait_in_sync_with(&self, primary: &Self) {
         let wanted = primary.info_number("replication", "master_repl_offset");
         wait_for("the replica to catch up", || {

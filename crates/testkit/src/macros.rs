@@ -12,8 +12,9 @@
 /// }
 /// ```
 ///
-/// The parameter is a [`Flavour`](crate::Flavour). The needs are optional, and CONTRIBUTING.md lists them. They and the
-/// server become part of the name, by which `scripts/test` selects: `a_lock_stays_in_its_database::needs::databases::redis_8_8_0`.
+/// The parameter is a [`Flavour`](crate::Flavour). The optional `needs(...)` names what the test requires of its server.
+/// CONTRIBUTING.md lists the possible values. These values and the server version become part of the test name, by which
+/// `scripts/test` selects tests: `a_lock_stays_in_its_database::needs::databases::redis_8_8_0`.
 #[macro_export]
 macro_rules! on_every_server {
     ($($tests:tt)+) => {
@@ -21,11 +22,11 @@ macro_rules! on_every_server {
     };
 }
 
-/// Like [`on_every_server`], for a test that CI need not repeat on every server. A list of series comes first:
-/// `[redis_8_8, valkey_9_1]`.
+/// Like [`on_every_server`], but only for the server versions in the leading list, such as `[redis_8_8, valkey_9_1]`.
+/// Use it for a test that CI need not repeat on every server.
 ///
-/// `make test` runs the test on whichever server the machine has, listed or not. A test for a feature that some servers
-/// lack must therefore also declare that feature as a need: see `FEATURES` in `scripts/test`.
+/// `make test` runs the test on whichever server the machine has, even if that is not in the list. A test for a feature
+/// that some servers lack must therefore also declare the feature in `needs(...)`: see `FEATURES` in `scripts/test`.
 #[macro_export]
 macro_rules! on_servers {
     (@tests [$($series:ident),+]) => {

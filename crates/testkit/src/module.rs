@@ -1,4 +1,4 @@
-//! The modules under test.
+//! Locates the shared libraries of the lock module and the coordinator module.
 
 use std::env;
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
@@ -9,10 +9,11 @@ use std::time::SystemTime;
 
 use crate::paths::scratch;
 
-/// The library to load: what `REDIS_LOCK_MODULE` names, or the one that cargo built in the same
-/// profile as the tests.
+/// Returns the path of the lock module: the value of `REDIS_LOCK_MODULE`, or else the library that cargo built in the
+/// same profile as the tests.
 ///
-/// If its path needs quotes, this is a copy, because `CONFIG REWRITE` drops the quotes of `loadmodule`.
+/// If that path would need quotes in a configuration file, returns the path of a copy, because `CONFIG REWRITE` drops
+/// the quotes from `loadmodule`.
 pub fn module_path() -> PathBuf {
     static COPY: OnceLock<PathBuf> = OnceLock::new();
 
@@ -49,7 +50,7 @@ fn original() -> PathBuf {
 /// Checks that the library exists and is not older than its sources, since `cargo test` does not rebuild it.
 fn check(library: &Path) -> Result<(), String> {
     let built = modified(library).ok_or_else(|| format!("no module at {}", library.display()))?;
-    // Cargo lists the sources beside the library: `<library>: <source> <source> ...`.
+    // Cargo writes a `.d` file next to the library, in the format `<library>: <source> <source> ...`.
     let list = fs::read_to_string(library.with_extension("d")).unwrap_or_default();
     let newer = list
         .split_whitespace()
@@ -70,7 +71,7 @@ fn coordinator_beside(library: &Path) -> PathBuf {
     library.with_file_name(format!("{DLL_PREFIX}redis_quorum{DLL_SUFFIX}"))
 }
 
-/// When a file was written.
+/// Returns the file's modification time.
 fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|file| file.modified()).ok()
 }

@@ -11,13 +11,14 @@ static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
     preload::build(dir, "neighbour", include_str!("neighbour.c"))
 });
 
-/// A module that reads the key of each keyspace event, and deletes it if its name begins with `prey`.
+/// Returns the path of a test module that reads the key of each keyspace event, and deletes the key if its name begins
+/// with `prey`.
 pub(super) fn library() -> &'static Path {
     &LIBRARY
 }
 
 impl Server {
-    /// Loads a module with the command `RELAY command [arg ...]`.
+    /// Loads a test module whose command `RELAY command [arg ...]` runs another command through the module API.
     pub fn load_relay(&self) {
         self.load_source("relay", include_str!("relay.c"));
     }

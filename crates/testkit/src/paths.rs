@@ -18,9 +18,11 @@ pub fn path(dir: &TempDir, name: &str) -> String {
     dir.path().join(name).display().to_string()
 }
 
-/// A new folder that outlives all tests of this process. Runs that overlap must not overwrite each other's files.
+/// Creates a directory that outlives all tests of this process. Its name is unique, so that concurrent runs do not
+/// overwrite each other's files.
 ///
-/// `scripts/test` provides a parent outside the checkout, whose path may have spaces, and removes it afterwards.
+/// `scripts/test` sets `REDIS_LOCK_SCRATCH` to a parent directory outside the checkout, because the checkout's path may
+/// contain spaces. It removes that directory afterwards.
 pub(super) fn scratch() -> PathBuf {
     let tests = env::current_exe().expect("the path of the tests");
     let target = tests.ancestors().nth(3).expect("the target folder");

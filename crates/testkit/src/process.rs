@@ -1,4 +1,4 @@
-//! The process of a server, which ends with the test.
+//! Starts a server process, and checks and kills it at the end of the test.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::words::ToWords;
 /// The reply timeout of each readiness probe during startup.
 const PROBE: Duration = Duration::from_millis(500);
 
-/// How many lines of its log a failing test shows.
+/// How many lines of the server's log are printed when a test fails.
 const LOG_LINES: usize = 200;
 
 /// The process of a server.
@@ -44,7 +44,8 @@ impl Process {
             Command::new(binary)
         };
         if home.overwrites_freed {
-            // For bundled jemalloc, Debian's jemalloc and glibc, respectively.
+            // Make the allocator overwrite freed memory. The variables are for bundled jemalloc, Debian's jemalloc and
+            // glibc, respectively.
             command.env("JE_MALLOC_CONF", "junk:true");
             command.env("MALLOC_CONF", "junk:true");
             command.env("MALLOC_PERTURB_", "165");
@@ -110,8 +111,8 @@ impl Process {
 
     /// Checks that the server is still running at the end of a passing test.
     fn check(&mut self) -> Result<(), String> {
-        // Poll, since a crashing server closes connections shortly before it exits, and Sentinel closes them on a role
-        // change.
+        // Retry until the server replies or has exited. One failed `PING` proves nothing: a crashing server closes
+        // connections shortly before it exits, and Sentinel closes them on a role change.
         let seen = wait_at_most(deadline(), || {
             if self.is_alive() {
                 return Some(Ok(()));
@@ -123,7 +124,8 @@ impl Process {
         });
         seen.ok_or("the server does not answer any more")??;
         if valgrind::is_on() {
-            // Valgrind checks for leaks on a clean exit. Unlike `SHUTDOWN`, `SIGTERM` needs no password.
+            // Shut the server down cleanly, so that Valgrind checks for leaks. Use `SIGTERM`, because `SHUTDOWN` may
+            // need a password.
             let status = Command::new("kill").arg(self.id().to_string()).status();
             assert!(
                 status.is_ok_and(|status| status.success()),
@@ -136,7 +138,7 @@ impl Process {
 
     /// Kills the process, if it still runs, and waits until it is gone.
     pub(super) fn kill(&mut self) -> ExitStatus {
-        // An error means that it has ended already.
+        // Ignore the error, which means that the process has already exited.
         let _ = self.child.kill();
         self.child.wait().expect("a process to wait for")
     }
@@ -157,7 +159,7 @@ impl Process {
         wait_for("the server's end", || self.ended())
     }
 
-    /// Marks the exit as expected.
+    /// Marks the process's exit as expected, so that `drop` does not fail the test because of it.
     pub(super) fn finish(mut self) {
         self.over = true;
     }
@@ -204,7 +206,8 @@ pub(super) fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&log).into_owned()
 }
 
-/// An excerpt of a log for a failure message: the last lines, or the start of a crash report, whose end is less useful.
+/// Returns an excerpt of `log` for a failure message. This is normally the last lines. For a long crash report it is
+/// the report's first lines, which are more useful than its last.
 pub(super) fn log_tail(log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     let start = lines

@@ -13,8 +13,8 @@ use super::builder::free_port;
 /// The part of the replication handshake that precedes the replica's port.
 const LISTENING_PORT: &[u8] = b"listening-port\r\n$";
 
-/// Forwards connections to a server, and holds traffic back on request. Held data is lost if the server or the
-/// connection ends.
+/// A TCP proxy that forwards connections to a server, and can be told to delay traffic. Delayed data is lost if the
+/// server exits or the connection closes.
 pub struct Proxy {
     port: u16,
     network: Arc<Network>,
@@ -22,7 +22,7 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct Network {
-    /// Where the server listens.
+    /// The port of the server behind the proxy.
     server: AtomicU16,
     is_over: AtomicBool,
     held: Mutex<Held>,
@@ -31,14 +31,16 @@ struct Network {
 
 #[derive(Default)]
 struct Held {
-    /// The announced ports of the replicas that receive no data.
+    /// The replicas to which no data is forwarded, identified by the listening ports that they announce.
     replicas: BTreeSet<u16>,
-    /// If set, all traffic is held in both directions, except that of these replicas.
+    /// If set, traffic is held back in both directions on all connections, except those of the replicas with these
+    /// ports.
     all_but: Option<BTreeSet<u16>>,
 }
 
 impl Held {
-    /// Whether a client's traffic in this direction is held. `replica` is 0 for clients that are not replicas.
+    /// Whether a connection's traffic in the given direction is being held back. `replica` is the client's announced
+    /// port if it is a replica, and otherwise 0.
     fn holds(&self, replica: u16, is_from_client: bool) -> bool {
         let is_cut_off = |others: &BTreeSet<u16>| !others.contains(&replica);
         self.all_but.as_ref().is_some_and(is_cut_off)
@@ -49,7 +51,7 @@ impl Held {
 impl Proxy {
     /// Listens on a free port. Call [`Self::lead_to`] to set the server.
     pub fn start() -> Self {
-        // Another process can take a port that was free.
+        // Retry, since another process can take a free port before we bind it.
         let (port, listener) = iter::repeat_with(free_port)
             .find_map(|port| Some((port, TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?)))
             .expect("a free port");
@@ -105,7 +107,7 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.network.is_over.store(true, Ordering::Relaxed);
         self.heal();
-        // Wakes the thread that accepts.
+        // Connect once to wake the thread that is blocked in `accept`, so that it sees `is_over` and exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }
@@ -115,7 +117,7 @@ impl Network {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connects a client to the server, or closes it if the server is down.
+    /// Starts forwarding between `client` and the server. Closes the client's connection if the server is down.
     fn connect(self: &Arc<Self>, client: TcpStream) -> io::Result<()> {
         let port = self.server.load(Ordering::Relaxed);
         let server = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
@@ -133,7 +135,7 @@ impl Network {
 
     /// Forwards one direction until either side closes.
     fn pass(&self, from: &TcpStream, to: &TcpStream, replica: &AtomicU16, is_from_client: bool) {
-        // An error is the end of the connection, too.
+        // Treat an I/O error like a normal end of the stream: close both sockets.
         let _ = self.copy(from, to, replica, is_from_client);
         for stream in [from, to] {
             let _ = stream.shutdown(Shutdown::Both);
@@ -154,7 +156,7 @@ impl Network {
             if is_from_client && let Some(port) = listening_port(bytes) {
                 replica.store(port, Ordering::Relaxed);
             }
-            // A partition also delays the closing of a connection.
+            // Wait before handling the end of the stream, because a real partition would delay the close too.
             let is_held =
                 |held: &mut Held| held.holds(replica.load(Ordering::Relaxed), is_from_client);
             drop(self.changed.wait_while(self.held(), is_held));

@@ -1,4 +1,4 @@
-//! Servers that are the nodes of one quorum.
+//! Starts and configures a quorum of test servers. Also suspends and resumes server processes.
 
 use std::ops::Deref;
 use std::process::Command;
@@ -84,7 +84,7 @@ pub fn address(node: &Server) -> String {
     format!("127.0.0.1:{}", node.port())
 }
 
-/// Applies the quorum settings to a node. Ignores errors if it has no lock module.
+/// Applies the quorum settings to `node`. Errors are ignored if the node has not loaded the lock module.
 fn configure(node: &Server, addresses: &str) {
     for (name, value) in [
         ("quorum.nodes", addresses),
@@ -110,7 +110,8 @@ pub struct Paused {
 }
 
 impl Server {
-    /// Ends a new server's quiet time, so that it grants and votes at once.
+    /// Ends the pause that follows a server's start (the quiet time), so that it grants locks and votes in a quorum at
+    /// once.
     pub fn into_new_node(self) -> Self {
         assert_eq!(self.call("LOCK.QUIET END"), "OK");
         self

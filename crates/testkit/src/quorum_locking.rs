@@ -1,9 +1,10 @@
-//! Helpers for the quorum lock `k`.
+//! Helpers for tests that take a quorum lock on the key `k`.
 
 use crate::waiters::LONG;
 use crate::{Reply, Server, wait_until};
 
-/// The longest validity that a grant of [`LONG`] can have.
+/// The longest validity, in milliseconds, that a quorum grant with a TTL of [`LONG`] can report: the TTL minus the
+/// allowance for clock drift.
 pub const LONGEST: i64 = LONG - (LONG / 100 + 2);
 
 /// Sends `LOCK.QACQUIRE` for `k`.
@@ -11,12 +12,12 @@ pub fn ask(node: &Server, owner: &str) -> Reply {
     node.call(("LOCK.QACQUIRE", "k", owner, LONG))
 }
 
-/// Takes `k`, which is free, and returns the token.
+/// Acquires the quorum lock `k`, which must be free, and returns the token.
 pub fn take(node: &Server, owner: &str) -> i64 {
     token(&ask(node, owner))
 }
 
-/// The token of a grant.
+/// Extracts the token from a successful `LOCK.QACQUIRE` reply. Panics on any other reply.
 pub fn token(grant: &Reply) -> i64 {
     match grant {
         Reply::Array(items) if items.len() == 2 && items[1].as_int() > 0 => items[0].as_int(),
@@ -39,8 +40,8 @@ pub fn wait_held(nodes: &[Server], owner: &str, token: i64) {
     });
 }
 
-/// Waits until `owner` holds `k` with `token` on a majority. A node misses the grant if the previous release reached it
-/// late.
+/// Waits until `owner` holds `k` with `token` on a majority of `nodes`. Waiting for all could fail, because a node
+/// misses the grant if the previous holder's release reaches it late.
 pub fn wait_held_by_most(nodes: &[Server], owner: &str, token: i64) {
     wait_until("the token on a majority", || {
         let has = |node: &&Server| held(node, owner) == Some(token);

@@ -9,7 +9,8 @@ use super::wait::deadline;
 use super::wire::Wire;
 use super::words::{ToWords, Words};
 
-/// A connection. Except for the `try_` methods, it panics on a timeout, a disconnect or a malformed reply.
+/// A connection to a test server. Its methods panic on a timeout, a disconnect or a malformed reply, except those that
+/// return an `io::Result`.
 pub struct Raw {
     stream: BufReader<Wire>,
     /// The last command sent, for failure messages.
@@ -39,7 +40,7 @@ impl Raw {
         self.read()
     }
 
-    /// Sends a command and leaves its reply for later.
+    /// Sends a command without reading its reply.
     pub fn send(&mut self, command: impl ToWords) {
         let sent = self.try_send(&command.to_words());
         sent.unwrap_or_else(|error| panic!("cannot send {}: {error}", self.last));
@@ -97,8 +98,10 @@ impl Raw {
         self.call("CLIENT ID").as_int()
     }
 
-    /// Whether data or the end of the connection can be read without blocking. If not, although a later command on
-    /// another connection has replied, this connection's command is blocked.
+    /// Whether a read would return at once, with data or with the end of the stream.
+    ///
+    /// Tests use this to show that a command is blocked: it still has no reply after a later command on another
+    /// connection has completed.
     pub fn has_reply(&mut self) -> bool {
         let block = |stream: &BufReader<Wire>, blocks: bool| {
             stream.get_ref().socket().set_nonblocking(!blocks).unwrap();
@@ -132,7 +135,7 @@ impl Raw {
         }
     }
 
-    /// Hangs up at once.
+    /// Closes the connection immediately.
     pub fn close(self) {
         // The server may have closed the connection already.
         let _ = self.stream.get_ref().socket().shutdown(Shutdown::Both);

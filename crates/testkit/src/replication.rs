@@ -6,13 +6,14 @@ use super::raw::Raw;
 use super::server::Server;
 use super::words::Words;
 
-/// The channel for end markers. It has no subscribers.
+/// The channel on which `until_marker` publishes a message to mark the current end of the replication stream. It has no
+/// subscribers.
 const MARKS: &str = "harness.marks";
 
 /// A fake replica that exposes the commands that it receives.
 pub struct ReplicationStream {
     connection: Raw,
-    /// A counter that makes each end marker unique.
+    /// Numbers the marker messages that `until_marker` publishes, so that each is unique.
     marks: u32,
 }
 
@@ -34,7 +35,7 @@ impl ReplicationStream {
         self.connection.send(format!("REPLCONF ACK {offset}"));
     }
 
-    /// The next command. It waits until there is one.
+    /// Waits for the next replicated command, and returns it.
     pub fn read(&mut self) -> Words {
         self.connection.read().to_words()
     }

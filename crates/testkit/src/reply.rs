@@ -5,16 +5,15 @@ use std::io::{self, BufRead, Error, ErrorKind};
 
 use super::words::Words;
 
-/// A reply, in RESP2 or RESP3. The three kinds of nil are kept apart.
+/// A RESP2 or RESP3 reply. The three kinds of nil are separate variants.
 ///
-/// It compares with numbers and texts: `assert_eq!(reply, 1)` wants an integer, and
-/// `assert_eq!(reply, "v")` a simple or a bulk string. Where the kind matters, compare with the
-/// variant.
+/// A reply can be compared with numbers and strings: `assert_eq!(reply, 1)` requires an integer reply, and
+/// `assert_eq!(reply, "v")` accepts a simple or a bulk string. If the exact type matters, compare with the variant.
 #[derive(Clone, PartialEq)]
 pub enum Reply {
     /// A status such as `OK`.
     Simple(String),
-    /// An error, with its code in front.
+    /// An error message, which begins with its code, such as `ERR`.
     Error(String),
     /// An integer.
     Int(i64),
@@ -28,7 +27,7 @@ pub enum Reply {
     Null,
     /// An array.
     Array(Vec<Reply>),
-    /// A map of RESP3, in the order in which it came.
+    /// A RESP3 map, with its entries in the order received.
     Map(Vec<(Reply, Reply)>),
     /// A set of RESP3.
     Set(Vec<Reply>),
@@ -53,7 +52,7 @@ impl Reply {
         Self::Bulk(bytes.as_ref().to_vec())
     }
 
-    /// Whether it is any kind of nil.
+    /// Whether the reply is a RESP2 or RESP3 nil.
     pub fn is_nil(&self) -> bool {
         matches!(self, Self::NilBulk | Self::NilArray | Self::Null)
     }

@@ -17,22 +17,24 @@ use super::reply::Reply;
 use super::wait::{wait_at_most, wait_for};
 use super::words::ToWords;
 
-/// How many sentinels there are, and how many have to agree.
+/// The number of Sentinels to start. `QUORUM` of them must agree that a primary is down.
 const SENTINELS: usize = 3;
 const QUORUM: usize = 2;
 
 /// The initial `down-after-milliseconds`. It is effectively infinite, so that load cannot trigger a failover.
 const UNHURRIED: u32 = 600_000;
 
-/// Sentinel's ping interval in milliseconds. It cannot be much shorter: Sentinel promotes no replica whose `INFO` is
-/// older than five intervals, and refreshes that only once a second while the primary is down.
+/// Sentinel's ping interval in milliseconds. It cannot be much shorter, because Sentinel does not promote a replica
+/// whose last `INFO` reply is older than five intervals. While the primary is down, Sentinel requests `INFO` only once
+/// a second.
 const PING_PERIOD: u32 = 400;
 
 /// Sentinel's `failover-timeout` in milliseconds. A failover that exceeds it is retried after twice this time, which
 /// could promote a second replica.
 const FAILOVER_TIMEOUT: u32 = 3_000;
 
-/// The timeout for waits on Sentinels. It allows for their delay between elections.
+/// How long to wait for the Sentinels to reach an expected state. It is long enough for their delay before they repeat
+/// an election.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const REST: Duration = Duration::from_millis(20);
@@ -40,7 +42,8 @@ const REST: Duration = Duration::from_millis(20);
 /// The file in a sentinel's directory that it logs to.
 const LOG: &str = "sentinel.log";
 
-/// Polls less often than the general `wait_until`, since each check opens several connections.
+/// Polls until `done` returns true, and panics after `LIMIT`. Polls less often than the crate's general `wait_until`,
+/// since each check opens several connections.
 fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let outcome = wait_at_most(LIMIT, || {
         let is_done = done();
@@ -56,7 +59,7 @@ fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 pub struct Sentinels(Vec<Sentinel>);
 
 impl Sentinels {
-    /// Starts Sentinels for the primary and replicas on these ports. They begin no failover on their own until
+    /// Starts Sentinels for the primary and replicas on these ports. They do not start a failover on their own until
     /// [`Self::find_down_after`] is called.
     pub fn watch(flavour: Flavour, primary: u16, replicas: &[u16]) -> Self {
         let sentinels = (0..SENTINELS).map(|_| Sentinel::start(flavour, primary));
@@ -90,15 +93,16 @@ impl Sentinels {
         next
     }
 
-    /// Replaces a healthy primary with `SENTINEL FAILOVER`, which demotes it only later. Returns the new primary's
-    /// port.
+    /// Replaces a healthy primary with `SENTINEL FAILOVER`, and returns the new primary's port. Sentinel demotes the
+    /// old primary only some time after the promotion.
     pub fn fail_over(&self, primary: u16) -> u16 {
         self.fail_over_by("SENTINEL FAILOVER locks", primary)
     }
 
     /// Runs a coordinated failover, in which the primary waits for its successor to catch up. Needs Valkey 9.0.
     pub fn fail_over_coordinated(&self, primary: u16) -> u16 {
-        // Sentinel does not start a coordinated failover in the last second of its timeout.
+        // Allow more time, because Sentinel does not start a coordinated failover if less than a second of its timeout
+        // is left.
         self.set("failover-timeout", 10 * FAILOVER_TIMEOUT);
         self.fail_over_by("SENTINEL FAILOVER locks COORDINATED", primary)
     }
@@ -157,10 +161,10 @@ struct Sentinel {
 
 impl Sentinel {
     /// Starts a Sentinel with short polling periods, so that a failover takes about a second instead of half a minute.
-    /// The publish period stays longer: a Sentinel that has not heard of a failover after four such periods demotes the
-    /// new primary.
+    /// `PUBLISH-PERIOD` is kept longer than the others, because a Sentinel demotes the new primary if it has not heard
+    /// of the failover within four such periods.
     fn start(flavour: Flavour, primary: u16) -> Self {
-        // Another process can take a port that was free.
+        // Retry, since another process can take a free port before the Sentinel binds it.
         let started = iter::repeat_with(|| Self::try_start(flavour, primary))
             .take(20)
             .flatten()
@@ -246,7 +250,7 @@ impl Sentinel {
 
 impl Drop for Sentinel {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // Ignore errors, since the Sentinel may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {

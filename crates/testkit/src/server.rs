@@ -1,4 +1,4 @@
-//! Server processes.
+//! The handles through which tests control a running or stopped server.
 
 use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt;
@@ -24,21 +24,21 @@ use super::words::{ToWords, Words};
 /// The startup timeout.
 const READY: Duration = Duration::from_secs(20);
 
-/// A running server. It is killed, and its directory removed, when it goes out of scope.
+/// A running server. Dropping it kills the process and removes its directory.
 ///
-/// A test fails, with the server's log, when the server does not answer any more at the end of it.
-/// The log also comes with any other failure.
+/// If the server no longer replies when it is dropped, the test fails. The server's log is printed whenever the test
+/// fails, for that or any other reason.
 pub struct Server {
     // Dropped before `process`, so that the replica is compared with a running server.
     follower: Option<Follower>,
-    // Before `home`, so that the process ends before its directory is removed.
+    // Declared before `home`, so that on drop the process ends before its directory is removed.
     process: Process,
     home: Home,
     /// The connection of [`Server::call`].
     connection: Mutex<Raw>,
 }
 
-/// A server that has ended, with its directory: it can be started again.
+/// A server whose process has exited. Its directory is kept, so it can be started again.
 pub struct Stopped {
     pub(super) home: Home,
     status: ExitStatus,
@@ -60,7 +60,7 @@ pub(super) struct Home {
     pub(super) port: u16,
     pub(super) role: Role,
     pub(super) overwrites_freed: bool,
-    /// Whether a replica follows the server, see [`Follower`].
+    /// Whether the harness adds a replica to detect unreplicated writes. See [`Follower`].
     pub(super) is_followed: bool,
     /// The server's fake wall clock, if any.
     pub(super) clock: Option<SetClock>,
@@ -139,7 +139,7 @@ impl Stopped {
         self.home.dir.path()
     }
 
-    /// The whole log so far, that of earlier starts included.
+    /// Returns the server's whole log, including the output from before any restarts.
     pub fn log(&self) -> String {
         self.home.log()
     }
@@ -156,7 +156,7 @@ impl Server {
         Self::build(flavour).start()
     }
 
-    /// A server with the module, to be configured before it starts.
+    /// Returns a builder for configuring a server before it starts. Both modules are loaded by default.
     pub fn build(flavour: Flavour) -> ServerBuilder {
         ServerBuilder::new(flavour)
     }
@@ -166,7 +166,7 @@ impl Server {
         self.home.flavour
     }
 
-    /// The port that it listens on.
+    /// The port that the server listens on.
     pub fn port(&self) -> u16 {
         self.home.port
     }
@@ -181,12 +181,12 @@ impl Server {
         self.process.id()
     }
 
-    /// The directory that it works in.
+    /// The server's working directory.
     pub fn dir(&self) -> &Path {
         self.home.dir.path()
     }
 
-    /// The whole log so far, that of earlier starts included.
+    /// Returns the server's whole log, including the output from before any restarts.
     pub fn log(&self) -> String {
         self.home.log()
     }
@@ -195,7 +195,7 @@ impl Server {
     pub fn kill(mut self) -> Stopped {
         let status = self.process.kill();
         let stopped = self.stopped(status);
-        // Any other status means that the server had already exited.
+        // Any status other than death by `SIGKILL` means that the server had already exited.
         assert_eq!(status.signal(), Some(9), "{}", log_tail(&stopped.log()));
         stopped
     }
@@ -218,7 +218,7 @@ impl Server {
         self.shutdown().start()
     }
 
-    /// Waits until the process ends by itself, after something that a test did.
+    /// Waits for the process to exit, for tests that have made the server crash or shut down.
     pub fn wait_for_end(mut self) -> Stopped {
         let status = self.process.wait();
         self.stopped(status)
@@ -233,7 +233,7 @@ impl Server {
         }
     }
 
-    /// A connection of the `redis` crate.
+    /// Opens a connection with the `redis` crate.
     pub fn client(&self) -> redis::Connection {
         let client = redis::Client::open((Ipv4Addr::LOCALHOST.to_string(), self.port())).unwrap();
         let connection = client.get_connection().expect("a connection");
@@ -241,12 +241,12 @@ impl Server {
         connection
     }
 
-    /// A connection in RESP2.
+    /// Opens a new RESP2 connection.
     pub fn raw(&self) -> Raw {
         Raw::connect(self.port()).expect("a connection")
     }
 
-    /// A connection in RESP3.
+    /// Opens a new RESP3 connection.
     pub fn raw_resp3(&self) -> Raw {
         let mut connection = self.raw();
         connection.call("HELLO 3");

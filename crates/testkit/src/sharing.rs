@@ -1,11 +1,11 @@
-//! Helpers for shared locks and permits.
+//! Helpers for tests of locks with several holders (`SHARED` and `LIMIT`).
 
 use std::collections::BTreeMap;
 
 use crate::waiters::LONG;
 use crate::{Reply, Server, ToWord, unix_millis, wait_until};
 
-/// Acquires a share of `k` with a long lease, and returns its token.
+/// Acquires the lock `k` in shared mode with a long lease, and returns the token.
 pub fn share(server: &Server, owner: &str) -> i64 {
     let request = ("LOCK.ACQUIRE", "k", owner, LONG, "SHARED");
     server.call(request).as_int()
@@ -35,12 +35,12 @@ pub fn members(server: &Server, key: impl ToWord) -> BTreeMap<Vec<u8>, i64> {
     set.items().chunks(2).map(member).collect()
 }
 
-/// The deadline of one owner's share.
+/// Returns the time at which `owner`'s lease on the shared lock `k` ends, in Unix milliseconds.
 pub fn deadline_of(server: &Server, owner: &str) -> i64 {
     members(server, "k")[format!("o:{owner}").as_bytes()]
 }
 
-/// Asserts that the key `k` expires at the latest deadline of its shares.
+/// Asserts that the key of the shared lock `k` expires when the last of its holders' leases ends.
 pub fn assert_expires_with_the_last(server: &Server) {
     let members = members(server, "k");
     let deadlines = members

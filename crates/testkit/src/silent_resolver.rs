@@ -29,15 +29,16 @@ impl SilentResolver {
         File::create(self.0.path().join("answer")).expect("a file");
     }
 
-    /// Resolves the host `moving` to `address`, which may be two addresses separated by a space. An empty string makes
-    /// the lookup fail.
+    /// Makes the host name `moving` resolve to `address`, which may be two addresses separated by a space. An empty
+    /// string makes the lookup fail.
     pub fn point_at(&self, address: &str) {
         fs::write(self.0.path().join("address"), address).expect("a file");
-        // The file does not exist before the first lookup.
+        // Reset the marker file that `was_asked` checks. Ignore errors, since it does not exist before the first
+        // lookup.
         let _ = fs::remove_file(self.0.path().join("asked"));
     }
 
-    /// Whether `moving` was looked up since the last call of [`Self::point_at`].
+    /// Whether the host name `moving` was looked up since the last call of [`Self::point_at`].
     pub fn was_asked(&self) -> bool {
         self.0.path().join("asked").exists()
     }

@@ -79,7 +79,7 @@ impl Entry {
         let value = match value {
             Reply::Bulk(bytes) => Words(vec![bytes]),
             Reply::Array(_) => value.to_words(),
-            // It expired between the two commands.
+            // The key expired before its value was read.
             _ => return None,
         };
         let value = match kind.as_str() {
@@ -108,7 +108,7 @@ fn vectors(connection: &mut Raw, key: &[u8]) -> Reply {
     Reply::Array(words)
 }
 
-/// Sorts `words` in groups of `size`.
+/// Splits `words` into groups of `size`, such as field-value pairs, and sorts the groups.
 fn sorted(words: &Words, size: usize) -> Words {
     let mut groups: Vec<&[Vec<u8>]> = words.chunks(size).collect();
     groups.sort();

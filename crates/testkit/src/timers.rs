@@ -34,7 +34,8 @@ impl Server {
     }
 }
 
-/// Reads lines such as `ticks: 0` and `it_value: (1, 500)`, which are seconds and nanoseconds.
+/// Parses the `fdinfo` of a timer, which has lines such as `ticks: 0` and `it_value: (1, 500)`. The pair is seconds and
+/// nanoseconds.
 fn parse(about: &str) -> Timer {
     let field = |name: &str| {
         about

@@ -26,7 +26,7 @@ pub(super) fn command(binary: &Path, dir: &Path) -> Command {
         .arg(format!("--suppressions={SUPPRESSIONS}"))
         // A child forked for a snapshot has nothing new to report.
         .arg("--child-silent-after-fork=yes")
-        // So that frames of the module have names also after it was unloaded.
+        // Keep symbols, so that the module's stack frames have names even after it was unloaded.
         .arg("--keep-debuginfo=yes")
         // Stacks must be deep enough to include the module's frames among the server's.
         .arg("--num-callers=40")
@@ -36,7 +36,7 @@ pub(super) fn command(binary: &Path, dir: &Path) -> Command {
     command
 }
 
-/// What the reports in `dir` say about the module.
+/// Returns the errors that involve the module, from all Valgrind reports in `dir`.
 pub(super) fn errors_in(dir: &Path) -> Vec<String> {
     let mut errors = Vec::new();
     for file in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -49,11 +49,11 @@ pub(super) fn errors_in(dir: &Path) -> Vec<String> {
     errors
 }
 
-/// The errors of a report that have a frame of the module in them.
+/// Returns the errors in a Valgrind report whose stack trace includes the module.
 pub fn module_errors(report: &str) -> Vec<String> {
     let mut errors = vec![String::new()];
     for line in report.lines() {
-        // `==<process>== <text>`, with an empty text between two errors.
+        // Each line has the form `==<pid>== <text>`. A line with empty text separates two errors.
         let text = line.split_once("== ").map_or("", |(_, text)| text);
         if text.is_empty() {
             errors.push(String::new());
@@ -66,8 +66,8 @@ pub fn module_errors(report: &str) -> Vec<String> {
     errors
 }
 
-/// Whether a line is a stack frame of the module. With debug symbols any Rust source counts, since the servers have
-/// none.
+/// Whether `line` is a stack frame of the module. Any frame in a `.rs` file counts, since the servers contain no Rust
+/// code.
 fn is_frame_of_module(line: &str) -> bool {
     let is_frame = line.trim_start().starts_with("at 0x") || line.trim_start().starts_with("by 0x");
     is_frame

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::valgrind;
 
-/// How long a condition may take to come true, and a reply to arrive.
+/// The default timeout for waiting for a condition or a reply.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// The polling interval is 1% of the time waited so far, within these bounds. Always polling every millisecond would
@@ -44,7 +44,7 @@ pub fn wait_at_most<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> 
         if start.elapsed() > limit {
             return None;
         }
-        // This serves as a sleep. An early wakeup is harmless.
+        // `park_timeout` is used as a sleep. An early wakeup is harmless.
         thread::park_timeout((start.elapsed() / 100).clamp(SHORTEST_REST, LONGEST_REST));
     }
 }

@@ -5,7 +5,8 @@ use crate::{Raw, Server, wait_until};
 /// A ttl in milliseconds that outlasts any test.
 pub const LONG: i64 = 100_000;
 
-/// Pairs of commands that stop and resume a server's writes: by a pause, and by requiring too many replicas.
+/// Two ways to stop a server's writes, each with the command that resumes them: pausing clients, and requiring more
+/// replicas than the server has.
 pub const HALTS: [(&str, &str); 2] = [
     ("CLIENT PAUSE 100000 WRITE", "CLIENT UNPAUSE"),
     (
@@ -36,7 +37,7 @@ pub fn queue(server: &Server) -> Vec<String> {
     owners.map(|owner| owner.as_text().to_owned()).collect()
 }
 
-/// Takes `k` for `a`.
+/// Acquires the lock `k` for the owner `a`, and asserts that it is granted.
 pub fn take(server: &Server) {
     assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
 }
@@ -69,20 +70,21 @@ pub fn clock_of(server: &Server) -> i64 {
     time.int(0) * 1_000 + time.int(1) / 1_000
 }
 
-/// Unloads the lock module, which the server refuses while it has blocked clients or timers. Retries, since a cleanup
-/// timer may still be pending.
+/// Unloads the lock module. The server refuses that while the module has blocked clients or timers, so this retries
+/// until any pending cleanup timer has fired.
 pub fn unload(server: &Server) {
     unload_module(server, "lock");
 }
 
-/// Unloads one of the modules.
+/// Unloads the module `name`, retrying until the server accepts.
 pub fn unload_module(server: &Server, name: &str) {
     wait_until("the module to be unloaded", || {
         server.call(("MODULE", "UNLOAD", name)) == "OK"
     });
 }
 
-/// Ends all connections but that of `server.call`, and deletes all keys.
+/// Closes all normal client connections except the one that `server.call` uses, asserts that no waiters remain, and
+/// deletes all keys.
 pub fn clear(server: &Server) {
     server.call("CLIENT KILL TYPE normal");
     nobody_waits(server);

@@ -1,4 +1,4 @@
-//! Clients that wait with any request, and assertions about holders and queues.
+//! Helpers that block a client in an arbitrary lock request, and assertions about holders and queues.
 
 use crate::{Raw, Reply, Server, ToWord, ToWords, wait_until};
 
@@ -7,7 +7,7 @@ pub fn waiter(server: &Server, request: impl ToWords) -> Raw {
     waiter_in(server, 0, request)
 }
 
-/// A client that waits for a lock of this database.
+/// Like [`waiter`], but selects `database` first.
 pub fn waiter_in(server: &Server, database: u32, request: impl ToWords) -> Raw {
     let before = server.blocked_clients();
     let mut client = server.raw();
@@ -28,7 +28,7 @@ pub fn assert_nobody_waits(server: &Server) {
     });
 }
 
-/// Asserts who holds a lock, and how often.
+/// Asserts that `owner` is the only holder of `key`, with a hold count of `holds`.
 pub fn assert_held(server: &Server, key: impl ToWord, owner: impl ToWord, holds: i64) {
     let owners = vec![Reply::bulk(owner.to_word()), Reply::Int(holds)];
     let info = server.call(("LOCK.INFO", key));

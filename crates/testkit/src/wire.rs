@@ -100,7 +100,7 @@ fn certificate(name: &str) -> String {
     CERTIFICATES.join(name).display().to_string()
 }
 
-/// The folder with the certificate that all servers of this run have.
+/// The directory with the TLS certificate that all test servers of this run share.
 static CERTIFICATES: LazyLock<PathBuf> = LazyLock::new(|| {
     let dir = crate::paths::scratch();
     certify(&dir, "tests");

@@ -27,12 +27,12 @@ impl Server {
             stored: self.snapshot(),
             stream,
             events,
-            // Read this after the stream's full sync, which can reset the counter.
+            // Read the change counter only after `replication_stream`, whose full sync can reset it.
             changes: self.changes(),
         }
     }
 
-    /// How many changes the server has counted since it last saved its keys.
+    /// The number of writes that the server has counted since its last RDB snapshot.
     pub fn changes(&self) -> u64 {
         self.info_number("persistence", "rdb_changes_since_last_save")
     }

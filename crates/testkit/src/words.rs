@@ -5,7 +5,8 @@ use std::ops::Deref;
 
 /// The name and the arguments of a command, or another short list of byte strings.
 ///
-/// It compares with a text of words, `assert_eq!(command, "SET k v")`, and prints like one.
+/// It is printed as space-separated words, and can be compared with a string in that form:
+/// `assert_eq!(command, "SET k v")`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Words(pub Vec<Vec<u8>>);
 
@@ -180,7 +181,7 @@ impl<T: ToWord + ?Sized> ToWord for &T {
     }
 }
 
-/// Implements [`ToWord`] for kinds of numbers.
+/// Implements [`ToWord`] for the given integer types.
 macro_rules! numbers_to_word {
     ($($number:ty)*) => {$(
         impl ToWord for $number {

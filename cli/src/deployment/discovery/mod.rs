@@ -18,14 +18,14 @@ pub(crate) struct Entry {
     target: Target,
     /// The server at the user's address or, if that is a Sentinel, its primary.
     pub(crate) node: Node,
-    /// `None` for a primary that is down.
+    /// The connection to `node`, or `None` if `node` is a primary that Sentinel named but that is unreachable.
     connection: Option<Connection>,
 }
 
 /// A primary and all its replicas, including disconnected ones.
 #[derive(Default)]
 pub(crate) struct Group {
-    /// The primary comes first.
+    /// All servers of the group, with the primary first.
     pub(crate) servers: Vec<Known>,
     pub(crate) supervisor: Supervisor,
 }
@@ -57,7 +57,7 @@ pub(crate) enum Supervisor {
     /// Cluster failover. Holds an error if the cluster's node list is unavailable or unusable.
     Cluster(Result<Electorate>),
     Sentinels(Watch),
-    /// There may be Sentinels, which could not be asked.
+    /// Sentinels may be monitoring the primary, but finding or querying them failed.
     Unknown {
         failure: Failure,
         /// Whether Sentinels are known to exist: the user named one, or their hello channel has
@@ -73,7 +73,8 @@ pub(crate) struct Electorate {
 }
 
 impl Electorate {
-    /// A replica needs a majority of all primaries, the crashed one included.
+    /// Whether enough other primaries are online to elect a replica if this shard's primary crashes. That takes a
+    /// majority of all primaries, counting the crashed one in the total.
     pub(crate) fn can_elect(&self) -> bool {
         self.online * 2 > self.voters + 1
     }
@@ -82,8 +83,8 @@ impl Electorate {
 pub(crate) struct Watch {
     /// The name under which the Sentinels monitor the primary.
     pub(crate) service: String,
-    /// Each Sentinel with its view. The first is the one that the user named, or that was
-    /// discovered first.
+    /// Each Sentinel, with what it reports about the primary, the replicas and its peers. The first entry is the
+    /// Sentinel that the user named, or that was discovered first.
     pub(crate) sentinels: Vec<(Node, Result<View>)>,
 }
 
@@ -156,8 +157,8 @@ impl Entry {
         };
         match members.and_then(|members| shard::around_entry(&self.node, &members)) {
             Err(failure) => by_replication(failure),
-            // The announced addresses may be reachable only from outside this network. If one
-            // fails, try the replication addresses instead.
+            // The addresses that the cluster announces may be reachable only from outside this network. If a server
+            // cannot be queried there, try the addresses in `INFO replication` instead.
             Ok(group) => {
                 let inside = group.first_failure().map(by_replication);
                 let inside = inside.filter(|inside| inside.first_failure().is_none());
@@ -166,7 +167,8 @@ impl Entry {
         }
     }
 
-    /// The group of this server, and in a cluster those of all other shards.
+    /// Discovers every group (a primary with its replicas): one per shard in a cluster, and otherwise only the group of
+    /// this server.
     pub(crate) fn all_groups(mut self) -> Result<Vec<Group>> {
         let Some(nodes) = self.cluster().transpose()? else {
             return Ok(vec![self.group()]);
@@ -175,7 +177,7 @@ impl Entry {
         starts.sort_by_key(|member| (member.shard, !member.has_locks));
         starts.dedup_by_key(|member| member.shard);
         let mut groups = in_parallel(starts, |start| shard::around(start, &nodes));
-        // A node that has missed a failover may list one shard as two.
+        // Remove groups that have the same primary. A node that has missed a failover may list one shard as two.
         let name = |group: &Group| group.servers.first().map(|first| first.node.to_string());
         groups.sort_by_key(name);
         groups.dedup_by(|one, other| {
@@ -289,7 +291,8 @@ impl Group {
         positions
     }
 
-    /// Follows each server's list of connected replicas.
+    /// Adds the connected replicas that each server lists, recursively, and records in `link` how each one is
+    /// connected.
     fn add_replicas(&mut self) {
         for known in &mut self.servers {
             known.link = Link::None;
@@ -309,8 +312,8 @@ impl Group {
         }
     }
 
-    /// Adds the Sentinels and every server that they know. The first Sentinel decides which server
-    /// is the primary.
+    /// Looks for Sentinels, and adds them and every server that they know to the group. The server that the first
+    /// Sentinel reports as the primary is moved to the front of `servers`.
     fn add_sentinels(&mut self, target: &Target) {
         self.supervisor = match self.find_sentinel(target) {
             Ok((first, service)) => Supervisor::Sentinels(Watch::read(first, service)),

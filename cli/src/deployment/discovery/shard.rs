@@ -36,7 +36,7 @@ pub(super) fn around(start: &Member, members: &[Member]) -> Group {
     group
 }
 
-/// The shard of the server at the user's address.
+/// Discovers the shard that contains `entry`, the server at the address that the user gave.
 pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
     let mut group = around(identify(entry, members)?, members);
     // From this host, the announced address may reach a different server. Check that, so that the
@@ -111,7 +111,8 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
     };
     let is_listed = |known: &Known| listed.iter().any(|address| stands_for(address, known));
 
-    // A node that has missed a failover may list a replica under another shard.
+    // Also consider connected replicas that the cluster lists under another shard. That happens if the node that we
+    // asked has missed a failover.
     let outsiders = listed.iter().filter_map(|one| member_at(one, members));
     let outsiders =
         outsiders.filter(|one| !group.servers.iter().any(|known| known.is_named(&one.node)));
@@ -126,8 +127,8 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
             && known.link == Link::None
             && (is_silent || may_follow(known, &node, members))
     });
-    // Behind a port mapping no address matches, and only the number of replicas is reliable. Keep
-    // that many candidates, the likeliest first.
+    // Behind a port mapping, the addresses in `listed` match no known server, and only their number is reliable. So
+    // sort the likeliest replicas first, and keep `listed.len()` of them.
     found.sort_by_key(|(_, known)| {
         let info = known.info.as_ref().ok();
         let is_linked = info.is_some_and(Info::is_linked);

@@ -27,7 +27,8 @@ fn unchecked(cause: impl Display) -> Vec<Risk> {
     vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {cause}."))]
 }
 
-/// Checks a server whose append-only file is enabled. Sends no command, and so needs no ACL rights.
+/// Checks that the server's open append-only file has not been deleted, and that no other server writes to it. Reads
+/// only `/proc`, and so needs no ACL rights.
 pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
     let process = Process::of(node, info).ok_or_else(|| Failure::failed(NEEDS_ROOT))?;
     let own = process
@@ -49,7 +50,8 @@ pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
     }))
 }
 
-/// The check for `--before-aof`, where the append-only file may be enabled or not.
+/// Checks, for `--before-aof`, that the server would not share its append-only file with another server. Works whether
+/// or not the file is enabled yet.
 pub(super) fn check_before(server: &mut Server, info: &Info) -> Result<Vec<Risk>> {
     if !host::is_local(&server.node) {
         return Err(Failure::failed(NEEDS_ROOT));

@@ -1,4 +1,5 @@
-//! Reads the server processes of this host from `/proc`. No command shows which other servers use a folder.
+//! Inspects this host's server processes through `/proc`, because no Redis command shows which other servers use the
+//! same data directory.
 
 use crate::connect::Node;
 use crate::deployment::Info;
@@ -69,13 +70,15 @@ impl Process {
         Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
     }
 
-    /// The device and inode of the server's `dir`. Containers have different folders at the same path.
+    /// Identifies the server's `dir` by device and inode. The path would not do, since the same path means different
+    /// directories in different containers.
     fn folder(&self) -> Option<(u64, u64)> {
         let metadata = fs::metadata(self.path("cwd")).ok()?;
         Some((metadata.dev(), metadata.ino()))
     }
 
-    /// The other servers with the same `dir`, without Sentinels and this server's forks.
+    /// Returns the other server processes that have the same `dir`. Sentinels and this server's forked children are
+    /// excluded.
     pub(super) fn neighbours(&self) -> Vec<Self> {
         let folder = self.folder();
         let own_name = self.read("comm");
@@ -95,7 +98,8 @@ impl Process {
             .collect()
     }
 
-    /// The file to which the server appends. After a rewrite, the previous one can stay open for a moment.
+    /// Returns the append-only file that the process has open. Prefers a file that is not deleted, since the previous
+    /// one can stay open for a moment after a rewrite.
     pub(super) fn append_only_file(&self) -> Option<OpenFile> {
         let descriptors = fs::read_dir(self.path("fd")).ok()?.flatten();
         descriptors
@@ -105,7 +109,8 @@ impl Process {
 }
 
 impl OpenFile {
-    /// Recognises `NAME.7.incr.aof`, and `temp-NAME.incr` during the first rewrite.
+    /// Parses the path of an open file. Returns `None` unless it is an incremental append-only file: `NAME.7.incr.aof`,
+    /// or `temp-NAME.incr` during the first rewrite.
     fn parse(path: &Path) -> Option<Self> {
         let shown = path.file_name()?.to_str()?;
         let file = shown.trim_end_matches(" (deleted)");

@@ -17,24 +17,25 @@ const MANUAL: &str = "See \"When a restart would lose data\" in the manual's ope
 const CHECK_REPLAY: &str = "check whether it can replay its append-only file";
 const CHECK_FOLDER: &str = "check whether another server shares its append-only file";
 
-/// A way to lose data, with its remedy.
+/// A way in which a restart could lose data. The string describes the risk and its fix.
 enum Risk {
-    /// Ordinary use loses data.
+    /// Data would be lost under an ordinary workload.
     Serious(String),
-    /// The loss depends on something that the doctor cannot see.
+    /// Data may be lost, depending on something that the doctor cannot check.
     Possible(String),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
-    /// A normal `doctor` run with the AOF in use. An unconfirmed risk must not fail a healthy
-    /// deployment.
+    /// A normal `doctor` run on a server with the AOF enabled. A risk that cannot be confirmed is only a warning, so
+    /// that a healthy deployment passes.
     Routine,
-    /// The operator is about to switch the AOF on, and then to add users.
+    /// A `doctor --before-aof` run: the operator is about to enable the AOF, and then to add ACL users.
     SetUp,
 }
 
-/// Examines a server whose AOF is on. A check that cannot be made is a warning.
+/// Checks a server whose AOF is enabled, and adds the findings to `report`. If a check cannot be run, that is only a
+/// warning.
 pub(super) fn examine(server: &mut Server, info: &Info, report: &mut Report) {
     let replay = replay::check(server, info, Occasion::Routine);
     let folder = folder::check_in_use(&server.node, info);
@@ -46,7 +47,8 @@ pub(super) fn examine(server: &mut Server, info: &Info, report: &mut Report) {
     }
 }
 
-/// Examines one server before its AOF is switched on. A check that cannot be made is a problem.
+/// Checks one server before its AOF is enabled. If a check cannot be run, that is reported as a problem, so the command
+/// fails.
 pub(super) fn examine_before(node: Node, run_id: &str) -> Result<Report> {
     let mut report = Report::new(&node);
     let mut server = Server::new(node);

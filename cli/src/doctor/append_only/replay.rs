@@ -11,13 +11,14 @@ use crate::failure::Result;
 use crate::reply::{error, info_lines, items, list_field, text};
 use redis::Value;
 
-// Arguments for ACL DRYRUN, which needs well-formed commands. The lists are fixed because the documented users may
-// send neither COMMAND nor ACL CAT. The key `_` stands for any key.
+// The following lists hold sample commands for ACL DRYRUN, which needs valid arguments. They are hard-coded because the
+// ACL users in the manual may send neither COMMAND nor ACL CAT. The key `_` stands for any key.
 
-/// Commands that the server logs around other writes. Only `SELECT` can be inside a transaction.
+/// Commands that the server adds to the append-only file around the actual writes. Of these, only `SELECT` can appear
+/// inside a transaction.
 const FRAMING: &str = "MULTI, EXEC, SELECT 0";
 
-/// The server logs these in place of other commands, such as `PEXPIREAT` for `EXPIRE`.
+/// Commands that the server writes to the append-only file in place of others, such as `PEXPIREAT` for `EXPIRE`.
 const GENERATED: &str = "SET _ v, DEL _, UNLINK _, PEXPIREAT _ 1, PERSIST _, HSET _ f v, SREM _ m, LPOP _, RPOP _, \
     LMOVE _ _ LEFT LEFT, RPOPLPUSH _ _, ZPOPMIN _, ZPOPMAX _, XCLAIM _ g c 0 1, XGROUP SETID _ g 1";
 
@@ -29,11 +30,12 @@ const ORDINARY: &str = "APPEND _ v, INCR _, INCRBY _ 1, DECR _, DECRBY _ 1, MSET
     ZDIFFSTORE _ 1 _, ZINTERSTORE _ 1 _, ZUNIONSTORE _ 1 _, PFADD _ m, PFMERGE _ _, XADD _ * f v, XACK _ g 1, \
     XDEL _ 1, XTRIM _ MAXLEN 1, XGROUP CREATE _ g 1";
 
-/// Healthy servers often deny these, as by `-@dangerous`, and few transactions contain them.
+/// Write commands that rarely appear in transactions. Correctly configured servers often deny them, for example with
+/// `-@dangerous`.
 const RARE: &str = "FLUSHALL, FLUSHDB, SWAPDB 0 0, RESTORE _ 0 v, SORT _ STORE _, MOVE _ 0, COPY _ _, RENAME _ _, \
     RENAMENX _ _, FUNCTION LOAD code";
 
-/// The server logs the writes of these commands as a transaction.
+/// Commands whose writes the server wraps in `MULTI` and `EXEC` in the append-only file.
 const TRANSACTIONS: [&str; 4] = ["EXEC", "EVAL", "EVALSHA", "FCALL"];
 
 const EFFECT: &str = "When it loads its append-only file, the server skips what that user may not run, and so \
@@ -44,7 +46,7 @@ const EFFECT: &str = "When it loads its append-only file, the server skips what 
 struct Refused {
     unknown: Vec<String>,
     denied: Vec<String>,
-    /// Whether a command itself was denied, and not only its key.
+    /// Whether the user lacks the permission for at least one command, as opposed to only lacking access to the key.
     lacks_command: bool,
 }
 
@@ -103,7 +105,8 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
             remedy(server)
         );
-        // Without other users, no client can write a key that the default user may not.
+        // A restriction on keys alone is harmless if `default` is the only user, because then no client can have
+        // written a key that the replay would skip.
         let is_harmless =
             occasion == Occasion::Routine && !common.lacks_command && has_one_user(server);
         return Ok(Some(if is_harmless {

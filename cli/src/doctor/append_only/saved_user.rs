@@ -1,5 +1,5 @@
-//! Detects rights of the default user that are not saved to a file. After a restart, the
-//! append-only file is replayed with the saved rights only.
+//! Detects that the default user has fewer ACL rights in the configuration or ACL file than on the running server.
+//! After a restart, the append-only file is replayed with only the rights from those files.
 
 use super::host::Process;
 
@@ -25,7 +25,7 @@ pub(super) fn restricting_file(server: &Process, config_file: &str) -> Option<St
         .find(|file| restricts_default_user(&read(file)))
 }
 
-/// The rest of each line that begins with this directive.
+/// Returns the arguments of each line of the configuration `text` that begins with `directive`.
 fn arguments<'t>(text: &'t str, directive: &'t str) -> impl Iterator<Item = &'t str> {
     text.lines().filter_map(move |line| {
         let (name, rest) = line.trim().split_once(char::is_whitespace)?;

@@ -1,4 +1,5 @@
-//! Polls many servers with the same request, so that an unresponsive one does not delay the others.
+//! Sends the same request to many servers, each on its own thread, so that an unresponsive server does not delay the
+//! others.
 
 use crate::connect::Node;
 use crate::deployment::Server;
@@ -21,7 +22,8 @@ pub(super) struct Poller<T> {
 struct Worker<T> {
     requests: Sender<()>,
     replies: Receiver<Result<T>>,
-    /// A server that has missed a deadline is not awaited again until it has replied.
+    /// Whether the server has missed a reply deadline. `receive` does not wait for it again until it has replied
+    /// successfully.
     is_late: bool,
 }
 
@@ -33,7 +35,7 @@ impl<T: Send + 'static> Poller<T> {
         }
     }
 
-    /// Returns whether the server is new.
+    /// Starts a worker thread for `node`. Returns `false` if there already is one for that address.
     pub(super) fn add(&mut self, node: Node) -> bool {
         let name = node.to_string();
         if self.workers.contains_key(&name) {
@@ -73,7 +75,8 @@ impl<T: Send + 'static> Poller<T> {
         }
     }
 
-    /// The successful replies to the last `send`, by the servers' addresses.
+    /// Waits until `deadline` at most for the replies to the last `send`. Returns the successful ones, keyed by server
+    /// address.
     pub(super) fn receive(&mut self, deadline: Instant) -> BTreeMap<String, T> {
         let mut replies = BTreeMap::new();
         for (name, worker) in self.workers.iter_mut().filter(|(_, one)| !one.is_late) {

@@ -1,7 +1,9 @@
-//! Estimates when a Redis cluster will vote to replace the stopping server.
+//! Estimates when a Redis cluster will be willing to vote for a failover of the stopping server.
 //!
-//! Redis does not vote to replace the same primary again within twice `cluster-node-timeout`, and no command shows
-//! its last vote. With the hook, that vote came just before the server's last start. Valkey exempts manual failovers.
+//! After voting to replace a primary, Redis does not vote to replace it again for twice `cluster-node-timeout`. No
+//! command shows when it last voted. But if the server's previous shutdown also used `--before-stop`, the vote came
+//! just before the server's last start, so its uptime gives an estimate. Valkey does not apply this delay to manual
+//! failovers.
 
 use crate::connect::{Node, cluster};
 use crate::deployment::{Info, Server};
@@ -10,13 +12,14 @@ use std::time::Duration;
 
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
-/// `INFO` has the uptime in whole seconds.
+/// A margin for rounding, since `INFO` reports the uptime in whole seconds.
 const ROUNDING: Duration = Duration::from_secs(1);
-/// A voter must have started at least this long before the server to have voted in its last
-/// failover.
+/// Another primary can have voted in the stopping server's last failover only if it started at least this much earlier
+/// than that server.
 const SAME_START: Duration = Duration::from_secs(3);
 
-/// How long an earlier vote may still block a failover. `None` if there was none, or the servers do not tell.
+/// Estimates for how much longer the cluster will refuse to vote for a failover of `node`, because it voted for one
+/// recently. Returns `None` if no delay is expected, or if the servers cannot be queried.
 pub(super) fn blocked_for(node: &Node) -> Option<Duration> {
     let mut server = Server::new(node.clone());
     let info = server.info().ok()?;

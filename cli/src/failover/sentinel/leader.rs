@@ -69,9 +69,11 @@ impl Sentinel {
         Ok(())
     }
 
-    /// Cancels a failover that has promoted no replica. Otherwise Sentinel would stay in it for
-    /// `failover-timeout`, and replace no crashed primary for twice as long. Only `SENTINEL RESET`
-    /// clears both states.
+    /// Cancels a started failover with `SENTINEL RESET`. Fails if a replica has already been promoted.
+    ///
+    /// Without the reset, Sentinel would keep the failover in progress for `failover-timeout`. For twice that time it
+    /// would not start another one, even if the primary crashed. No other command clears both the running failover and
+    /// that delay.
     pub(super) fn cancel(&mut self, shard: &mut Shard) -> Result<()> {
         if self.progress != Progress::Started {
             return Ok(());
@@ -86,8 +88,8 @@ impl Sentinel {
         Ok(())
     }
 
-    /// Adds the Sentinels that the leader has discovered since the checks, as they may have voted
-    /// too.
+    /// Adds to `peers` any Sentinels that the leading Sentinel has discovered since the initial checks. They may have
+    /// voted in its election, and then need a reset too.
     fn note_new_peers(&mut self) {
         for peer in self.view().iter().flat_map(|view| &view.peers) {
             let node = self.server.node.at(&peer.address());
@@ -104,8 +106,8 @@ impl Sentinel {
             return Ok(());
         }
         await_replica(&mut self.server, &self.service)?;
-        // A Sentinel that has voted also starts no failover for twice its `failover-timeout`. Reset
-        // the peers one at a time, so that the others still know the replicas.
+        // A Sentinel that voted for the leader does not start a failover for twice its `failover-timeout`, so it needs
+        // a reset too. Reset the peers one at a time, so that the others still know the replicas.
         for peer in self.peers.iter_mut().filter(|_| have_peers_voted) {
             shard
                 .note(reset(peer, &self.service).and_then(|()| await_replica(peer, &self.service)));

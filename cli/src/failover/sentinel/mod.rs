@@ -47,22 +47,22 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Add
     outcome
 }
 
-/// Pauses writes on the old primary until it is demoted. After a plain `SENTINEL FAILOVER`, it
-/// would keep granting locks for several seconds.
+/// Has Sentinel promote a replica while writes are paused on the old primary. Without the pause, the old primary would
+/// keep granting locks for several seconds after `SENTINEL FAILOVER`, until it is demoted.
 fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Address> {
     let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
     let period = text_field(&settings, PING_PERIOD)
         .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
-    // Run CLIENT UNPAUSE now to test the permission, since it has no arguments to probe with.
-    // Without the permission, the pause would outlast the failover.
+    // Run CLIENT UNPAUSE now to check that we are allowed to. It takes no arguments, so it cannot be probed with
+    // invalid ones. Without that permission, writes would stay paused after the failover.
     shard.old.call(("CLIENT", "UNPAUSE"))?;
-    // Suspend replication pings, which would move the old primary's offset past the new primary's
-    // and invalidate the proof.
+    // Suspend replication pings. They would move the old primary's offset past the new primary's, and
+    // `LOCK.QUIET PROOF` could then not show that the new primary has every write.
     shard.old.call(("CONFIG", "SET", PING_PERIOD, 3_600))?;
 
     let outcome = pause_and_switch(shard, sentinel);
     if outcome.is_err() {
-        // Cancel before writes resume, since a late promotion would lose them.
+        // Cancel the failover before writes resume. If Sentinel promoted a replica later, those writes would be lost.
         let cancelled = sentinel.cancel(shard);
         shard.note(cancelled);
     }
@@ -74,7 +74,7 @@ fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Ad
         restored.map_err(|failure| failure.context(format!("set {PING_PERIOD} back to {period}"))),
     );
     if outcome.is_ok() {
-        // Clients ask Sentinel for the primary when they reconnect.
+        // Disconnect the old primary's clients, so that they ask Sentinel for the new primary.
         let disconnected = shard
             .old
             .call_idempotent(("CLIENT", "KILL", "TYPE", "normal"));
@@ -92,7 +92,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         timeout,
         ..
     } = shard;
-    // The pause outlasts both waits, and ends by itself if this program is killed.
+    // Pause writes for longer than the two `wait_for` calls below can take. The pause ends by itself if this program is
+    // killed.
     old.call((
         "CLIENT",
         "PAUSE",
@@ -112,8 +113,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         sentinel.ensure_started(None)?;
         sentinel.successor()
     })?;
-    // Sentinel may have demoted the old primary already, and a second REPLICAOF would discard the
-    // proof.
+    // Demote the old primary only if Sentinel has not done so yet. After a second REPLICAOF, it could no longer issue a
+    // `LOCK.QUIET PROOF`.
     if old.info()?.is_primary() {
         old.call(("REPLICAOF", &new.host, new.port))?;
     }

@@ -1,4 +1,5 @@
-//! Checks the Sentinels, and chooses a failover method that their ACL rights and ours allow.
+//! Checks the Sentinels, and chooses a failover method for which both the Sentinels' ACL user and ours have the
+//! permissions.
 
 use super::leader::Sentinel;
 use crate::deployment::rights::{
@@ -15,8 +16,7 @@ use crate::reply::text_field;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::failover) enum Method {
-    /// `SENTINEL FAILOVER ... COORDINATED`, in which the primary hands over itself. Needs Valkey
-    /// 9.0.
+    /// `SENTINEL FAILOVER ... COORDINATED`, in which the primary itself passes its role to a replica. Needs Valkey 9.0.
     Coordinated,
     /// This program pauses the primary while Sentinel promotes a replica.
     Paused,
@@ -76,8 +76,8 @@ fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
 }
 
 fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
-    // Wait for Sentinel now, rather than later with writes paused. Remaining problems are reported
-    // below.
+    // Wait now until Sentinel is ready to promote a replica, rather than later while writes are paused. A timeout is
+    // ignored, since remaining problems are reported below.
     let _ = wait_for("Sentinel", shard.timeout, || {
         let view = sentinel.view()?;
         Ok((view.is_ready() || !view.faults().is_empty()).then_some(()))

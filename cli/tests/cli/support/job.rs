@@ -11,10 +11,12 @@ use std::thread;
 use std::time::Duration;
 use testkit::{Server, wait_at_most, wait_until};
 
-/// Longer than the leases whose expiry tests wait for, but shorter than the jobs' `sleep 90`.
+/// How long to wait for a job's output or exit. This is longer than the leases that tests wait out, but shorter than
+/// the `sleep 90` in the jobs.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A running wrapper process. Dropping it kills the wrapper, and closes the job's input.
+/// A running `redis-lock run` or `with-lock` process. Dropping it kills that process, and closes the job's standard
+/// input.
 pub(crate) struct Wrapper {
     process: Child,
     lines: Receiver<String>,

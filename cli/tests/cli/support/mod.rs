@@ -16,7 +16,7 @@ pub(crate) const EVIL: &[u8] = b"evil\x1b[2J\x07";
 /// The escaped form of [`EVIL`].
 pub(crate) const EVIL_SHOWN: &str = "evil\\u{1b}[2J\\u{7}";
 
-/// `redis-lock` with arguments that are separated by spaces.
+/// Builds a `redis-lock` command that connects to `server`. `arguments` is split at whitespace.
 pub(crate) fn redis_lock(server: &Server, arguments: &str) -> Command {
     redis_lock_at(&cli::url(server), arguments)
 }
@@ -29,7 +29,7 @@ pub(crate) fn redis_lock_at(url: &str, arguments: &str) -> Command {
     command
 }
 
-/// A value for `REDIS_URL`.
+/// Returns the comma-separated URLs of these local ports, for use as `REDIS_URL`.
 pub(crate) fn urls(ports: impl IntoIterator<Item = u16>) -> String {
     let urls: Vec<_> = ports
         .into_iter()
